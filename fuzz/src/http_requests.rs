@@ -1,6 +1,9 @@
 //! Requests of the Connect protocol and of the plain routes. Each becomes one valid gRPC request, or is refused as the client's fault.
 
-use std::{convert::Infallible, sync::LazyLock};
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+};
 
 use bytes::{Buf as _, Bytes};
 use http::{Request, Response, StatusCode};
@@ -13,9 +16,9 @@ use super::edit::Edit;
 
 /// Method and URL, headers, an empty line, and the body.
 const SAMPLES: [&str; 12] = [
-    "POST /topics/t?key=%ff&header=a=b&delay=1h30m&timestamp=1769860800.5&copy_header=c\nc: d\nkelda-header-e: f\n\nv",
+    "POST /topics/typed?key=%ff&header=a=b&delay=1h30m&timestamp=1769860800.5&copy_header=c\nc: d\nkelda-header-e: f\n\n{}\n{\"a\":1}",
     "GET /topics/t?from=2026-01-31T12:00:00+01:00&partition=0,1&max=1.5k&follow\naccept: text/event-stream",
-    "GET /topics/t?last=1\nlast-event-id: 7:0=1,2147483647=9223372036854775807",
+    "GET /topics/t?last=1&filter=true&raw\nlast-event-id: 7:0=1,2147483647=9223372036854775807",
     "GET /topics/t/0/1",
     "POST /groups/g/receive?topic=t&wait=1s&from=-9223372036854775807ms&mode=queue\n\n{}",
     "POST /groups/g/nack?receipt=t:0:9223372036854775806:1&reason=%C3%A4&delay=0",
@@ -58,7 +61,8 @@ pub fn http_requests(input: &[u8]) {
         .build();
     runtime.expect("a runtime starts").block_on(async {
         let response = if kelda_rest::serves(request.uri().path()) {
-            kelda_rest::serve(backend(), request, 1_769_860_800_000).await
+            let is_typed = Arc::new(|topic: &str| topic == "typed");
+            kelda_rest::serve(backend(), is_typed, request, 1_769_860_800_000).await
         } else {
             CONNECT.serve(request).await
         };

@@ -1,6 +1,12 @@
 // Calls every unary and server-streaming method. Each part goes on with the topic and consumer group of the parts before it.
 
 import assert from "node:assert/strict";
+import { create, toBinary } from "@bufbuild/protobuf";
+import {
+  FileDescriptorSetSchema,
+  FieldDescriptorProto_Label as Label,
+  FieldDescriptorProto_Type as Type,
+} from "@bufbuild/protobuf/wkt";
 
 // A double would round these.
 const INT64 = "9007199254740993";
@@ -182,8 +188,54 @@ async function changes({ call, refused }, topic) {
   await refused("GetTopic", { name }, "not_found", "UNKNOWN_TOPIC");
 }
 
+async function schemas({ call, refused }, name) {
+  const topic = `${name}-typed`;
+  const field = [{ name: "total", number: 1, label: Label.OPTIONAL, type: Type.INT64 }];
+  const file = [{ name: "order.proto", syntax: "proto3", messageType: [{ name: "Order", field }] }];
+  const set = toBinary(FileDescriptorSetSchema, create(FileDescriptorSetSchema, { file }));
+  const schema = { descriptorSet: Buffer.from(set).toString("base64"), messageName: "Order" };
+  const current = { version: 1, messageName: "Order", validation: "VALIDATION_MODE_ENFORCE" };
+  await call("CreateTopic", { name: topic }, { topic: { schema: undefined } });
+  await call("UpdateSchema", { topic, schema }, { current, created: true });
+  await call(
+    "GetSchema",
+    { topic, withTemplate: true },
+    { current, jsonTemplate: '{\n  "total": "0"\n}' },
+  );
+  await call("ListSchemaVersions", { topic }, { versions: [{ version: 1 }] });
+  const json = `{"total":"${INT64}"}`;
+  const recordSet = { records: [{ value: btoa("{}") }, { value: btoa(json) }] };
+  await refused("Produce", { topic, recordSet }, "invalid_argument", "INVALID_RECORD");
+  await call(
+    "Produce",
+    { topic, recordSet, jsonValues: true },
+    { partitions: [{ recordCount: 2 }] },
+  );
+  const fetch = { topic, start: EARLIEST, filter: "value.total > 100", waitMsMax: 20_000 };
+  const found = await call("Fetch", fetch, { filtered: true, records: [{ offset: "1" }] });
+  const values = [found.records[0].record.value, "eAE="];
+  await call(
+    "DecodeValues",
+    { topic, values },
+    { values: [{ json }, { error: "Order has no field 15" }] },
+  );
+  await call("DeleteSchema", { topic }, { deleted: true });
+  await refused("GetSchema", { topic }, "not_found", "SCHEMA_NOT_FOUND");
+}
+
 export async function tour(caller, topic) {
-  const parts = [records, reads, offsets, backup, queue, deadLetters, cluster, access, changes];
+  const parts = [
+    records,
+    reads,
+    offsets,
+    backup,
+    queue,
+    deadLetters,
+    cluster,
+    access,
+    changes,
+    schemas,
+  ];
   for (const part of parts) await part(caller, topic);
   assert.equal(caller.uncalled.size, 0, `tour.js lacks ${[...caller.uncalled]}`);
 }

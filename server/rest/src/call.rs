@@ -1,13 +1,15 @@
 //! Typed gRPC calls for an HTTP request, and the responses that are made of them.
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, header, request::Parts};
+use http::{HeaderMap, HeaderValue, Response, header, request::Parts};
 use http_body_util::Full;
 use kelda_connect::{Backend, Encoding, Messages, malformed, read_body, refusal};
 use kelda_proto::v1::ErrorReason;
 use prost::Message;
 use serde::Serialize;
 use tonic::{Status, body::Body};
+
+use crate::IsTyped;
 
 /// Enough to recognise parameters that were sent as a body by mistake.
 const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
@@ -18,10 +20,20 @@ const UNICODE_LINE_ENDS: [(char, &str); 3] = [
     ('\u{2029}', "\\u2029"),
 ];
 
+/// With one of these, the value of a typed topic travels as it is stored.
+pub(crate) const BINARY_TYPES: [&str; 5] = [
+    "application/protobuf",
+    "application/x-protobuf",
+    "application/proto",
+    "application/vnd.google.protobuf",
+    "application/octet-stream",
+];
+
 /// Makes calls with the headers and the connection of one request.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) backend: Backend,
+    pub(crate) is_typed: IsTyped,
     pub(crate) head: Parts,
 }
 
@@ -101,6 +113,14 @@ pub(crate) fn response(content_type: &'static str, body: Body) -> Response<Body>
 pub(crate) fn is_type(content_type: &[u8], name: &str) -> bool {
     let essence = content_type.split(|byte| *byte == b';').next();
     essence.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Whether `Accept` names this content type.
+pub(crate) fn accepts(headers: &HeaderMap, name: &str) -> bool {
+    let lists = headers.get_all(header::ACCEPT).iter();
+    lists
+        .flat_map(|it| it.as_bytes().split(|byte| *byte == b','))
+        .any(|it| is_type(it, name))
 }
 
 #[cfg(test)]

@@ -3,9 +3,12 @@
 //! Each route becomes a gRPC call on the client stack, with the caller's credentials. So permissions, quotas and budgets hold as
 //! for gRPC, and this crate keeps no state and decides nothing about records.
 //!
-//! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value` and `queue` make the calls.
+//! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value` and `queue` make the calls. For
+//! typed topics, `lines` splits a body and `decoder` asks for ProtoJSON.
 
 mod call;
+mod decoder;
+mod lines;
 mod produce;
 mod query;
 mod queue;
@@ -15,6 +18,8 @@ mod route;
 #[cfg(test)]
 mod tests;
 mod value;
+
+use std::sync::Arc;
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body as _;
@@ -27,7 +32,11 @@ use self::{call::Caller, route::Operation};
 pub const OPENAPI: &str = include_str!("openapi.json");
 
 /// Response headers that the scripts of an allowed origin may read.
-pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER];
+pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER, value::ERROR_HEADER];
+
+/// Says from memory whether a topic has a schema, so that other topics cost no further call. It checks no permission, so a
+/// response must not reveal its answer.
+pub type IsTyped = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// Whether a path belongs to these routes.
 pub fn serves(path: &str) -> bool {
@@ -35,11 +44,27 @@ pub fn serves(path: &str) -> bool {
 }
 
 /// Answers a request whose `Origin` and `Host` have been checked. Delays and ages count from `now_ms`.
-pub async fn serve(backend: Backend, request: Request<Body>, now_ms: i64) -> Response<Body> {
+pub async fn serve(
+    backend: Backend,
+    is_typed: IsTyped,
+    request: Request<Body>,
+    now_ms: i64,
+) -> Response<Body> {
     let (mut head, body) = request.into_parts();
     let is_head = head.method == Method::HEAD;
     let mut response = match Operation::parse(&mut head, now_ms) {
-        Ok(operation) => run(operation, Caller { backend, head }, body).await,
+        Ok(operation) => {
+            run(
+                operation,
+                Caller {
+                    backend,
+                    is_typed,
+                    head,
+                },
+                body,
+            )
+            .await
+        }
         Err(refused) => refused.into_response(),
     };
     if is_head {
@@ -58,8 +83,8 @@ async fn run(operation: Operation, caller: Caller, body: Body) -> Response<Body>
     let outcome = match operation {
         Operation::Produce(produce) => produce.run(caller, body).await,
         Operation::Read(read) => Box::pin(read.run(caller)).await,
-        Operation::Value(request) => value::get(caller, request, body).await,
-        Operation::Receive(request) => queue::receive(caller, request, body).await,
+        Operation::Value(get) => get.run(caller, body).await,
+        Operation::Receive(receive) => receive.run(caller, body).await,
         Operation::Settle(request) => queue::settle(caller, request, body).await,
     };
     let mut response = outcome.unwrap_or_else(|status| error_response(&status));

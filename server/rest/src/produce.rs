@@ -1,8 +1,10 @@
-//! `POST /topics/TOPIC`: the body is the value of one record.
+//! `POST /topics/TOPIC`: the body is the value of one record. On a typed topic it may have several messages in JSON.
+
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use kelda_connect::{Encoding, read_body};
+use kelda_connect::{Encoding, Messages, offload, read_body};
 use kelda_proto::{
     limits::{RECORD_BYTES_MAX, RECORD_HEADERS_MAX},
     payload,
@@ -11,10 +13,11 @@ use kelda_proto::{
 use kelda_types::parse::start::{due_time, moment};
 use prost::Message as _;
 use serde::Serialize;
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 use crate::{
-    call::{Caller, decode, is_type, json_response, unexpected},
+    call::{BINARY_TYPES, Caller, decode, is_type, json_response, unexpected},
+    lines,
     query::{Query, count, invalid, milliseconds, zoned},
 };
 
@@ -54,6 +57,8 @@ struct Produced {
     partition: i32,
     offset: Option<i64>,
     duplicate: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<i32>,
 }
 
 impl Produce {
@@ -73,11 +78,16 @@ impl Produce {
             .get("delay", milliseconds)?
             .map(|it| now_ms.saturating_add(it));
         let due = |text: &str| zoned(text, due_time).map_err(|it| it.replace("--delay", "delay"));
+        let content_type = headers
+            .get(header::CONTENT_TYPE)
+            .map(HeaderValue::as_bytes)
+            .unwrap_or_default();
         Ok(Self {
             request: ProduceRequest {
                 topic: topic.to_owned(),
                 partition: query.get("partition", count)?,
                 expected_offset: query.get("expected_offset", count)?,
+                json_values: !BINARY_TYPES.iter().any(|it| is_type(content_type, it)),
                 ..ProduceRequest::default()
             },
             record: LogRecord {
@@ -93,16 +103,13 @@ impl Produce {
     }
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
-        let Caller { backend, head } = caller;
         let topic = self.request.topic.clone();
-        let encoding = Encoding::of(&head.headers)?;
-        let room = backend.room(&head.extensions);
-        // The stack polls this after it has admitted the call, so a stranger's body is never buffered.
-        let request = async move {
-            let (value, _room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
-            self.encode(value)
+        let is_json = self.request.json_values && !self.is_tombstone;
+        let messages = if is_json && (caller.is_typed)(&topic) {
+            Box::pin(self.send_messages(caller, body)).await?
+        } else {
+            self.send_value(caller, body).await?
         };
-        let messages = backend.call(head, PRODUCE, request).await?;
         let response: ProduceResponse = decode(messages.single().await?)?;
         let ack = response.partitions.first().ok_or_else(unexpected)?;
         Ok(json_response(&Produced {
@@ -110,7 +117,57 @@ impl Produce {
             partition: ack.partition,
             offset: ack.base_offset,
             duplicate: ack.duplicate,
+            count: (ack.record_count > 1).then_some(ack.record_count),
         }))
+    }
+
+    async fn send_value(self, caller: Caller, body: Body) -> Result<Messages, Status> {
+        let Caller { backend, head, .. } = caller;
+        let encoding = Encoding::of(&head.headers)?;
+        let room = backend.room(&head.extensions);
+        // The stack polls this after it has admitted the call, so a stranger's body is never buffered.
+        let request = async move {
+            let (value, _room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
+            self.encode(value)
+        };
+        backend.call(head, PRODUCE, request).await
+    }
+
+    async fn send_messages(self, caller: Caller, body: Body) -> Result<Messages, Status> {
+        let Self {
+            mut request,
+            mut record,
+            ..
+        } = self;
+        let Caller { backend, head, .. } = caller;
+        let encoding = Encoding::of(&head.headers)?;
+        let room = backend.room(&head.extensions);
+        // The content type of the body is not that of the stored value.
+        if let Some(sent) = head.headers.get(header::CONTENT_TYPE) {
+            record
+                .headers
+                .pop_if(|it| it.key == "content-type" && it.value == sent.as_bytes());
+        }
+        let refusal = Arc::new(OnceLock::new());
+        let noted = Arc::clone(&refusal);
+        let request = async move {
+            let (body, mut room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
+            offload(body.len(), move || {
+                match lines::records(&record, &body, &mut room) {
+                    Ok(records) => request.payload = payload::records(records),
+                    // This refusal reveals the topic. So the call goes on without records, and the broker checks the permission.
+                    Err(status) => drop(noted.set(status)),
+                }
+                Ok(Bytes::from(request.encode_to_vec()))
+            })
+            .await
+        };
+        match (backend.call(head, PRODUCE, request).await, refusal.get()) {
+            (Err(status), Some(own)) if status.code() == Code::InvalidArgument => {
+                Err(Status::clone(own))
+            }
+            (outcome, _) => outcome,
+        }
     }
 
     fn encode(mut self, value: Bytes) -> Result<Bytes, Status> {

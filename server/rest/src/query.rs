@@ -28,15 +28,12 @@ impl Query {
             let typed = String::from_utf8_lossy(&decode(name)).into_owned();
             let name = typed.to_ascii_lowercase().replace('-', "_");
             let Some(name) = known.iter().find(|it| **it == name) else {
-                let known = if known.is_empty() {
-                    "none".to_owned()
+                let cause = if query.contains("filter=") && query.contains("&&") {
+                    "unknown parameter; write the && of a filter as %26%26".to_owned()
                 } else {
-                    known.join(", ")
+                    format!("unknown parameter; this route takes {}", known.join(", "))
                 };
-                return Err(invalid(
-                    &typed,
-                    &format!("unknown parameter; this route takes {known}"),
-                ));
+                return Err(invalid(&typed, &cause));
             };
             parameters.push((*name, decode(value).into()));
         }
@@ -83,6 +80,15 @@ impl Query {
             _ => Err("expected true or false".to_owned()),
         });
         Ok(flag?.unwrap_or(false))
+    }
+
+    /// The CEL expression, or an empty text. An empty parameter is most likely an unset variable of a script.
+    pub(crate) fn filter(&self) -> Result<String, Status> {
+        let filter = self.get("filter", |text| match text.trim() {
+            "" => Err("give an expression, or leave the parameter out".to_owned()),
+            _ => Ok(text.to_owned()),
+        });
+        Ok(filter?.unwrap_or_default())
     }
 
     /// A parameter that is one of a few words.

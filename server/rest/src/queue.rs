@@ -15,13 +15,16 @@ use tonic::{Status, body::Body};
 
 use crate::{
     call::{Caller, decode, json_response, unexpected},
+    decoder::{Decoder, may_be_typed},
     query::{Query, count, invalid, milliseconds, start_or_age},
-    record::{Located, cause_name},
+    record::{Decoded, Located, cause_name},
 };
 
 const RECEIVE: &str = "/kelda.v1.GroupService/Receive";
 const SETTLE: &str = "/kelda.v1.GroupService/Settle";
-const RECEIVE_PARAMETERS: &[&str] = &["topic", "max", "wait", "mode", "from", "lease"];
+const RECEIVE_PARAMETERS: &[&str] = &[
+    "topic", "max", "wait", "mode", "from", "lease", "filter", "raw",
+];
 const MODES: [(&str, GroupMode); 2] = [
     ("queue", GroupMode::Queue),
     ("queue-by-key", GroupMode::QueueByKey),
@@ -31,12 +34,28 @@ const RECORDS_MAX: u16 = 1000;
 const WAIT_MS_MAX: i32 = 60_000;
 /// The broker keeps no more of a reason, and each receipt gets a copy.
 const REASON_BYTES_MAX: usize = 256;
+/// JSON can be far larger than its message. After this much, the other values of a response come as they are stored.
+const JSON_BYTES_MAX: usize = 16 << 20;
+
+/// A checked request for records.
+#[derive(Debug)]
+pub(crate) struct Receive {
+    pub(crate) request: ReceiveRequest,
+    is_raw: bool,
+}
 
 /// A way to settle records.
 #[derive(Clone, Copy)]
 pub(crate) struct Verb {
     action: SettleAction,
     parameters: &'static [&'static str],
+}
+
+/// The outcomes for the records of those leases that may be typed.
+#[derive(Default)]
+struct Values {
+    of_leases: Vec<Vec<Option<Decoded>>>,
+    json_bytes: usize,
 }
 
 #[derive(Serialize)]
@@ -56,64 +75,126 @@ struct Leased<'a> {
     receipt: String,
 }
 
-pub(crate) fn parse_receive(
-    group: &str,
-    query: &str,
-    now_ms: i64,
-) -> Result<ReceiveRequest, Status> {
-    let query = Query::parse(query, RECEIVE_PARAMETERS)?;
-    let names = query.list("topic", |it| Ok(it.to_owned()))?;
-    let records_max = query.get("max", |it| match count(it) {
-        Ok(records @ 1..=RECORDS_MAX) => Ok(i32::from(records)),
-        _ => Err(format!("expected a number from 1 to {RECORDS_MAX}")),
-    })?;
-    let wait_ms_max = query.get("wait", |it| match milliseconds::<i32>(it)? {
-        // In the contract, 0 stands for the default.
-        wait_ms @ ..=WAIT_MS_MAX => Ok(wait_ms.max(1)),
-        _ => Err(format!("the longest wait is {}s", WAIT_MS_MAX / 1000)),
-    })?;
-    let lease_ms = query.get("lease", milliseconds)?;
-    Ok(ReceiveRequest {
-        group: group.to_owned(),
-        topics: (!names.is_empty()).then(|| GroupTopics {
-            names,
-            ..GroupTopics::default()
-        }),
-        mode: query.choice("mode", &MODES)?.unwrap_or_default().into(),
-        start: query.get("from", |it| start_or_age(it, now_ms))?,
-        config: lease_ms.map(|_| QueueConfig {
-            lease_ms,
-            ..QueueConfig::default()
-        }),
-        records_max: records_max.unwrap_or_default(),
-        wait_ms_max: wait_ms_max.unwrap_or_default(),
-    })
-}
-
-pub(crate) async fn receive(
-    caller: Caller,
-    request: ReceiveRequest,
-    body: Body,
-) -> Result<Response<Body>, Status> {
-    let mut messages = caller.unary(RECEIVE, &request, body).await?;
-    let message = messages.next().await?.ok_or_else(unexpected)?;
-    // Before the status is read: until then, the message counts in the budget of answers.
-    let response = offload(message.len(), move || Ok(received(&decode(message)?))).await?;
-    messages.next().await?;
-    Ok(response)
-}
-
-fn received(response: &ReceiveResponse) -> Response<Body> {
-    let records = response.leases.iter().flat_map(|lease| {
-        let (topic, partition) = (&lease.topic, lease.partition);
-        lease.records.iter().map(move |record| Leased {
-            record: Located::new(topic, partition, record),
-            attempt: record.delivery_count,
-            last_cause: cause_name(record.last_cause()),
-            lease_left_ms: lease.lease_left_ms,
-            receipt: receipt(topic, partition, record.offset, lease.lease_id),
+impl Receive {
+    pub(crate) fn parse(group: &str, query: &str, now_ms: i64) -> Result<Self, Status> {
+        let query = Query::parse(query, RECEIVE_PARAMETERS)?;
+        let names = query.list("topic", |it| Ok(it.to_owned()))?;
+        let records_max = query.get("max", |it| match count(it) {
+            Ok(records @ 1..=RECORDS_MAX) => Ok(i32::from(records)),
+            _ => Err(format!("expected a number from 1 to {RECORDS_MAX}")),
+        })?;
+        let wait_ms_max = query.get("wait", |it| match milliseconds::<i32>(it)? {
+            // In the contract, 0 stands for the default.
+            wait_ms @ ..=WAIT_MS_MAX => Ok(wait_ms.max(1)),
+            _ => Err(format!("the longest wait is {}s", WAIT_MS_MAX / 1000)),
+        })?;
+        let lease_ms = query.get("lease", milliseconds)?;
+        let request = ReceiveRequest {
+            group: group.to_owned(),
+            topics: (!names.is_empty()).then(|| GroupTopics {
+                names,
+                ..GroupTopics::default()
+            }),
+            mode: query.choice("mode", &MODES)?.unwrap_or_default().into(),
+            start: query.get("from", |it| start_or_age(it, now_ms))?,
+            config: lease_ms.map(|_| QueueConfig {
+                lease_ms,
+                ..QueueConfig::default()
+            }),
+            records_max: records_max.unwrap_or_default(),
+            wait_ms_max: wait_ms_max.unwrap_or_default(),
+            filter: query.filter()?,
+        };
+        Ok(Self {
+            request,
+            is_raw: query.flag("raw")?,
         })
-    });
+    }
+
+    pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
+        let mut decoder = Decoder::new(caller.clone());
+        let mut messages = caller.unary(RECEIVE, &self.request, body).await?;
+        let message = messages.next().await?.ok_or_else(unexpected)?;
+        // Before the status is read: until then, the message counts in the budget of answers.
+        let bytes = message.len();
+        let leased: ReceiveResponse = offload(bytes, move || decode(message)).await?;
+        let mut values = Values::default();
+        if !self.is_raw
+            && leased
+                .leases
+                .iter()
+                .any(|it| may_be_typed(&it.topic, it.schema_version))
+        {
+            // Otherwise the receives could hold all permits for calls, and each wait for one more.
+            messages.next().await?;
+            values = Box::pin(decode_values(&mut decoder, &leased)).await?;
+        }
+        let response = offload(bytes + values.json_bytes, move || {
+            Ok(received(&leased, &values))
+        })
+        .await?;
+        messages.next().await?;
+        Ok(response)
+    }
+}
+
+async fn decode_values(
+    decoder: &mut Decoder,
+    response: &ReceiveResponse,
+) -> Result<Values, Status> {
+    let mut values = Values::default();
+    for lease in &response.leases {
+        let mut outcomes = Vec::new();
+        while may_be_typed(&lease.topic, lease.schema_version)
+            && let rest @ [next, ..] = &lease.records[outcomes.len()..]
+        {
+            if values.json_bytes > JSON_BYTES_MAX {
+                let value = next.record.as_ref().and_then(|it| it.value.as_ref());
+                outcomes.push(
+                    value.map(|_| Err("the response has too much JSON: lower max".to_owned())),
+                );
+                continue;
+            }
+            for (_, outcome) in decoder
+                .first_of(&lease.topic, rest, |it| Ok(it.clone()))
+                .await?
+            {
+                if let Some(Ok(json)) = &outcome {
+                    values.json_bytes += json.get().len();
+                }
+                outcomes.push(outcome);
+            }
+        }
+        values.of_leases.push(outcomes);
+    }
+    Ok(values)
+}
+
+fn received(response: &ReceiveResponse, values: &Values) -> Response<Body> {
+    let records = response
+        .leases
+        .iter()
+        .enumerate()
+        .flat_map(|(number, lease)| {
+            let (topic, partition) = (&lease.topic, lease.partition);
+            let outcomes = values.of_leases.get(number);
+            lease
+                .records
+                .iter()
+                .enumerate()
+                .map(move |(index, record)| Leased {
+                    record: Located::new(
+                        topic,
+                        partition,
+                        record,
+                        outcomes.and_then(|it| it.get(index)?.as_ref()),
+                    ),
+                    attempt: record.delivery_count,
+                    last_cause: cause_name(record.last_cause()),
+                    lease_left_ms: lease.lease_left_ms,
+                    receipt: receipt(topic, partition, record.offset, lease.lease_id),
+                })
+        });
     json_response(&Received {
         records: records.collect(),
         gaps: &response.gaps,

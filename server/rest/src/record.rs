@@ -2,7 +2,11 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kelda_proto::v1;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
+
+/// The ProtoJSON of a typed topic's value, or why it has none.
+pub type Decoded = Result<Box<RawValue>, String>;
 
 /// A record with its place.
 #[derive(Debug, Serialize)]
@@ -24,20 +28,32 @@ pub struct Content<'a> {
     ttl_ms: Option<i64>,
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    value: Option<&'a str>,
+    key_base64: Option<Base64<'a>>,
+    value: Option<Value<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<String>,
+    value_base64: Option<Base64<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<Header<'a>>,
 }
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Value<'a> {
+    Text(&'a str),
+    Message(&'a RawValue),
+}
+
+#[derive(Debug)]
+struct Base64<'a>(&'a [u8]);
 
 #[derive(Debug, Serialize)]
 struct Header<'a> {
     key: &'a str,
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<String>,
+    value_base64: Option<Base64<'a>>,
 }
 
 /// A cause as JSON and the environment spell it, if it is known.
@@ -47,13 +63,39 @@ pub fn cause_name(cause: v1::RedeliveryCause) -> Option<String> {
 }
 
 impl<'a> Located<'a> {
-    pub(crate) fn new(topic: &'a str, partition: i32, consumed: &'a v1::ConsumedRecord) -> Self {
+    pub(crate) fn new(
+        topic: &'a str,
+        partition: i32,
+        consumed: &'a v1::ConsumedRecord,
+        decoded: Option<&'a Decoded>,
+    ) -> Self {
         Self {
             topic,
             partition,
             offset: consumed.offset,
-            content: consumed.record.as_ref().map(Content::from),
+            content: consumed
+                .record
+                .as_ref()
+                .map(|it| Content::from(it).decoded(decoded)),
         }
+    }
+}
+
+impl<'a> Content<'a> {
+    /// Shows the value as its message. One that is no message is always base64, so that no reader takes it for ProtoJSON.
+    #[must_use]
+    pub fn decoded(mut self, outcome: Option<&'a Decoded>) -> Self {
+        match outcome {
+            Some(Ok(json)) => (self.value, self.value_base64) = (Some(Value::Message(json)), None),
+            Some(Err(cause)) => {
+                if let Some(Value::Text(text)) = self.value.take() {
+                    self.value_base64 = Some(Base64(text.as_bytes()));
+                }
+                self.value_error = Some(cause);
+            }
+            None => {}
+        }
+        self
     }
 }
 
@@ -67,8 +109,9 @@ impl<'a> From<&'a v1::LogRecord> for Content<'a> {
             ttl_ms: record.ttl_ms,
             key,
             key_base64,
-            value,
+            value: value.map(Value::Text),
             value_base64,
+            value_error: None,
             headers: record.headers.iter().map(Header::from).collect(),
         }
     }
@@ -85,9 +128,15 @@ impl<'a> From<&'a v1::Header> for Header<'a> {
     }
 }
 
-fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<String>) {
+impl Serialize for Base64<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&BASE64_STANDARD.encode(self.0))
+    }
+}
+
+fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<Base64<'_>>) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (Some(text), None),
-        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
+        Err(_) => (None, Some(Base64(bytes))),
     }
 }

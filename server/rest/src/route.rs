@@ -2,11 +2,16 @@
 
 use http::{HeaderValue, Method, Response, StatusCode, header, request::Parts};
 use kelda_connect::{error_response, refusal};
-use kelda_proto::v1::{ErrorReason, GetRecordRequest, ReceiveRequest, SettleRequest};
+use kelda_proto::v1::{ErrorReason, SettleRequest};
 use percent_encoding::percent_decode_str;
 use tonic::{Status, body::Body};
 
-use crate::{produce::Produce, queue, read::Read, value};
+use crate::{
+    produce::Produce,
+    queue::{self, Receive},
+    read::Read,
+    value::GetValue,
+};
 
 /// One more than any route has.
 const SEGMENTS_MAX: usize = 5;
@@ -19,8 +24,8 @@ const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/
 pub(crate) enum Operation {
     Produce(Box<Produce>),
     Read(Read),
-    Value(GetRecordRequest),
-    Receive(ReceiveRequest),
+    Value(GetValue),
+    Receive(Receive),
     Settle(SettleRequest),
 }
 
@@ -55,11 +60,15 @@ impl Operation {
             }
             ["topics", topic, partition, offset] => {
                 require(is_get, "GET, HEAD")?;
-                Self::Value(value::parse([topic, partition, offset], query)?)
+                Self::Value(GetValue::parse(
+                    [topic, partition, offset],
+                    query,
+                    &head.headers,
+                )?)
             }
             ["groups", group, "receive"] => {
                 require(is_post, "POST")?;
-                Self::Receive(queue::parse_receive(group, query, now_ms)?)
+                Self::Receive(Receive::parse(group, query, now_ms)?)
             }
             ["groups", group, verb] => {
                 let verb = queue::Verb::named(verb).ok_or(Refused::Path)?;

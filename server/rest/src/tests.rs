@@ -4,7 +4,10 @@ use http::Request;
 use kelda_proto::v1::{GroupMode, SettleAction, StartPosition};
 use serde_json::Value;
 
-use crate::route::{Operation, Refused};
+use crate::{
+    queue::Receive,
+    route::{Operation, Refused},
+};
 
 const NOW_MS: i64 = 1_769_860_800_000;
 
@@ -70,6 +73,11 @@ fn a_flag_may_stand_alone() {
 fn a_refusal_names_the_parameter_and_the_cause() {
     for (request, expected) in [
         ("GET /topics/t?form=0", "form: unknown parameter"),
+        ("GET /topics/t?filter=+", "filter: give an expression"),
+        (
+            "GET /topics/t?filter=a&&b",
+            "b: unknown parameter; write the &&",
+        ),
         ("GET /topics/t?from=", "from: expected earliest"),
         ("GET /topics/t?from=-5", "from: expected earliest"),
         ("GET /topics/t?from=2026-01-31+12:00", "from: the time zone"),
@@ -154,7 +162,7 @@ fn a_produce_takes_its_times_and_conditions() {
 #[test]
 fn a_receive_takes_its_terms() {
     let url = "POST /groups/g/receive?topic=a,b&topic=c&max=1000&wait=0&mode=queue_by_key&from=end&lease=1m";
-    let Ok(Operation::Receive(request)) = parse(url) else {
+    let Ok(Operation::Receive(Receive { request, .. })) = parse(url) else {
         panic!("{url}")
     };
     assert_eq!(request.mode(), GroupMode::QueueByKey);
@@ -236,10 +244,7 @@ fn the_openapi_document_and_the_manual_have_every_parameter() {
                 path.replace(['{', '}'], "")
             );
             let message = refusal(&request);
-            assert_eq!(
-                message.split_once("takes ").unwrap().1.replace("none", ""),
-                names.join(", ")
-            );
+            assert_eq!(message.split_once("takes ").unwrap().1, names.join(", "));
             for name in names {
                 assert!(manual.contains(&format!("`{name}`")), "{name}");
             }

@@ -85,6 +85,7 @@ impl<S: Grpc> Dispatch<S> {
         services: S,
         pages: axum::Router,
         console: ConsoleFiles,
+        is_typed: kelda_rest::IsTyped,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
         let reused = Arc::clone(&shared.grpc);
@@ -95,6 +96,7 @@ impl<S: Grpc> Dispatch<S> {
             grpc,
             &cors(&shared.browsers),
             console,
+            is_typed,
         ));
         Self {
             shared: Arc::new(shared),

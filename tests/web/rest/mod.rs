@@ -4,6 +4,7 @@ mod guards;
 mod produce;
 mod queue;
 mod read;
+mod typed;
 
 use std::net::SocketAddr;
 

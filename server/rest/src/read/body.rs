@@ -12,7 +12,10 @@ use prost::Message;
 use tonic::{Status, body::Body};
 
 use super::writer::{Format, Writer};
-use crate::call::decode;
+use crate::{
+    call::decode,
+    decoder::{Decoder, may_be_typed},
+};
 
 /// A chunk ends with the record that fills it. Small records are many times larger as JSON, so a message may make many chunks.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -32,23 +35,35 @@ struct EncodedRecords {
     partition: i32,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     records: Vec<Bytes>,
+    #[prost(int32, tag = "8")]
+    schema_version: i32,
 }
 
 struct Reading {
     /// `None` after the end.
     messages: Option<Messages>,
     writer: Writer,
+    /// `None` if the client wants the values as they are stored.
+    decoder: Option<Decoder>,
     partition: i32,
+    may_be_typed: bool,
     records: vec::IntoIter<Bytes>,
     records_left: u64,
     abort: Option<Status>,
 }
 
-pub(super) fn new(messages: Messages, writer: Writer, records_max: u64) -> Body {
+pub(super) fn new(
+    messages: Messages,
+    writer: Writer,
+    decoder: Option<Decoder>,
+    records_max: u64,
+) -> Body {
     let reading = Reading {
         messages: Some(messages),
         writer,
+        decoder,
         partition: 0,
+        may_be_typed: false,
         records: vec::IntoIter::default(),
         records_left: records_max,
         abort: None,
@@ -80,11 +95,31 @@ impl Reading {
 
     /// Writes a chunk of records, or takes one message.
     async fn advance(&mut self) -> Result<(), Status> {
+        if let Some(decoder) = &mut self.decoder {
+            decoder.release();
+        }
+        let wanted = self.records_left.min(self.records.len() as u64) as usize;
+        if self.may_be_typed
+            && wanted > 0
+            && let Some(decoder) = &mut self.decoder
+        {
+            let records = &self.records.as_slice()[..wanted];
+            let shown =
+                Box::pin(decoder.first_of(self.writer.topic(), records, |it| decode(it.clone())))
+                    .await?;
+            for (record, decoded) in shown {
+                self.writer
+                    .record(self.partition, &record, decoded.as_ref());
+                self.records.next();
+                self.records_left -= 1;
+            }
+            return Ok(());
+        }
         while self.records_left > 0
             && self.writer.pending_bytes() < CHUNK_BYTES
             && let Some(record) = self.records.next()
         {
-            self.writer.record(self.partition, &decode(record)?);
+            self.writer.record(self.partition, &decode(record)?, None);
             self.records_left -= 1;
         }
         if self.writer.pending_bytes() > 0 {
@@ -104,17 +139,19 @@ impl Reading {
     fn accept(&mut self, message: Bytes) -> Result<(), Status> {
         if let Some(encoded) = decode::<EncodedResponse>(message.clone())?.records {
             self.partition = encoded.partition;
+            self.may_be_typed = may_be_typed(self.writer.topic(), encoded.schema_version);
             self.records = encoded.records.into_iter();
             return Ok(());
         }
         match decode::<ConsumeResponse>(message)?.event {
             Some(Event::Gap(gap)) => self.writer.gap(&gap),
-            Some(Event::Heartbeat(_)) => self.writer.heartbeat(),
+            Some(Event::Heartbeat(heartbeat)) => {
+                self.writer.scanned(&heartbeat.positions);
+                self.writer.heartbeat();
+            }
+            Some(Event::End(end)) => self.writer.scanned(&end.positions),
             // A position need not name an added partition before its first record.
-            Some(
-                Event::PartitionsAdded(_) | Event::Started(_) | Event::Records(_) | Event::End(_),
-            )
-            | None => {}
+            Some(Event::PartitionsAdded(_) | Event::Started(_) | Event::Records(_)) | None => {}
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::{HeaderMap, HeaderValue, Response, header};
+use http::{HeaderMap, HeaderValue, Response};
 use kelda_connect::Messages;
 use kelda_proto::{
     position,
@@ -21,7 +21,8 @@ use tonic::{Status, body::Body};
 
 use self::writer::{Format, Writer};
 use crate::{
-    call::{Caller, decode, is_type, response, unexpected},
+    call::{Caller, accepts, decode, response, unexpected},
+    decoder::Decoder,
     query::{Query, count, parsed, start_or_age},
 };
 
@@ -38,6 +39,8 @@ const PARAMETERS: &[&str] = &[
     "format",
     "on_out_of_range",
     "skip_damaged",
+    "filter",
+    "raw",
 ];
 const FORMATS: [(&str, Format); 2] = [("json", Format::Lines), ("sse", Format::Events)];
 const POLICIES: [(&str, OutOfRangePolicy); 3] = [
@@ -59,6 +62,7 @@ pub(crate) struct Read {
     records_max: u64,
     format: Format,
     content_type: &'static str,
+    is_raw: bool,
 }
 
 /// Where a read starts.
@@ -84,19 +88,15 @@ impl Read {
             last = None;
         }
         let start = start.unwrap_or_else(|| Start::Everywhere(StartPosition::earliest()));
-        let accepts = |name| {
-            let lists = headers.get_all(header::ACCEPT).iter();
-            lists
-                .flat_map(|it| it.as_bytes().split(|byte| *byte == b','))
-                .any(|it| is_type(it, name))
+        let (format, content_type) = match (
+            query.choice("format", &FORMATS)?,
+            accepts(headers, EVENT_STREAM),
+        ) {
+            (Some(Format::Events), _) | (None, true) => (Format::Events, EVENT_STREAM_UTF8),
+            // A browser would save the lines to a file instead of showing them.
+            _ if accepts(headers, "text/html") => (Format::Lines, "text/plain; charset=utf-8"),
+            _ => (Format::Lines, "application/x-ndjson"),
         };
-        let (format, content_type) =
-            match (query.choice("format", &FORMATS)?, accepts(EVENT_STREAM)) {
-                (Some(Format::Events), _) | (None, true) => (Format::Events, EVENT_STREAM_UTF8),
-                // A browser would save the lines to a file instead of showing them.
-                _ if accepts("text/html") => (Format::Lines, "text/plain; charset=utf-8"),
-                _ => (Format::Lines, "application/x-ndjson"),
-            };
         Ok(Self {
             request: ConsumeRequest {
                 topic: topic.to_owned(),
@@ -106,6 +106,7 @@ impl Read {
                     .unwrap_or_default()
                     .into(),
                 skip_damaged: query.flag("skip_damaged")?,
+                filter: query.filter()?,
                 message_bytes_max: MESSAGE_BYTES_MAX,
                 ..start.request(BTreeSet::from_iter(query.list("partition", count)?))
             },
@@ -113,6 +114,7 @@ impl Read {
             records_max: query.get("max", count)?.unwrap_or(u64::MAX),
             format,
             content_type,
+            is_raw: query.flag("raw")?,
         })
     }
 
@@ -121,12 +123,13 @@ impl Read {
         if let Some(last) = self.last {
             self.start_before_end(caller.clone(), last).await?;
         }
+        let decoder = (!self.is_raw).then(|| Decoder::new(caller.clone()));
         let (messages, started) = open(caller, &self.request).await?;
         let writer = Writer::new(self.format, &self.request, &started);
         let position = writer.short_position();
         let mut response = response(
             self.content_type,
-            body::new(messages, writer, self.records_max),
+            body::new(messages, writer, decoder, self.records_max),
         );
         let headers = response.headers_mut();
         if let Some(position) = position {
@@ -144,6 +147,7 @@ impl Read {
     async fn start_before_end(&mut self, caller: Caller, records: i64) -> Result<(), Status> {
         let probe = ConsumeRequest {
             message_bytes_max: 1,
+            filter: String::new(),
             ..self.request.clone()
         };
         let (_, started) = open(caller, &probe).await?;

@@ -7,7 +7,7 @@ use kelda_connect::error_json;
 use kelda_proto::{
     position,
     v1::{
-        ConsumeGap, ConsumeRequest, ConsumeStarted, ConsumedRecord, GroupGap,
+        ConsumeGap, ConsumeRequest, ConsumeStarted, ConsumedRecord, GroupGap, PartitionPosition,
         start_position::Position,
     },
 };
@@ -15,7 +15,10 @@ use serde::Serialize;
 use serde_json::json;
 use tonic::Status;
 
-use crate::{call::write_line, record::Located};
+use crate::{
+    call::write_line,
+    record::{Decoded, Located},
+};
 
 /// A position of more partitions would dwarf the records. It is then an event of its own, once per as many events as it has
 /// partitions.
@@ -32,10 +35,11 @@ pub(super) enum Format {
 pub(super) struct Writer {
     output: Output,
     follows: bool,
+    is_filtered: bool,
     topic: String,
     topic_id: u64,
     offsets: BTreeMap<u32, u64>,
-    /// Records and gaps since the last position.
+    /// Records, gaps and scans since the last position.
     unmarked: usize,
 }
 
@@ -74,6 +78,7 @@ impl Writer {
                 text: Vec::new(),
             },
             follows: request.follow,
+            is_filtered: started.filtered,
             topic: request.topic.clone(),
             topic_id: started.topic_id,
             offsets: offsets.collect(),
@@ -87,6 +92,10 @@ impl Writer {
 
     pub(super) fn format(&self) -> Format {
         self.output.format
+    }
+
+    pub(super) fn topic(&self) -> &str {
+        &self.topic
     }
 
     pub(super) fn pending_bytes(&self) -> usize {
@@ -103,9 +112,14 @@ impl Writer {
         self.is_short().then(|| self.position())
     }
 
-    pub(super) fn record(&mut self, partition: i32, record: &ConsumedRecord) {
+    pub(super) fn record(
+        &mut self,
+        partition: i32,
+        record: &ConsumedRecord,
+        decoded: Option<&Decoded>,
+    ) {
         let position = self.move_to(partition, record.offset + 1);
-        let located = Located::new(&self.topic, partition, record);
+        let located = Located::new(&self.topic, partition, record, decoded);
         self.output.event(None, &located, position.as_deref());
     }
 
@@ -120,6 +134,20 @@ impl Writer {
         };
         self.output
             .event(Some("gap"), &json!({ "gap": gap }), position.as_deref());
+    }
+
+    /// Moves past the records that a filter has left out. The next heartbeat or the end writes the position.
+    pub(super) fn scanned(&mut self, positions: &[PartitionPosition]) {
+        for position in positions.iter().filter(|_| self.is_filtered) {
+            let offset = self
+                .offsets
+                .entry(position.partition.cast_unsigned())
+                .or_default();
+            if *offset < position.next_offset.cast_unsigned() {
+                *offset = position.next_offset.cast_unsigned();
+                self.unmarked += 1;
+            }
+        }
     }
 
     /// Keeps proxies from closing an idle stream.
@@ -190,7 +218,6 @@ impl Output {
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::v1::PartitionPosition;
     use serde_json::Value;
 
     use super::*;
@@ -237,13 +264,33 @@ mod tests {
     }
 
     #[test]
+    fn a_heartbeat_has_the_position_only_after_a_filter_has_moved_it() {
+        let mut writer = writer(Format::Lines, 2, true);
+        let moved = "{\"position\":\"7:0=9,1=0\"}\n";
+        for (is_filtered, next_offset, expected) in [
+            (false, 9, " "),
+            (true, 9, moved),
+            (true, 9, " "),
+            (true, 3, " "),
+        ] {
+            writer.is_filtered = is_filtered;
+            writer.scanned(&[PartitionPosition {
+                next_offset,
+                ..Default::default()
+            }]);
+            writer.heartbeat();
+            assert_eq!(writer.take(), expected);
+        }
+    }
+
+    #[test]
     fn a_long_position_comes_now_and_then_and_is_never_ahead_of_the_records() {
         assert!(writer(Format::Lines, 100, true).short_position().is_some());
         let mut writer = writer(Format::Lines, 101, true);
-        (0..250).for_each(|offset| writer.record(3, &record(offset)));
+        (0..250).for_each(|offset| writer.record(3, &record(offset), None));
         writer.heartbeat();
         writer.heartbeat();
-        writer.record(3, &record(250));
+        writer.record(3, &record(250), None);
         writer.end();
         let (mut records, mut marks) = (0, Vec::new());
         for line in str::from_utf8(&writer.take()).unwrap().lines() {

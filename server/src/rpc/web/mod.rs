@@ -14,6 +14,7 @@ use std::{
 use futures::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
 use kelda_connect::{Backend, Connect, Grpc, Room};
+use kelda_rest::IsTyped;
 use tonic::body::Body;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
 use tower_http::cors::CorsLayer;
@@ -21,7 +22,7 @@ use tower_http::cors::CorsLayer;
 pub(super) use self::drain::drained;
 pub use self::files::ConsoleFiles;
 use self::files::Files;
-use super::{http::refused, reused::Reused};
+use super::{http::refused, reused::Reused, schemas::HasRoom};
 use crate::{middleware::stacks::ClientStack, telemetry::clock};
 
 /// A browser must neither keep records, nor run them as the script of another origin's page.
@@ -42,6 +43,7 @@ pub(super) struct Site {
 
 struct Translators {
     backend: Backend,
+    is_typed: IsTyped,
     /// Made by the first call: most nodes never need the descriptors in this form.
     connect: OnceLock<Connect>,
 }
@@ -53,6 +55,7 @@ impl Site {
         grpc: Grpc,
         cors: &CorsLayer,
         console: ConsoleFiles,
+        is_typed: IsTyped,
     ) -> Self {
         let budget = stack.clone();
         let backend = Backend::new(grpc).with_budget(move |request| {
@@ -62,6 +65,7 @@ impl Site {
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
+            is_typed,
         });
         let calls =
             service_fn(move |request: Request<Body>| Arc::clone(&translators).translate(request));
@@ -95,12 +99,14 @@ impl Site {
 impl Translators {
     async fn translate(
         self: Arc<Self>,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>, Infallible> {
         let is_get = request.method() == Method::GET;
         let mut response = if kelda_rest::serves(request.uri().path()) {
+            request.extensions_mut().insert(HasRoom);
             Box::pin(kelda_rest::serve(
                 self.backend.clone(),
+                Arc::clone(&self.is_typed),
                 request,
                 clock::now_ms(),
             ))
