@@ -9,6 +9,8 @@ type Numeric = string | number | bigint;
 type Tone = "ok" | "warn" | "bad" | "info" | "muted";
 type Query = Record<string, Numeric | undefined>;
 type Values = Record<string, string>;
+/** A record of a typed topic has its ProtoJSON, in base64 like its value, or why there is none. */
+type Decoded = v1.LogRecordJson & { json?: string; error?: string };
 
 type Attributes = {
   [Name in keyof HTMLElementEventMap as `on${Name}`]?: (

@@ -16,6 +16,9 @@ export const observer = {
 };
 
 export class RpcError extends Error {
+  /** Shows the place of the error. @type {Child} */
+  place;
+
   /** @param {ConnectError} body */
   constructor({ code, message, details }) {
     super(message || code);

@@ -8,6 +8,7 @@ import { notice } from "./layout.js";
 const ADVICE = {
   CHANGE_UNKNOWN: "The change may have been made. Check before you try again.",
   DISK_FULL: "Free disk space on the node, or trim a topic.",
+  FILTER_FAILED: "Guard the field with has(), or leave this offset out in the filter.",
   ORIGIN_NOT_ALLOWED:
     "Let the proxy pass the Host header on, or name this origin in --allowed-origins.",
   QUOTA_EXCEEDED: "Wait a moment, or raise the quota under Access.",
@@ -35,6 +36,7 @@ export function errorBox(error) {
   const box = notice(
     failure?.retryable ? "warn" : "bad",
     message,
+    failure?.place,
     failure &&
       h(
         "p",

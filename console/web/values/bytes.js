@@ -52,7 +52,7 @@ export function preview(base64 = "", max = 160) {
 
 /**
  * A line of `kelda consume -o json`, which `kelda produce -i json` reads.
- * @param {v1.LogRecordJson} record
+ * @param {Decoded} record
  * @param {{topic: string, partition: number, offset: bigint}} [place]
  */
 export function jsonLine(record, place) {
@@ -63,7 +63,9 @@ export function jsonLine(record, place) {
   };
   const content = JSON.stringify({
     ...field("key", record.key),
-    ...field("value", record.value),
+    ...(record.error === undefined
+      ? !record.json && field("value", record.value)
+      : { value: null, value_base64: record.value }),
     headers: record.headers?.map(({ key = "", value = "" }) => ({ key, ...field("value", value) })),
   });
   // JSON.stringify cannot write numbers of 64 bits.
@@ -74,6 +76,7 @@ export function jsonLine(record, place) {
     timestamp_ms: record.timestampMs,
     deliver_at_ms: record.deliverAtMs,
     ttl_ms: record.ttlMs,
+    value: record.json && asText(fromBase64(record.json)),
   }).map(([name, value]) => (value === undefined ? "" : `"${name}":${value},`));
   return `{${literals.join("")}${content.slice(1)}`;
 }

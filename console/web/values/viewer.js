@@ -1,15 +1,26 @@
 // Shows one record: its key, times and headers, and its value in a format of the user's choice.
 
-import { button, copy, download, facts, fill, format, fromBase64, h, segmented } from "../kit.js";
-import { asText, preview, visible } from "./bytes.js";
+import {
+  button,
+  copy,
+  download,
+  facts,
+  fill,
+  format,
+  fromBase64,
+  h,
+  notice,
+  segmented,
+} from "../kit.js";
+import { asText, preview, sizeOf, visible } from "./bytes.js";
 import { FORMATS, formatsOf, short } from "./formats.js";
 
 /** Characters that are laid out at once. */
 const PORTION = 16_000;
 
-/** @param {v1.LogRecordJson} record @param {string} name Stem of a downloaded file's name. */
+/** @param {Decoded} record @param {string} name Stem of a downloaded file's name. */
 export function recordViewer(record, name) {
-  const { key, value, headers, timestampMs, deliverAtMs, ttlMs } = record;
+  const { key, value, json, error, headers, timestampMs, deliverAtMs, ttlMs } = record;
   /** @type {[string, Child][]} */
   const rows = [
     ["Key", h("span.mono.wrap", brief(key, "none", 1000))],
@@ -22,12 +33,13 @@ export function recordViewer(record, name) {
         h("div.mono.wrap", h("bdi.as-name", visible(key)), ": ", brief(value, "", 1000)),
       ),
     ],
-    ["Value", !value && brief(value, "none: this record is a tombstone")],
+    ["Value", !value && !json && brief(value, "none: this record is a tombstone")],
   ];
   return h(
     "div.stack",
     facts(rows.filter(([, it]) => it)),
-    value ? valueViewer(value, name) : null,
+    error && notice("warn", "This value does not fit the schema", h("p.wrap", visible(error))),
+    (value || json) && valueViewer(value ?? "", name, json),
   );
 }
 
@@ -36,42 +48,37 @@ export function brief(base64, absent, max = 160) {
   return base64 ? h("bdi", preview(base64, max)) : h("i.muted", base64 === "" ? "empty" : absent);
 }
 
-/** @param {string} base64 @param {string} name */
-function valueViewer(base64, name) {
-  const bytes = fromBase64(base64);
-  const text = asText(bytes);
-  const possible = formatsOf(bytes);
-  const [best = "Hex"] = possible;
-  const extension = { JSON: "json", Text: "txt" }[best] ?? "bin";
-  const body = h("div.stack");
+/** @param {string} value @param {string} name @param {string} [json] Replaces it in that format. */
+function valueViewer(value, name, json) {
+  const [best] = formatsOf(fromBase64(json ?? value));
+  const [actions, body] = [h("div.row"), h("div.stack")];
   /** @param {string} chosen */
   const show = (chosen) => {
+    const base64 = (chosen === "JSON" && json) || value;
+    const bytes = fromBase64(base64);
+    const [text, possible] = [asText(bytes), formatsOf(bytes)];
+    const extension = { JSON: "json", Text: "txt" }[possible[0]] ?? "bin";
     const pieces = possible.includes(chosen) && FORMATS[chosen]?.(bytes);
     fill(
       body,
       pieces ? portions(short(pieces), chosen) : h("p.muted", `This value is not valid ${chosen}.`),
     );
+    fill(
+      actions,
+      button(text === undefined ? "Copy as base64" : "Copy value", () => copy(text ?? base64), {
+        icon: "copy",
+        small: true,
+      }),
+      button("Download", () => download(`${name}.${extension}`, bytes), {
+        icon: "download",
+        small: true,
+      }),
+    );
   };
   show(best);
-  const bar = h(
-    "div.row",
-    segmented(
-      "Format",
-      Object.keys(FORMATS).map((it) => [it, it]),
-      best,
-      show,
-    ),
-    h("span.muted.grow", format.bytes(bytes.length)),
-    button(text === undefined ? "Copy as base64" : "Copy value", () => copy(text ?? base64), {
-      icon: "copy",
-      small: true,
-    }),
-    button("Download", () => download(`${name}.${extension}`, bytes), {
-      icon: "download",
-      small: true,
-    }),
-  );
-  return [bar, body];
+  const formats = Object.keys(FORMATS).map((it) => [it, it]);
+  const size = h("span.muted.grow", format.bytes(sizeOf(value)));
+  return [h("div.row", segmented("Format", formats, best, show), size, actions), body];
 }
 
 /** @param {import("./formats.js").Pieces} pieces @param {string} chosen */

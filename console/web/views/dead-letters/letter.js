@@ -14,6 +14,7 @@ import {
   RpcError,
 } from "../../kit.js";
 import { visible } from "../../values/bytes.js";
+import { decoder } from "../../values/typed.js";
 import { recordViewer } from "../../values/viewer.js";
 import { recordLink, whole } from "../groups/words.js";
 import { actionButtons } from "./actions.js";
@@ -26,6 +27,7 @@ export const REASONS = {
   lease_expired: "The worker did not settle it in time. Extend the lease, or raise it.",
   member_lost: "The worker died or fell silent while it had this record.",
   retention: "Retention was about to delete it while it waited.",
+  filter_failed: "The filter failed on it. Correct the filter, then retry it.",
 };
 
 /** @param {v1.DeadLetterJson} letter */
@@ -53,6 +55,7 @@ export function letterDialog(view, place, changed) {
     const letter = await peek({ group, offset, topicId }, signal);
     if (!letter)
       return fill(body, empty("No dead letter here", "Someone may have redriven or purged it."));
+    if (letter.schemaVersion) await decoder(letter.sourceTopic)([letter.record ?? {}], signal);
     const scope = { group, offset, topicId, endOffset: String(big(offset) + 1n) };
     const buttons = actionButtons(scope, () => {
       element.close();

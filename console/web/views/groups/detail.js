@@ -46,7 +46,13 @@ export function groupPage(view, name) {
         fill(body, parts.elements);
       }
       const reads = h("span", "Topics: ", topicsOf(group, 8));
-      patch(subtitle, stateOf(group), badge(`mode: ${modeOf(group)}`), reads);
+      patch(
+        subtitle,
+        stateOf(group),
+        badge(`mode: ${modeOf(group)}`),
+        group.filter && badge("filtered", "info"),
+        reads,
+      );
       patch(actions, buttons(name, state, live.refresh));
       parts.show(state);
       alive();

@@ -31,6 +31,7 @@ const STATES = {
   ready: ["muted", "Waits for a worker"],
   done: ["ok", "Acked or committed"],
   "dead letter": ["bad", "The queue gave up on it"],
+  filtered: ["muted", "It did not match the filter"],
   expired: ["warn", "Its time to live ran out"],
   cancelled: ["muted", "Cancelled before it was due"],
   lost: ["bad", "Deleted by retention or a trim before it was processed"],

@@ -119,6 +119,7 @@ export function totals({ group = {}, counts = {} }) {
           Expired: counts.expired,
         }
       : { Rebalances: counts.rebalances }),
+    ...((group.filter || counts.filtered) && { "Did not match the filter": counts.filtered }),
     "Lost to retention or a trim": counts.skipped,
     "Dropped by a reset": counts.dropped,
     "Skipped as damaged": counts.damaged,
@@ -131,6 +132,7 @@ export function totals({ group = {}, counts = {} }) {
 export function settings({ group = {}, coordinatorId, epoch = "0" }, nodeName) {
   const { config } = group;
   const rows = {
+    ...(group.filter && { Filter: h("code.wrap", visible(group.filter)) }),
     ...(config &&
       isQueue(group) && {
         Lease: format.duration(config.leaseMs),

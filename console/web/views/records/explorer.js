@@ -24,6 +24,7 @@ import { liveResults, pagedResults } from "./results.js";
  * @property {string[]} modes Some of Newest, Oldest, Offset, Time and Live.
  * @property {Column<Row>[]} columns
  * @property {(HTMLInputElement | HTMLSelectElement)[]} filters Each sets the parameter of its name.
+ * @property {HTMLInputElement} [expression] A filter with a line of its own.
  * @property {() => import("./read.js").Source} source
  * @property {(position: Position) => string} command
  * @property {(record: v1.LogRecordJson, row: Row) => string} line A line of the downloaded file.
@@ -39,7 +40,7 @@ export const choice = (name, label, options) =>
 
 /** @param {View} view @param {Options} options */
 export function explorer(view, options) {
-  const { label, columns, filters } = options;
+  const { label, columns, filters, expression } = options;
   const [body, command] = [h("div"), h("div.command")];
   let current = new AbortController();
   /** @type {() => Row[]} */
@@ -65,7 +66,7 @@ export function explorer(view, options) {
         command,
         h(
           "div.muted.small",
-          "The command line reads oldest first, and does not search.",
+          "The command line reads oldest first, and does not search for text.",
           position.start?.offset && " It needs the offset in each partition that it reads.",
         ),
         codeBlock(options.command(position)),
@@ -87,7 +88,7 @@ export function explorer(view, options) {
     download(`${source.topic}.jsonl`, text);
   }
 
-  for (const filter of filters) {
+  for (const filter of filters.concat(expression ?? [])) {
     filter.value = view.query.get(filter.name) ?? "";
     filter.onchange = () => show({ [filter.name]: filter.value.trim() });
   }
@@ -98,6 +99,7 @@ export function explorer(view, options) {
     filters,
     button("", () => show(), { icon: "refresh", label: "Refresh" }),
     button("", save, { icon: "download", label: "Download these rows" }),
+    expression,
   );
   show();
   return {

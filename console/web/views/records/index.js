@@ -1,6 +1,7 @@
 // #/records/TOPIC shows records. With only `partition` and `offset`, the address opens that record.
 
 import {
+  badge,
   button,
   call,
   codeBlock,
@@ -18,6 +19,7 @@ import {
   page,
 } from "../../kit.js";
 import { jsonLine } from "../../values/bytes.js";
+import { decoder } from "../../values/typed.js";
 import { brief, recordViewer } from "../../values/viewer.js";
 import { topicTabs } from "../topics/detail.js";
 import { flag, operand, parsePartitions } from "../topics/input.js";
@@ -45,7 +47,8 @@ export default function (view) {
     if (name === GROUPS_TOPIC)
       return fill(body, empty("No records", "This topic holds the state of consumer groups."));
     const { topic = {} } = await call("TopicService/GetTopic", { name }, { signal });
-    const whole = { topic: name, topicId: topic.id, partitions: [] };
+    const decode = topic.schema || name.endsWith(".dlq") ? decoder(name) : undefined;
+    const whole = { topic: name, topicId: topic.id, partitions: [], decode };
     const { element, refresh } = topicExplorer(view, whole);
     const produce = async () => (await produceRecord(topic)) && refresh();
     fill(body, element);
@@ -63,7 +66,7 @@ export default function (view) {
   const subtitle = "Reading here leases and commits nothing.";
   return page(
     { title: name, subtitle, actions, crumbs: [["Records", href(["records"])]] },
-    topicTabs(name, "records"),
+    topicTabs(name, "Records"),
     status,
     body,
   );
@@ -86,6 +89,12 @@ function topicExplorer(view, whole) {
         inputmode: "numeric",
       }),
     ],
+    expression: h("input.mono.record-filter", {
+      name: "filter",
+      "aria-label": "Filter",
+      placeholder: "CEL filter, such as value.total > 100",
+      spellcheck: "false",
+    }),
     columns: [
       { title: "Partition", numeric: true, wide: true, cell: (it) => it.partition },
       { title: "Offset", numeric: true, cell: (it) => opener(whole, it, String(it.offset)) },
@@ -94,13 +103,15 @@ function topicExplorer(view, whole) {
         title: "Key",
         cell: (it) => h("div.mono.truncate.record-key", brief(it.record.key, "none", 60)),
       },
-      {
-        title: "Value",
-        cell: (it) => h("div.mono.truncate.record-line", brief(it.record.value, "tombstone")),
-      },
+      { title: "Value", cell: valueCell },
       { title: "Size", numeric: true, wide: true, cell: (it) => format.bytes(it.size) },
     ],
-    source: () => ({ ...whole, partitions: partitions(), match: matcher(get("q"), get("in")) }),
+    source: () => ({
+      ...whole,
+      partitions: partitions(),
+      match: matcher(get("q"), get("in")),
+      filter: get("filter"),
+    }),
     command: ({ word, isLive }) =>
       kelda(
         "consume",
@@ -108,11 +119,18 @@ function topicExplorer(view, whole) {
           topic,
           flag("partition", partitions().join()),
           flag("from", word),
+          flag("filter", get("filter")),
           isLive && "--follow",
         ),
       ),
     line: (record, row) => jsonLine(record, { topic, ...row }),
   });
+}
+
+/** @param {Row} row */
+function valueCell({ record: { value, json, error } }) {
+  const mark = error && [badge("raw", "warn"), " "];
+  return h("div.mono.truncate.record-line", mark, brief(json ?? value, "tombstone"));
 }
 
 /** The button that opens a row. @param {Source} source @param {Row} row @param {string} text */

@@ -1,8 +1,8 @@
-// The search. It runs in the browser, since the broker has no filters.
+// The search for a text. Unlike a filter, it runs in the browser.
 
 import { fromBase64, toBase64 } from "../../core/parse.js";
 
-/** @typedef {(record: v1.LogRecordJson) => boolean} Match */
+/** @typedef {(record: Decoded) => boolean} Match */
 
 const DECODER = new TextDecoder();
 
@@ -26,7 +26,8 @@ export function matcher(text, scope = "") {
   /** @type {Match} */
   const header = ({ headers = [] }) => headers.some((it) => has(it.value, `${it.key ?? ""}=`));
   if (scope === "exact-key") return (record) => record.key === exact;
-  if (scope === "key" || scope === "value") return (record) => has(record[scope]);
+  if (scope === "key") return (record) => has(record.key);
+  if (scope === "value") return (record) => has(record.json ?? record.value);
   if (scope === "header") return header;
-  return (record) => has(record.key) || has(record.value) || header(record);
+  return (record) => has(record.key) || has(record.json ?? record.value) || header(record);
 }

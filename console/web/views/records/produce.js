@@ -1,23 +1,31 @@
 // The dialog that appends one record.
 
-import { call, formDialog, kelda, parseDuration, quote } from "../../kit.js";
+import { call, formDialog, kelda, parseDuration, quote, toBase64 } from "../../kit.js";
 import { hex, jsonLine } from "../../values/bytes.js";
 import { exactDuration, flag, operand, parsePartitions } from "../topics/input.js";
 import { draft } from "./draft.js";
 
 const COMMAND_LENGTH_MAX = 8000;
+const ENCODINGS = ["text", "JSON", "hex", "base64", "tombstone"];
 
-/** @type {Field[]} */
-const FIELDS = [
+/** @param {string} [template] Of a typed topic. @returns {Field[]} */
+const fields = (template) => [
   { name: "key", label: "Key", placeholder: "none", half: true },
   {
     name: "encoding",
     label: "Encoding",
     type: "select",
     half: true,
-    options: ["text", "JSON", "hex", "base64", "tombstone"].map((it) => [it, it]),
+    options: ENCODINGS.slice(template ? 1 : 0).map((it) => [it, it]),
   },
-  { name: "value", label: "Value", type: "textarea", when: (it) => it.encoding !== "tombstone" },
+  {
+    name: "value",
+    label: "Value",
+    type: "textarea",
+    value: template,
+    rows: template ? 10 : 4,
+    when: (it) => it.encoding !== "tombstone",
+  },
   {
     name: "headers",
     label: "Headers",
@@ -30,13 +38,16 @@ const FIELDS = [
 ];
 
 /** @param {v1.TopicJson} topic */
-export function produceRecord({ name = "", id: topicId }) {
+export async function produceRecord({ name = "", id: topicId, schema }) {
+  const wanted = { topic: name, topicId, withTemplate: true };
+  const template = schema && (await call("SchemaService/GetSchema", wanted)).jsonTemplate;
   let attempt = { content: "", idempotencyKey: "" };
   return formDialog({
     title: `Produce to ${name}`,
-    fields: FIELDS,
+    intro: schema && `The value is a ${schema.messageName}.`,
+    fields: fields(template),
     submit: "Produce",
-    command: (values) => command(name, values),
+    command: (values) => command(name, values, Boolean(schema)),
     async run(values) {
       // A second try after a lost answer has the same key, and so stores nothing twice.
       const content = JSON.stringify(values);
@@ -50,6 +61,7 @@ export function produceRecord({ name = "", id: topicId }) {
         topicId,
         partition,
         idempotencyKey: attempt.idempotencyKey,
+        jsonValues: values.encoding === "JSON",
         recordSet: { records: [record] },
       };
       const [ack] = (await call("ProduceService/Produce", request)).partitions ?? [];
@@ -61,14 +73,18 @@ export function produceRecord({ name = "", id: topicId }) {
 // A page over plain HTTP has no crypto.randomUUID.
 const randomKey = () => hex(crypto.getRandomValues(new Uint8Array(16))).replaceAll(" ", "");
 
-/** @param {string} topic @param {Values} values */
-function command(topic, values) {
+/** @param {string} topic @param {Values} values @param {boolean} isTyped */
+function command(topic, values, isTyped) {
+  /** @type {Decoded} */
   const record = draft(values);
+  const text = isTyped ? values.value.replace(/\n\s*/g, "") : values.value;
+  if (isTyped && values.encoding === "JSON") record.json = toBase64(text);
+  else if (isTyped) record.error = "given as bytes";
   const isLine =
     ["text", "JSON"].includes(values.encoding) &&
     !record.headers &&
-    !/\p{Cc}/u.test(values.key + values.value);
-  const line = isLine ? values.value : jsonLine(record);
+    !/\p{Cc}/u.test(values.key + text);
+  const line = isLine ? text : jsonLine(record);
   if (line.length > COMMAND_LENGTH_MAX)
     throw new Error("For a record this long, use kelda produce --file.");
   const produce = kelda(

@@ -1,7 +1,8 @@
 // Reads a topic without a consumer group, so nothing is leased or committed.
 
-import { big, call, RpcError, stream } from "../../kit.js";
+import { big, call, h, link, RpcError, stream } from "../../kit.js";
 import { sizeOf } from "../../values/bytes.js";
+import { decoding } from "../../values/typed.js";
 import { clamp, PAGE_RECORDS } from "./merge.js";
 
 /**
@@ -13,25 +14,32 @@ import { clamp, PAGE_RECORDS } from "./merge.js";
  * @property {string} [topicId]
  * @property {number[]} partitions None: all.
  * @property {import("./match.js").Match} [match]
+ * @property {string} [filter] CEL, for the broker.
+ * @property {import("../../values/typed.js").Decoder} [decode]
  * @property {number} [rowLengthMax] A row keeps only the start of a record with more base64.
  */
 
 const GAPS_MAX = 1000;
 
-/** About the length of a record's JSON. @param {v1.LogRecordJson} record */
-export function lengthOf({ key = "", value = "", headers = [] }) {
+/** @param {Source} source */
+export const searches = (source) => Boolean(source.match || source.filter);
+
+/** About the length of a record's JSON. @param {Decoded} record */
+export function lengthOf({ key = "", value = "", json = "", headers = [] }) {
   const add = (sum = 0, { key = "", value = "" }) => sum + key.length + value.length;
-  return headers.reduce(add, key.length + value.length);
+  return headers.reduce(add, key.length + value.length + json.length);
 }
 
-/** @param {Source} source @param {number} partition @param {v1.ConsumedRecordJson} consumed */
+/** @param {Source} source @param {number} partition @param {{offset?: string, record?: Decoded}} consumed */
 export function toRow({ rowLengthMax = 4096 }, partition, { offset, record = {} }) {
   const isCut = lengthOf(record) > rowLengthMax;
   /** A mere slice would keep the whole string in memory. @param {string} [base64] */
   const start = (base64) => base64 && btoa(atob(base64.slice(0, 400)));
-  const { key, value, timestampMs } = record;
-  /** @type {v1.LogRecordJson} */
-  const kept = isCut ? { key: start(key), value: start(value), timestampMs } : record;
+  const { key, value, json, error, timestampMs } = record;
+  /** @type {Decoded} */
+  const kept = isCut
+    ? { key: start(key), value: start(value), json: start(json), error, timestampMs }
+    : record;
   return {
     partition,
     offset: big(offset),
@@ -44,29 +52,57 @@ export function toRow({ rowLengthMax = 4096 }, partition, { offset, record = {} 
 
 /** @param {Source} source @param {{partition: number, offset: bigint} & Partial<Row>} row @param {AbortSignal} signal */
 export async function wholeRecord(
-  { topic, topicId },
+  { topic, topicId, decode },
   { partition, offset, record, isCut },
   signal,
 ) {
   if (record && !isCut) return record;
   const request = { topic, topicId, partition, offset: String(offset) };
-  return (await call("ConsumeService/GetRecord", request, { signal })).record?.record ?? {};
+  const whole = (await call("ConsumeService/GetRecord", request, { signal })).record?.record ?? {};
+  await decode?.([whole], signal);
+  return whole;
 }
 
 /** @param {Source} source @param {v1.ConsumeRequestJson} request @param {AbortSignal} signal */
-export function consume({ topic, topicId }, request, signal) {
-  return stream(
+export async function* consume({ topic, topicId, filter, decode }, request, signal) {
+  // Decoding reads ahead, so leaving the loop would not end the stream.
+  const left = new AbortController();
+  const messages = stream(
     "ConsumeService/Consume",
     {
       topic,
       topicId,
+      filter,
       skipDamaged: true,
       onOutOfRange: "OUT_OF_RANGE_POLICY_EARLIEST",
       messageBytesMax: 65_536,
       ...request,
     },
-    { signal },
+    { signal: AbortSignal.any([signal, left.signal]) },
   );
+  try {
+    for await (const message of decode ? decoding(messages, decode, signal) : messages) {
+      if (filter && message.started && !message.started.filtered)
+        throw new RpcError({ code: "unimplemented", message: "this node has no filters" });
+      yield message;
+    }
+  } catch (error) {
+    if (filter && error instanceof RpcError) error.place = placeOf(error, filter);
+    throw error;
+  } finally {
+    left.abort();
+  }
+}
+
+/** @param {RpcError} error @param {string} filter */
+function placeOf({ reason, metadata: { line, column, topic, partition, offset } }, filter) {
+  if (reason === "FILTER_FAILED")
+    return h("p", link("Open this record", ["records", topic], { partition, offset }));
+  if (reason !== "INVALID_FILTER") return undefined;
+  const before = [...(filter.split("\n")[Number(line) - 1] ?? "")];
+  const after = before.splice(Number(column) - 1).join("");
+  const [word] = /^(\w+|.?)/u.exec(after) ?? [""];
+  return h("p.mono.wrap", before.join(""), h("mark", word || "…"), after.slice(word.length));
 }
 
 /**

@@ -13,7 +13,7 @@ import {
   table,
 } from "../../kit.js";
 import { Merge, total } from "./merge.js";
-import { findRanges, readWindows } from "./read.js";
+import { findRanges, readWindows, searches } from "./read.js";
 import { TAIL_ROWS, Tail } from "./tail.js";
 
 /**
@@ -40,7 +40,7 @@ class Page {
     this.source = source;
     this.ranges = ranges;
     /** @type {Merge<Row>} */
-    this.merge = new Merge(ranges, { backward, searches: Boolean(source.match) });
+    this.merge = new Merge(ranges, { backward, searches: searches(source) });
   }
 
   /** @param {AbortSignal} signal @param {() => void} progressed */
@@ -63,8 +63,8 @@ export function pagedResults({ source, label, columns, signal }, start) {
   let page;
   /** @type {Range[][]} */
   const earlier = [];
-  const nothing = source.match
-    ? empty("No match", "Try a shorter text, or another part of the topic.")
+  const nothing = searches(source)
+    ? empty("No match", "Try a wider search, or another part of the topic.")
     : empty("Nothing here", "There are no records at this position.");
   const list = table({
     label,
@@ -77,7 +77,7 @@ export function pagedResults({ source, label, columns, signal }, start) {
     const current = page;
     paint(current);
     // Matches show as they are found. Other pages would only flicker.
-    await current.load(signal, () => source.match && paint(current));
+    await current.load(signal, () => searches(source) && paint(current));
     paint(current);
   });
 
@@ -91,7 +91,7 @@ export function pagedResults({ source, label, columns, signal }, start) {
   function paint(current) {
     const { merge, isDone, searched, ranges } = current;
     const rest = merge.rest();
-    const found = source.match
+    const found = searches(source)
       ? `${format.plural(merge.rows.length, "match", "matches")} · searched ${format.count(searched)} of ${format.plural(total(ranges), "record")}`
       : isDone &&
         `${format.plural(merge.rows.length, "record")}, ${start ? "oldest" : "newest"} first`;
@@ -109,13 +109,13 @@ export function pagedResults({ source, label, columns, signal }, start) {
         found,
       ),
       button("Previous", () => turn(earlier.pop()), { small: true, disabled: !earlier.length }),
-      button(!isDone ? "Stop" : source.match ? "Search further" : "Next", onward, {
+      button(!isDone ? "Stop" : searches(source) ? "Search further" : "Next", onward, {
         small: true,
         disabled: isDone && !rest.length,
       }),
     );
     patch(notes, gapNotice(current.gaps));
-    if (isDone || source.match) list.set(merge.rows);
+    if (isDone || searches(source)) list.set(merge.rows);
   }
 
   return {
@@ -161,7 +161,7 @@ export function liveResults({ source, label, columns, signal }) {
       isPaused ? badge("paused") : badge("following", "ok"),
       h(
         "span.grow.muted",
-        `${format.count(read)} ${source.match ? "searched" : "read"}`,
+        `${format.count(read)} ${searches(source) ? "searched" : "read"}`,
         skipped > 0n && h("b", ` · ${format.count(skipped)} skipped to keep up`),
         rows.length === TAIL_ROWS && ` · the last ${TAIL_ROWS} are shown`,
       ),
@@ -185,7 +185,7 @@ export function liveResults({ source, label, columns, signal }) {
 /** Begins with the newest page, unless finding it takes a search. @param {Options["source"]} source @param {AbortSignal} signal */
 async function startTail(source, signal) {
   const past = new Page(source, await findRanges(source, {}, signal), true);
-  if (!source.match) await past.load(signal, () => {});
+  if (!searches(source)) await past.load(signal, () => {});
   return Object.assign(new Tail(source, past.ranges), { rows: past.merge.rows, gaps: past.gaps });
 }
 

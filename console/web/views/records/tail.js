@@ -3,7 +3,7 @@
 
 import { big, sleep } from "../../kit.js";
 import { newest, PAGE_RECORDS, total } from "./merge.js";
-import { addGap, consume, findRanges, lengthOf, toGap, toRow } from "./read.js";
+import { addGap, consume, findRanges, lengthOf, searches, toGap, toRow } from "./read.js";
 
 export const TAIL_ROWS = 100;
 const RECORDS_PER_SECOND = 1000;
@@ -25,7 +25,7 @@ export class Tail {
   /** @param {import("./read.js").Source} source @param {import("./read.js").Range[]} past */
   constructor(source, past) {
     this.source = source;
-    this.budget = source.match ? SEARCHED_PER_SECOND : RECORDS_PER_SECOND;
+    this.budget = searches(source) ? SEARCHED_PER_SECOND : RECORDS_PER_SECOND;
     this.#positions = new Map(past.map((it) => [it.partition, it.to]));
   }
 
@@ -57,9 +57,14 @@ export class Tail {
       partition,
       start: { offset: String(offset) },
     }));
-    const request = { partitions, follow: true, allPartitions: source.partitions.length === 0 };
+    const request = {
+      partitions,
+      follow: true,
+      allPartitions: source.partitions.length === 0,
+      heartbeatIntervalMs: source.filter ? 1000 : 0,
+    };
     let second = { end: 0, records: 0, length: 0 };
-    for await (const { records: batch, gap } of consume(source, request, signal)) {
+    for await (const { records: batch, gap, heartbeat } of consume(source, request, signal)) {
       const now = performance.now();
       if (now > second.end) second = { end: now + 1000, records: 0, length: 0 };
       if (gap) {
@@ -67,6 +72,7 @@ export class Tail {
         this.#positions.set(gap.partition ?? 0, big(gap.toOffset));
       }
       if (batch) this.#take(batch);
+      if (source.filter) for (const it of heartbeat?.positions ?? []) this.#take(it);
       for (const { record = {} } of batch?.records ?? []) {
         second.records += 1;
         second.length += lengthOf(record);
@@ -86,7 +92,7 @@ export class Tail {
     const found = records.filter((it) => this.source.match?.(it.record ?? {}) ?? true);
     const rows = found.slice(-TAIL_ROWS).map((it) => toRow(this.source, partition, it));
     this.rows = [...rows.reverse(), ...this.rows].slice(0, TAIL_ROWS);
-    this.read += records.length;
+    this.read += Number(big(nextOffset) - (this.#positions.get(partition) ?? 0n));
     this.#positions.set(partition, big(nextOffset));
   }
 }

@@ -34,11 +34,16 @@ const TONES = { "in sync": "ok", behind: "warn", closed: "bad", damaged: "bad", 
 
 /** @param {string} name @param {string} current */
 export function topicTabs(name, current) {
+  const paths = {
+    Details: ["topics", name],
+    Records: ["records", name],
+    Schema: ["topics", name, "schema"],
+  };
   return tabs(
-    Object.entries({ topics: "Details", records: "Records" }).map(([section, label]) => ({
+    Object.entries(paths).map(([label, path]) => ({
       label,
-      href: href([section, name]),
-      current: section === current,
+      href: href(path),
+      current: label === current,
     })),
   );
 }
@@ -105,7 +110,7 @@ export function topicDetail(view, name) {
 
   return page(
     { title: name, subtitle, actions, crumbs: [["Topics", href(["topics"])]] },
-    topicTabs(name, "topics"),
+    topicTabs(name, "Details"),
     live.status,
     body,
   );

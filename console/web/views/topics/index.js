@@ -4,9 +4,11 @@ import { button, may, page } from "../../kit.js";
 import { createTopic } from "./actions.js";
 import { topicDetail } from "./detail.js";
 import { topicList } from "./list.js";
+import { schemaPage } from "./schema.js";
 
 /** @param {View} view */
 export default function (view) {
+  if (view.path[1] === "schema") return schemaPage(view, view.path[0]);
   if (view.path[0]) return topicDetail(view, view.path[0]);
   if (view.query.has("create")) {
     view.setQuery({ create: "" });

@@ -134,10 +134,11 @@ export const sum = (stats, text) =>
   !stats ? "–" : stats.missingPartitionCount ? `≥ ${text}` : text;
 
 /** @param {v1.TopicJson} topic @param {v1.TopicStatsJson} [stats] */
-export function marks({ name, restore }, stats) {
+export function marks({ name, restore, schema }, stats) {
   const missing = stats?.missingPartitionCount ?? 0;
   return [
     isInternal(name) && badge("internal"),
+    schema && badge(`schema v${schema.version}`, "info"),
     restore?.state === "RESTORE_STATE_RESTORING" && badge("restoring", "info"),
     restore?.state === "RESTORE_STATE_HELD" && badge("retention held", "warn"),
     missing > 0 && badge(`${format.plural(missing, "partition")} silent`, "warn"),
