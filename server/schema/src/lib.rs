@@ -1,1 +1,82 @@
 //! Schemas of typed topics: their limits, their evolution, and their values as JSON.
+//!
+//! Everything here is pure and synchronous, and takes input from strangers. Start at [`Schema::load`].
+
+pub mod diff;
+mod error;
+pub mod evolution;
+pub mod json;
+pub mod limits;
+mod load;
+mod reach;
+mod text;
+pub mod wire;
+
+use std::fmt;
+
+use bytes::Bytes;
+use prost_reflect::MessageDescriptor;
+
+pub use error::SchemaError;
+
+/// A message type with the files that it needs. Clones share their memory.
+#[derive(Clone)]
+pub struct Schema {
+    message: MessageDescriptor,
+    descriptor_set: Bytes,
+}
+
+impl Schema {
+    /// Reads the message `message_name` from an encoded `FileDescriptorSet` or buf image, whose files may come in any order.
+    ///
+    /// Kelda supplies the well-known files of `google/protobuf`, so their types always have their true fields.
+    ///
+    /// # Errors
+    /// If the set is malformed, lacks the message or an import, uses editions, or exceeds one of the [`limits`].
+    pub fn load(descriptor_set: &[u8], message_name: &str) -> Result<Self, SchemaError> {
+        load::schema(descriptor_set, message_name)
+    }
+
+    /// The type of the topic's values: the root.
+    pub fn message(&self) -> &MessageDescriptor {
+        &self.message
+    }
+
+    /// The full name of the root, without a leading dot.
+    pub fn message_name(&self) -> &str {
+        self.message.full_name()
+    }
+
+    /// The canonical descriptor set, which loads to the same bytes again.
+    ///
+    /// It has the root's file, the files that extend its messages, and before each file its imports. Options are kept byte for
+    /// byte; comments and services are left out.
+    pub fn descriptor_set(&self) -> &Bytes {
+        &self.descriptor_set
+    }
+
+    /// The root, and then every message that it reaches through fields and extensions, map entries included.
+    pub fn messages(&self) -> Vec<MessageDescriptor> {
+        reach::Reach::of(&self.message).messages
+    }
+
+    /// The types that the root reaches as `.proto` text, with their rules. Each file starts with its name in a comment.
+    pub fn to_proto(&self) -> String {
+        text::print(self)
+    }
+}
+
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        self.message_name() == other.message_name() && self.descriptor_set == other.descriptor_set
+    }
+}
+
+impl Eq for Schema {}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, bytes) = (self.message_name(), self.descriptor_set.len());
+        write!(formatter, "Schema({name}, {bytes} bytes)")
+    }
+}

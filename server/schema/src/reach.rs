@@ -1,0 +1,130 @@
+//! The types that a message reaches, and one view of fields and extensions.
+
+use std::collections::HashSet;
+
+use prost_reflect::{
+    Cardinality, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor,
+    OneofDescriptor, Value,
+};
+
+/// The types that can occur in a value, nearest to the root first.
+pub(crate) struct Reach {
+    pub(crate) messages: Vec<MessageDescriptor>,
+    pub(crate) enums: Vec<EnumDescriptor>,
+    /// Full names of both.
+    pub(crate) names: HashSet<String>,
+}
+
+/// A field or an extension.
+pub(crate) struct Member {
+    pub(crate) full_name: String,
+    pub(crate) number: u32,
+    pub(crate) kind: Kind,
+    pub(crate) cardinality: Cardinality,
+    pub(crate) is_group: bool,
+    pub(crate) is_map: bool,
+    pub(crate) is_extension: bool,
+    pub(crate) json_name: String,
+    pub(crate) default: Value,
+    /// Never the oneof that a compiler makes for `optional`.
+    pub(crate) oneof: Option<OneofDescriptor>,
+}
+
+impl Reach {
+    pub(crate) fn of(root: &MessageDescriptor) -> Self {
+        let (mut messages, mut enums) = (vec![root.clone()], Vec::new());
+        let mut names = HashSet::from([root.full_name().to_owned()]);
+        let mut next = 0;
+        while let Some(message) = messages.get(next).cloned() {
+            next += 1;
+            let extensions = message.extensions().map(|extension| extension.kind());
+            for kind in message.fields().map(|field| field.kind()).chain(extensions) {
+                match kind {
+                    Kind::Message(found) if names.insert(found.full_name().to_owned()) => {
+                        messages.push(found);
+                    }
+                    Kind::Enum(found) if names.insert(found.full_name().to_owned()) => {
+                        enums.push(found);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Self {
+            messages,
+            enums,
+            names,
+        }
+    }
+}
+
+impl Member {
+    /// The fields of `message`, and then the extensions of it.
+    pub(crate) fn all(message: &MessageDescriptor) -> impl Iterator<Item = Self> {
+        let extensions = message.extensions().map(|found| Self::extension(&found));
+        message
+            .fields()
+            .map(|field| Self::field(&field))
+            .chain(extensions)
+    }
+
+    pub(crate) fn field(field: &FieldDescriptor) -> Self {
+        Self {
+            full_name: field.full_name().to_owned(),
+            number: field.number(),
+            kind: field.kind(),
+            cardinality: field.cardinality(),
+            is_group: field.is_group(),
+            is_map: field.is_map(),
+            is_extension: false,
+            json_name: field.json_name().to_owned(),
+            default: field.default_value(),
+            oneof: field
+                .containing_oneof()
+                .filter(|oneof| !oneof.is_synthetic()),
+        }
+    }
+
+    pub(crate) fn extension(extension: &ExtensionDescriptor) -> Self {
+        Self {
+            full_name: extension.full_name().to_owned(),
+            number: extension.number(),
+            kind: extension.kind(),
+            cardinality: extension.cardinality(),
+            is_group: extension.is_group(),
+            is_map: extension.is_map(),
+            is_extension: true,
+            json_name: extension.json_name().to_owned(),
+            default: extension.default_value(),
+            oneof: None,
+        }
+    }
+
+    /// The name within its message, which for an extension is the full name in brackets.
+    pub(crate) fn name(&self) -> &str {
+        if self.is_extension {
+            &self.json_name
+        } else {
+            split(&self.full_name).1
+        }
+    }
+}
+
+/// A scalar type as `.proto` files spell it, or the full name of another type.
+pub(crate) fn type_name(kind: &Kind) -> String {
+    format!("{kind:?}")
+}
+
+/// The scope of a full name, and its last part.
+pub(crate) fn split(full_name: &str) -> (&str, &str) {
+    full_name.rsplit_once('.').unwrap_or(("", full_name))
+}
+
+/// The full name of `name` in `scope`.
+pub(crate) fn join(scope: &str, name: &str) -> String {
+    if scope.is_empty() {
+        name.to_owned()
+    } else {
+        [scope, name].join(".")
+    }
+}
