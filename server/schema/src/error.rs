@@ -90,7 +90,7 @@ fn not_found(name: &str, candidates: &[String]) -> String {
         _ => format!("the schema has no message {name}"),
     };
     match candidates {
-        [] => format!("{problem}; its files declare none"),
+        [] => format!("{problem}; give a full name, with its package"),
         _ => format!(
             "{problem}; give a full name, such as {}",
             excerpt(&candidates.join(", "))
