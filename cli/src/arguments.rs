@@ -26,6 +26,7 @@ use crate::{
         produce::Produce,
         profile::Profile,
         quota::Quotas,
+        schema::Schemas,
         secrets::{Init, Secrets},
         storage::Storage,
         top::Top,
@@ -65,6 +66,11 @@ enum Command {
     /// Create, show, change and delete topics
     #[command(subcommand)]
     Topic(Topic),
+    /// Show, check and change the protobuf schemas of topics
+    ///
+    /// `kelda topic create NAME --proto FILE --message NAME` creates a topic with one.
+    #[command(subcommand)]
+    Schema(Schemas),
     Produce(Produce),
     Consume(Box<Consume>),
     /// Show, reset, change and delete consumer groups
@@ -162,6 +168,7 @@ impl Arguments {
             Command::Context(command) => command.run(&options),
             Command::Serve(command) => command.run(),
             Command::Topic(command) => block_on(command.run(&options)),
+            Command::Schema(command) => block_on(command.run(&options)),
             Command::Produce(command) => block_on(command.run(&options)),
             Command::Consume(command) => block_on(command.run(&options)),
             Command::Group(command) => block_on(command.run(&options)),
@@ -213,6 +220,9 @@ fn typed_options(typed: &ArgMatches) -> Vec<String> {
 
 fn needs_broker(typed: &ArgMatches) -> bool {
     typed.subcommand().is_some_and(|(command, inner)| {
+        if let ("schema", Some(("check", check))) = (command, inner.subcommand()) {
+            return check.contains_id("topic");
+        }
         !matches!(
             (command, inner.subcommand_name()),
             (

@@ -12,12 +12,14 @@ pub(crate) enum Exit {
     Usage = 2,
     /// No broker could be reached, or none answers.
     Unreachable = 3,
-    /// The topic, partition, consumer group, node, backup, token or grant does not exist.
+    /// The topic, partition, schema, consumer group, node, backup, token or grant does not exist.
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
     /// `storage`, `backup` or `cluster recover`: the command has done its work, and has found damage or losses.
     Damaged = 6,
+    /// `schema`: the schema cannot read an earlier version.
+    Incompatible = 7,
     /// The command was interrupted.
     Interrupted = 130,
 }
@@ -29,9 +31,10 @@ Exit codes:
     1  the operation failed
     2  the command line or the configuration is wrong
     3  no broker can be reached, or none answers
-    4  the topic, partition, consumer group, node, backup, token or grant does not exist
+    4  the topic, partition, schema, consumer group, node, backup, token or grant does not exist
     5  not every record was acknowledged
     6  kelda storage, backup or cluster recover has found damaged or lost data
+    7  kelda schema has found breaking changes
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

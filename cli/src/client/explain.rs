@@ -68,11 +68,13 @@ fn exit(error: &Error) -> Exit {
                     ErrorReason::UnknownTopic
                     | ErrorReason::UnknownPartition
                     | ErrorReason::UnknownGroup
+                    | ErrorReason::SchemaNotFound
                     | ErrorReason::UnknownToken
                     | ErrorReason::UnknownNode,
                 ),
             ..
         } => Exit::NotFound,
+        _ if error.reason() == Some(ErrorReason::IncompatibleSchema) => Exit::Incompatible,
         _ => Exit::Failed,
     }
 }

@@ -22,6 +22,7 @@ pub(crate) mod profile;
 pub(crate) mod quota;
 mod reading;
 mod replica;
+pub(crate) mod schema;
 pub(crate) mod secrets;
 pub(crate) mod storage;
 pub(crate) mod top;

@@ -39,6 +39,14 @@ pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     })
 }
 
+/// Reads a filter. A blank one, as from an unset variable, would let every record through.
+pub(crate) fn filter(text: &str) -> Result<String, String> {
+    match text.trim_start_matches('\u{feff}').trim() {
+        "" => Err("the filter is blank".to_owned()),
+        text => Ok(text.to_owned()),
+    }
+}
+
 /// A parser of partition numbers.
 pub(crate) fn partition() -> RangedI64ValueParser<i32> {
     clap::value_parser!(i32).range(0..)

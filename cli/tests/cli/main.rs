@@ -24,3 +24,4 @@ mod terminal;
 mod times;
 mod top;
 mod topics;
+mod typed;

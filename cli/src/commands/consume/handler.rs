@@ -3,35 +3,59 @@
 use std::{
     io::{self, ErrorKind, Write as _},
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use kelda_client::{Job, JobContext, Verdict};
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Form,
+    decoder::{Decoder, Version},
     exec::Exec,
     view::{Delivery, cause_name},
 };
 use crate::{failure::Failure, parse::format::Located};
 
+/// How long a job that should stop still waits for its schema.
+const SCHEMA_WAIT_MAX: Duration = Duration::from_secs(10);
+
 pub(super) struct Handler {
     form: Form,
+    decoder: Decoder,
     pub(super) exec: Option<Exec>,
     /// Why it has stopped the member.
     failure: OnceLock<Failure>,
 }
 
 impl Handler {
-    pub(super) fn new(form: Form, exec: Option<Exec>) -> Self {
+    pub(super) fn new(form: Form, decoder: Decoder, exec: Option<Exec>) -> Self {
         Self {
             form,
+            decoder,
             exec,
             failure: OnceLock::new(),
         }
     }
 
     pub(super) async fn handle(self: Arc<Self>, job: Job, context: JobContext) -> Verdict {
+        let version = Version {
+            topic_id: Some(context.topic_id()),
+            number: context.schema_version(),
+        };
+        let is_stuck = async {
+            context.stopped().await;
+            sleep(SCHEMA_WAIT_MAX).await;
+        };
+        let schema = tokio::select! {
+            // Both only wait and ask.
+            biased;
+            schema = self.decoder.schema(&job.topic, version) => match schema {
+                Ok(schema) => schema,
+                Err(failure) => return self.stop(failure, "cannot get the schema"),
+            },
+            () = is_stuck => return Verdict::nack("no broker has told the schema"),
+        };
         let mut text = Vec::new();
         for delivered in &job.records {
             let located = Located {
@@ -44,7 +68,8 @@ impl Handler {
                 attempt: delivered.attempt,
                 last_cause: context.last_cause(delivered.offset).and_then(cause_name),
             };
-            self.form.write(&located, Some(delivery), &mut text);
+            self.form
+                .write(&located, schema.as_ref(), Some(delivery), &mut text);
         }
         let Some(exec) = &self.exec else {
             return match print(text).await {
@@ -62,9 +87,8 @@ impl Handler {
         self.failure.get().cloned().map_or(Ok(()), Err)
     }
 
-    fn stop(&self, error: io::Error, doing: &str) -> Verdict {
-        self.failure
-            .get_or_init(|| Failure::from(error).context(doing));
+    fn stop(&self, error: impl Into<Failure>, doing: &str) -> Verdict {
+        self.failure.get_or_init(|| error.into().context(doing));
         Verdict::Stop
     }
 }

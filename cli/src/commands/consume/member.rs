@@ -16,7 +16,9 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Consume, Form, attempts::Attempts, exec::Exec, handler::Handler, terms};
+use super::{
+    Consume, Form, attempts::Attempts, decoder::Decoder, exec::Exec, handler::Handler, terms,
+};
 use crate::{
     commands::group::selects,
     failure::{Exit, Failure},
@@ -39,6 +41,7 @@ impl Consume {
         client: &Client,
         group: &str,
         form: Form,
+        decoder: Decoder,
     ) -> Result<(), Failure> {
         if let Some(topic) = &self.topic
             && !self.follow
@@ -46,9 +49,10 @@ impl Consume {
             // A consumer group would wait for a misspelled topic.
             client.topics().get(topic).await?;
         }
-        let hello = self
+        let mut hello = self
             .member
             .hello(self.topic.as_deref(), self.from, &self.queue);
+        hello.filter = self.filter.clone().unwrap_or_default();
         let at_join = terms::check(&client.groups(), &hello, &self.queue).await?;
         let topics = hello.topics.clone();
         let prints = self.member.exec.is_none();
@@ -73,7 +77,7 @@ impl Consume {
         let exec = exec
             .transpose()
             .map_err(|error| Failure::from(error).context("cannot run the command"))?;
-        let handler = Arc::new(Handler::new(form, exec));
+        let handler = Arc::new(Handler::new(form, decoder, exec));
         let mut member = client
             .member(hello, self.member.member_options(self.max))
             // Commands have their own limit, and a reader may stand still for as long as it likes.

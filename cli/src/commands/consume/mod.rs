@@ -1,7 +1,9 @@
 //! `kelda consume`: records of a topic to standard output, alone or as a member of a consumer group.
 
 mod attempts;
+pub(super) mod decoder;
 mod exec;
+mod form;
 mod group;
 mod handler;
 mod member;
@@ -23,10 +25,19 @@ use kelda_client::{Consumer, Event};
 use kelda_proto::v1::{ConsumeRequest, OutOfRangePolicy, PartitionStart, StartPosition};
 use tokio::time::timeout;
 
-use self::{group::GroupOptions, writer::Writer};
+use self::{
+    decoder::{Decoder, Version},
+    form::Form,
+    group::GroupOptions,
+    writer::Writer,
+};
 use crate::{
     client::ClientOptions,
-    commands::{group::QueueOptions, options::partition, quota::note_throttled},
+    commands::{
+        group::QueueOptions,
+        options::{filter, partition},
+        quota::note_throttled,
+    },
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
     output::{Output, OutputOption, closed_stdout, write_stderr},
@@ -34,7 +45,6 @@ use crate::{
         format::{Format, Located},
         start::start,
     },
-    printable::{make_printable, printable_json},
 };
 
 /// Read records of a topic; by default, all that it holds
@@ -43,6 +53,9 @@ use crate::{
 /// [{key, value}]. A key or value that is not valid UTF-8 is null, and key_base64 or value_base64 has its bytes.
 /// deliver_at_ms and ttl_ms are there if the record has them. With --group, it also has attempt, and last_cause: null, nacked,
 /// lease_expired, member_lost, released or redriven.
+///
+/// On a topic with a schema, values are shown as ProtoJSON: with -o json, value is that object. A value that does not fit the schema
+/// is shown as it is stored, with a note, or in value_base64 with value_error.
 ///
 /// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
 /// the consumer group has no lag in its topics. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
@@ -64,6 +77,15 @@ pub(crate) struct Consume {
     /// Wait for new records at the end instead of stopping
     #[arg(long, short)]
     follow: bool,
+    /// Read only the records for which this CEL expression is true, such as 'value.total > 100 && headers["region"] == "eu"'
+    ///
+    /// It sees key, headers, timestamp, partition, offset and value: the message of a typed topic, otherwise JSON. With --group, it is
+    /// a setting of the consumer group, which only `kelda group alter` changes later.
+    #[arg(long, value_name = "EXPRESSION", value_parser = filter)]
+    filter: Option<String>,
+    /// Show values as they are stored, although the topic has a schema
+    #[arg(long)]
+    raw: bool,
     /// Format of each record: %k key, %v or %s value, %o offset, %p partition, %t topic, %h headers, %T timestamp in ms,
     /// %K and %V length of key and value, %% percent sign; escapes: \n \r \t \0 \\ \xNN [default: %v\n]
     #[arg(long, value_name = "FORMAT", value_parser = Format::parse)]
@@ -96,12 +118,6 @@ enum OutOfRange {
     Latest,
 }
 
-/// How a record is written.
-enum Form {
-    Text(Format),
-    Json { for_terminal: bool },
-}
-
 impl Consume {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let form = self.form()?;
@@ -117,15 +133,16 @@ impl Consume {
         } else {
             options.connect().await?
         };
+        let decoder = Decoder::new(&client, self.raw).patient(self.follow);
         if let Some(group) = &self.member.group {
-            return Box::pin(self.run_member(&client, group, form)).await;
+            return Box::pin(self.run_member(&client, group, form, decoder)).await;
         }
         let mut consumer = client.consume(self.request()).await?;
         let mut writer = Writer::new();
         let interrupted = interrupt::listen()?;
         let copied = tokio::select! {
             // Cancelled at any point: what has been gathered is whole records, and is flushed below.
-            copied = self.copy(&form, &mut consumer, &mut writer) => copied,
+            copied = self.copy(&form, &decoder, &mut consumer, &mut writer) => copied,
             // Like `head`, which has what it wanted.
             () = closed_stdout() => return Ok(()),
             Ok(()) = interrupted => {
@@ -148,7 +165,10 @@ impl Consume {
             (Output::Json, None) => Ok(Form::Json { for_terminal }),
             (Output::Text, format) => {
                 let format = format.clone().unwrap_or_default();
-                Ok(Form::Text(format.for_terminal(for_terminal)))
+                Ok(Form::Text {
+                    format: format.for_terminal(for_terminal),
+                    undecoded: 0.into(),
+                })
             }
         }
     }
@@ -172,6 +192,7 @@ impl Consume {
             on_out_of_range: policy.into(),
             skip_damaged: self.skip_damaged,
             topic_id: self.topic_id,
+            filter: self.filter.clone().unwrap_or_default(),
             ..Default::default()
         }
     }
@@ -180,9 +201,11 @@ impl Consume {
     async fn copy(
         &self,
         form: &Form,
+        decoder: &Decoder,
         consumer: &mut Consumer,
         writer: &mut Writer,
     ) -> Result<(), Failure> {
+        let topic = self.topic.as_deref().unwrap_or_default();
         let mut left = self.max.unwrap_or(u64::MAX);
         while left > 0 && !writer.is_closed() {
             let throttled_before = consumer.throttled();
@@ -196,17 +219,22 @@ impl Consume {
                 Event::Records {
                     partition, records, ..
                 } => {
+                    let version = Version {
+                        topic_id: None,
+                        number: consumer.schema_version(),
+                    };
+                    let schema = decoder.schema(topic, version).await?;
                     for consumed in records
                         .iter()
                         .take(usize::try_from(left).unwrap_or(usize::MAX))
                     {
                         let located = Located {
-                            topic: self.topic.as_deref().unwrap_or_default(),
+                            topic,
                             partition,
                             offset: consumed.offset,
                             record: &consumed.record,
                         };
-                        form.write(&located, None, writer.buffer());
+                        form.write(&located, schema.as_ref(), None, writer.buffer());
                         writer.step().await?;
                     }
                     left = left.saturating_sub(records.len() as u64);
@@ -229,21 +257,6 @@ impl Consume {
             }
         }
         Ok(())
-    }
-}
-
-impl Form {
-    fn write(&self, located: &Located<'_>, delivery: Option<view::Delivery>, out: &mut Vec<u8>) {
-        match self {
-            Self::Text(format) => format.write(located, out),
-            Self::Json { for_terminal } => {
-                let start = out.len();
-                view::write(located, delivery, out);
-                if *for_terminal {
-                    make_printable(out, start, printable_json);
-                }
-            }
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Records as JSON, one object a line.
 
+use kelda_rest::record::Decoded;
 pub(crate) use kelda_rest::record::{Content, cause_name};
 use serde::Serialize;
 
@@ -25,12 +26,17 @@ pub(crate) struct Delivery {
 }
 
 /// Appends the record as one line of JSON.
-pub(crate) fn write(located: &Located<'_>, delivery: Option<Delivery>, out: &mut Vec<u8>) {
+pub(crate) fn write(
+    located: &Located<'_>,
+    decoded: Option<&Decoded>,
+    delivery: Option<Delivery>,
+    out: &mut Vec<u8>,
+) {
     let record = Record {
         topic: located.topic,
         partition: located.partition,
         offset: located.offset,
-        content: located.record.into(),
+        content: Content::from(located.record).decoded(decoded),
         delivery,
     };
     serde_json::to_writer(&mut *out, &record).expect("a Vec takes all bytes and every key is text");
@@ -56,6 +62,7 @@ mod tests {
                 offset: 7,
                 record,
             },
+            None,
             None,
             &mut out,
         );

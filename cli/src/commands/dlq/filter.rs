@@ -36,6 +36,7 @@ enum Reason {
     MemberLost,
     Rejected,
     Retention,
+    FilterFailed,
 }
 
 impl From<Filter> for DeadLetterFilter {
@@ -47,6 +48,7 @@ impl From<Filter> for DeadLetterFilter {
             Some(Reason::MemberLost) => DeadLetterReason::MemberLost,
             Some(Reason::Rejected) => DeadLetterReason::Rejected,
             Some(Reason::Retention) => DeadLetterReason::Retention,
+            Some(Reason::FilterFailed) => DeadLetterReason::FilterFailed,
         };
         Self {
             reason: reason.into(),

@@ -29,7 +29,7 @@ impl DeadLetters {
         let groups = client.groups();
         match self {
             Self::List(command) => command.run(&groups).await,
-            Self::Peek(command) => command.run(&groups).await,
+            Self::Peek(command) => command.run(&client).await,
             Self::Retry(command) => command.run(&groups).await,
             Self::Redrive(command) => command.run(&groups).await,
             Self::Purge(command) => command.run(&client).await,

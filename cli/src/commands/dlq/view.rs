@@ -1,6 +1,7 @@
 //! How dead letters are shown.
 
 use kelda_proto::v1::DeadLetter;
+use kelda_rest::record::Decoded;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 
@@ -45,7 +46,7 @@ pub(super) fn table(letters: &[DeadLetter]) -> String {
 }
 
 /// One dead letter with its whole record.
-pub(super) fn description(letter: &DeadLetter) -> String {
+pub(super) fn description(letter: &DeadLetter, decoded: Option<&Decoded>) -> String {
     let record = letter.record.clone().unwrap_or_default();
     let mut facts = vec![
         ("offset", letter.offset.to_string()),
@@ -61,7 +62,12 @@ pub(super) fn description(letter: &DeadLetter) -> String {
         let value = String::from_utf8_lossy(&header.value);
         facts.push(("header", format!("{}={value}", header.key)));
     }
-    facts.push(("value", text(record.value.as_deref())));
+    let stored = ("value", text(record.value.as_deref()));
+    match decoded {
+        None => facts.push(stored),
+        Some(Ok(json)) => facts.push(("value", json.get().to_owned())),
+        Some(Err(cause)) => facts.extend([stored, ("value error", cause.clone())]),
+    }
     pairs(&facts)
 }
 

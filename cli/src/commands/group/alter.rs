@@ -11,6 +11,7 @@ use kelda_proto::{
 
 use super::{QueueOptions, topic_exists};
 use crate::{
+    commands::options::filter,
     failure::{Exit, Failure},
     output::OutputOption,
 };
@@ -35,6 +36,12 @@ pub(crate) struct Alter {
     /// Drop and count damaged records that no replica has, instead of waiting for them; --skip-damaged=false ends this
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     skip_damaged: Option<bool>,
+    /// From now on, deliver only the records for which this CEL expression is true; see `kelda consume --help`
+    #[arg(long, value_name = "EXPRESSION", value_parser = filter)]
+    filter: Option<String>,
+    /// Remove the filter; records that it has passed over come again only after `kelda group reset`
+    #[arg(long, conflicts_with = "filter")]
+    no_filter: bool,
     #[command(flatten)]
     output: OutputOption,
     #[command(flatten)]
@@ -53,8 +60,13 @@ impl Alter {
             config: self.queue.config(),
             paused: None,
             skip_damaged: self.skip_damaged,
+            filter: self.filter.or(self.no_filter.then(String::new)),
         };
-        if request.topics.is_none() && request.config.is_none() && request.skip_damaged.is_none() {
+        if request.topics.is_none()
+            && request.config.is_none()
+            && request.skip_damaged.is_none()
+            && request.filter.is_none()
+        {
             let message = "nothing to change: see kelda group alter --help";
             return Err(Failure::new(Exit::Usage, message));
         }

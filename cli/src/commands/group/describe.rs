@@ -13,7 +13,7 @@ use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOpt
 /// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records,
 /// lost_records, log_start_offset, topic_id}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
 /// dropped, redeliveries_nacked, redeliveries_lease_expired, redeliveries_member_lost, redeliveries_released,
-/// redeliveries_redriven, damaged}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged}}],
+/// redeliveries_redriven, damaged, filtered}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged}}],
 /// coordinator_partition, coordinator_id. The state is active, disconnected or stalled.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {

@@ -13,7 +13,7 @@ use crate::{
 ///
 /// JSON: an array of objects with name, mode (log, queue or queue_by_key), topics {names, prefix}, config {lease_ms,
 /// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes,
-/// skip_damaged.
+/// skip_damaged, filter.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// List only consumer groups whose name starts with this

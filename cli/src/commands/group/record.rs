@@ -15,7 +15,7 @@ use crate::{
 ///
 /// JSON: group, topic, partition, offset, state, attempts, last_cause, member_id, until_time_ms, isolated, dead_letter (as in
 /// `kelda dlq list`). Values that do not apply are null. The state is pending, scheduled, blocked, ready, leased, delayed, done,
-/// dead_letter, expired, cancelled, lost, dropped, damaged or passed.
+/// dead_letter, expired, cancelled, lost, dropped, damaged, filtered or passed.
 #[derive(Debug, Args)]
 pub(crate) struct Record {
     /// Name of the consumer group
@@ -122,6 +122,7 @@ fn meaning(state: RecordState) -> &'static str {
         RecordState::Lost => "the log deleted it before it was processed",
         RecordState::Damaged => "no replica could read it, and the consumer group skipped it",
         RecordState::Dropped => "a reset passed over it",
+        RecordState::Filtered => "it does not match the filter of the consumer group",
         RecordState::Passed => {
             "the consumer group started after it, or no longer knows how it ended"
         }

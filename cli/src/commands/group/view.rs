@@ -69,6 +69,10 @@ pub(super) fn description(
         facts.push(("skip damaged", group.skip_damaged.to_string()));
         facts.push(("total damaged", counts.damaged.to_string()));
     }
+    if !group.filter.is_empty() || counts.filtered > 0 {
+        facts.push(("filter", or_dash(&group.filter)));
+        facts.push(("total filtered", counts.filtered.to_string()));
+    }
     if group.mode() != GroupMode::Log {
         facts.push(("redelivered after", causes(&counts)));
     }

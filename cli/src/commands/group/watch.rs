@@ -100,6 +100,9 @@ impl Line {
                 counted(self.counts.dead_letters, "dead letter"),
             ]);
         }
+        if self.counts.filtered > 0 {
+            parts.push(format!("{} filtered", self.counts.filtered));
+        }
         if self.counts.skipped > 0 {
             parts.push(format!("{} lost", self.counts.skipped));
         }

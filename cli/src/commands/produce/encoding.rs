@@ -5,7 +5,7 @@ use std::io::{self, Cursor, ErrorKind, Read};
 /// The byte order mark, as UTF-8 has it.
 pub(super) const BOM: &[u8] = "\u{feff}".as_bytes();
 /// Most bytes that are looked at.
-const HEAD_BYTES: usize = 4096;
+pub(super) const HEAD_BYTES: usize = 4096;
 
 /// How text is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,10 +4,7 @@ use std::{cell::Cell, fs::File, io, path::Path, thread};
 
 use tokio::sync::mpsc;
 
-use super::{
-    format::{Entry, Error, Format, Records},
-    record::Template,
-};
+use super::format::{Entry, Error, Reading, Records};
 use crate::failure::Failure;
 
 /// Blocks of records that may wait to be sent; each is of one read.
@@ -57,10 +54,10 @@ impl Input {
 
     /// Starts to read. The thread ends with the input, on an error, or when nobody takes its blocks; it may stay
     /// behind waiting for input, which does not keep the process.
-    pub(super) fn read(self, format: Format, template: Template) -> Blocks {
+    pub(super) fn read(self, reading: Reading) -> Blocks {
         let (sender, blocks) = mpsc::channel(BLOCKS);
         thread::spawn(move || {
-            if let Err(error) = self.send(format, template, &sender) {
+            if let Err(error) = self.send(reading, &sender) {
                 // If nobody listens any more, nobody misses the error.
                 let _ = sender.blocking_send(Err(error));
             }
@@ -70,13 +67,24 @@ impl Input {
 
     fn send(
         self,
-        format: Format,
-        template: Template,
+        reading: Reading,
         sender: &mpsc::Sender<Result<Block, Error>>,
     ) -> Result<(), Error> {
         let bytes = &Cell::new(0);
-        let source = self.source;
-        let mut records = Records::open(Counted { source, bytes }, format, template)?;
+        let source = Counted {
+            source: self.source,
+            bytes,
+        };
+        if reading.is_one_value() {
+            let entries = Vec::from_iter(reading.one_value(source)?);
+            let read_bytes = bytes.get();
+            let _ = sender.blocking_send(Ok(Block {
+                entries,
+                read_bytes,
+            }));
+            return Ok(());
+        }
+        let mut records = Records::open(source, reading)?;
         loop {
             let mut entries = Vec::new();
             let has_more = records.read(&mut entries);

@@ -6,7 +6,13 @@ use kelda_proto::{
     limits::RECORD_BYTES_MAX,
     v1::{Header, LogRecord},
 };
-use serde::{Deserialize, Deserializer, de::IgnoredAny};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use serde_json::value::RawValue;
+
+use super::encoder::Value;
 
 /// Longest line. JSON writes a control character as six bytes, and the names of the fields take some more.
 pub(super) const LINE_BYTES_MAX: usize = 8 * RECORD_BYTES_MAX;
@@ -36,8 +42,8 @@ pub(super) enum Error {
 
 /// Unknown fields are refused: a misspelt one would be lost, and any other JSON would pass as a record.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line {
+#[serde(deny_unknown_fields, bound = "V: DeserializeOwned")]
+struct Line<V> {
     #[serde(rename = "topic")]
     _topic: Option<IgnoredAny>,
     #[serde(rename = "offset")]
@@ -49,6 +55,8 @@ struct Line {
     /// A read over HTTP adds it.
     #[serde(rename = "position")]
     _position: Option<IgnoredAny>,
+    #[serde(rename = "value_error")]
+    _value_error: Option<IgnoredAny>,
     partition: Option<u32>,
     timestamp_ms: Option<i64>,
     deliver_at_ms: Option<i64>,
@@ -57,7 +65,7 @@ struct Line {
     key_base64: Option<String>,
     /// Only a null that is written out makes a tombstone.
     #[serde(default, deserialize_with = "present")]
-    value: Option<Option<String>>,
+    value: Option<Option<V>>,
     value_base64: Option<String>,
     headers: Option<Vec<LineHeader>>,
 }
@@ -70,13 +78,58 @@ struct LineHeader {
     value_base64: Option<String>,
 }
 
+/// A line of a read over HTTP that has no record.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Position {
+    #[serde(rename = "position")]
+    _position: String,
+}
+
+/// Whether the line is blank, or has only a position.
+pub(super) fn is_without_record(line: &[u8]) -> bool {
+    let is_position =
+        || line.starts_with(b"{\"position\"") && serde_json::from_slice::<Position>(line).is_ok();
+    line.trim_ascii().is_empty() || is_position()
+}
+
 /// Returns the record of a line, and the partition that it was read from, if the line names one.
 pub(super) fn read(line: &[u8]) -> Result<(LogRecord, Option<u32>), Error> {
+    read_with(line, |value: String| Ok(value))
+}
+
+/// As [`read`] for a typed topic, with the value beside the record. Unless the JSON of its type may be a string, a string has the
+/// stored bytes, as from `consume --raw`, or the JSON that a topic without a schema held.
+pub(super) fn read_typed(
+    line: &[u8],
+    may_be_string: bool,
+) -> Result<(LogRecord, Option<u32>, Option<Value>), Error> {
+    let mut is_json = false;
+    let (mut record, partition) = read_with(line, |value: Box<RawValue>| {
+        if may_be_string || !value.get().starts_with('"') {
+            is_json = true;
+            return Ok(value.get().to_owned());
+        }
+        let text: String = serde_json::from_str(value.get()).map_err(|it| malformed(&it))?;
+        is_json = text.starts_with('{');
+        Ok(text)
+    })?;
+    let value = record
+        .value
+        .take()
+        .map(if is_json { Value::Json } else { Value::Binary });
+    Ok((record, partition, value))
+}
+
+fn read_with<V: DeserializeOwned>(
+    line: &[u8],
+    to_text: impl FnOnce(V) -> Result<String, Error>,
+) -> Result<(LogRecord, Option<u32>), Error> {
     // The parser would also take an array, as the fields in their order.
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err(Error::NoObject);
     }
-    let line: Line = serde_json::from_slice(line).map_err(|error| malformed(&error))?;
+    let line: Line<V> = serde_json::from_slice(line).map_err(|error| malformed(&error))?;
     if line.value.is_none() && line.value_base64.is_none() {
         return Err(Error::NoValue);
     }
@@ -89,7 +142,11 @@ pub(super) fn read(line: &[u8]) -> Result<(LogRecord, Option<u32>), Error> {
     });
     let record = LogRecord {
         key: bytes("key", line.key, line.key_base64)?,
-        value: bytes("value", line.value.flatten(), line.value_base64)?,
+        value: bytes(
+            "value",
+            line.value.flatten().map(to_text).transpose()?,
+            line.value_base64,
+        )?,
         headers: headers.collect::<Result<_, _>>()?,
         timestamp_ms: line.timestamp_ms,
         deliver_at_ms: line.deliver_at_ms,
@@ -98,7 +155,9 @@ pub(super) fn read(line: &[u8]) -> Result<(LogRecord, Option<u32>), Error> {
     Ok((record, line.partition))
 }
 
-fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>, D::Error> {
+fn present<'de, D: Deserializer<'de>, V: DeserializeOwned>(
+    from: D,
+) -> Result<Option<Option<V>>, D::Error> {
     Option::deserialize(from).map(Some)
 }
 

@@ -1,5 +1,7 @@
 //! `kelda produce`: lines to records of a topic.
 
+mod documents;
+mod encoder;
 mod encoding;
 mod format;
 mod input;
@@ -23,8 +25,10 @@ use kelda_proto::{
 };
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::text::to_utf8;
 use self::{
-    format::Format,
+    encoder::Encoder,
+    format::{Format, Reading},
     input::Input,
     progress::Progress,
     record::Template,
@@ -52,6 +56,8 @@ use crate::{
 /// error, or with -o json to standard output: topic, sent, acknowledged, failed (not written, or not known to be
 /// written), seconds, bytes (of keys and values sent), throttled_seconds (only if a quota slowed it), error.
 ///
+/// On a topic with a schema, each value is a message in ProtoJSON. It may span lines, and an array has one record per element.
+///
 /// With --input-format json each line is a whole record, as `kelda consume -o json` writes it. Then --key, --delay,
 /// --deliver-at and --ttl apply to the records that have no key or no such time, and --header adds to their headers.
 #[derive(Debug, Args)]
@@ -64,6 +70,9 @@ pub(crate) struct Produce {
     /// How to read the input
     #[arg(long, short, value_enum, default_value_t = Format::Bytes, value_name = "FORMAT")]
     input_format: Format,
+    /// Values are binary, not ProtoJSON: the whole input is one value, unless --input-format is json
+    #[arg(long, conflicts_with = "key_separator")]
+    raw: bool,
     /// Key of every record
     #[arg(long, short, value_name = "KEY")]
     key: Option<String>,
@@ -123,6 +132,16 @@ impl Produce {
         let producer = client
             .producer(&self.topic, self.producer_options())
             .await?;
+        let encoder = match producer.schema_version() {
+            0 => None,
+            _ => Some(Encoder::new(client.clone(), self.topic.clone()).await?),
+        };
+        let reading = Reading {
+            format: self.input_format,
+            is_raw: self.raw,
+            template: self.template(),
+            encoder,
+        };
         let mut progress = Progress::new(input.bytes);
         let mut counts = Counts::start();
         let mut interrupted = interrupt::listen()?;
@@ -130,7 +149,7 @@ impl Produce {
         let stop = tokio::select! {
             // Cancelled only to end: what was posted is counted by the producer, the rest was never sent.
             stop = send(
-                input.read(self.input_format, self.template()),
+                input.read(reading),
                 &producer,
                 &mut counts,
                 &mut progress,
@@ -165,6 +184,8 @@ impl Produce {
             "--key-separator and --input-format json cannot be combined: a line of JSON has its key in \"key\""
         } else if !is_json && self.keep_partitions {
             "--keep-partitions needs --input-format json: other lines name no partition"
+        } else if self.raw && self.input_format == Format::Text {
+            "--raw and --input-format text cannot be combined: a binary value is no text"
         } else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::encoding::{BOM, ByteOrder, Encoding};
+use super::encoding::{BOM, ByteOrder, Encoding, HEAD_BYTES};
 
 /// Bytes to ask the source for at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -101,6 +101,15 @@ impl<R: Read> Read for Text<R> {
         }
         self.converted.read(buffer)
     }
+}
+
+/// A whole file as [`Text`] reads it, without its byte order mark. Invalid bytes stay invalid.
+pub(crate) fn to_utf8(saved: &[u8]) -> Vec<u8> {
+    let encoding = Encoding::of(&saved[..saved.len().min(HEAD_BYTES)]);
+    let mut text = Vec::new();
+    let read = Text::new(saved, encoding).read_to_end(&mut text);
+    read.expect("a slice can be read");
+    text.strip_prefix(BOM).unwrap_or(&text).to_vec()
 }
 
 /// A line of [`Text`], if it is valid, without its byte order mark: files that were joined have one in the middle, too.

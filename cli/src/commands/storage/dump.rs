@@ -154,7 +154,7 @@ impl Dump {
                 record,
             };
             match self.output {
-                Output::Json => consume::view::write(&located, None, &mut out),
+                Output::Json => consume::view::write(&located, None, None, &mut out),
                 Output::Text => format.write(&located, &mut out),
             }
             self.max = self.max.map(|left| left - 1);

@@ -4,7 +4,12 @@ use clap::Args;
 use kelda_proto::v1::{CreateTopicRequest, ErrorReason};
 
 use super::{config::ConfigOptions, view};
-use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
+use crate::{
+    client::ClientOptions,
+    commands::schema::{Source, ValidationOptions, to_wire},
+    failure::Failure,
+    output::{OutputOption, write_stderr},
+};
 
 /// Create a topic
 ///
@@ -26,10 +31,20 @@ pub(crate) struct Create {
     if_not_exists: bool,
     #[command(flatten)]
     output: OutputOption,
+    #[command(flatten, next_help_heading = "Schema of the values")]
+    source: Source,
+    #[command(flatten)]
+    validation: ValidationOptions,
 }
 
 impl Create {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let (schema, schema_config) = (self.source.load(None)?, self.validation.config());
+        if schema.is_none() && schema_config.is_some() {
+            return Err(Failure::usage(
+                "validation needs a schema: give --proto or --descriptor-set",
+            ));
+        }
         let client = options.connect().await?;
         let request = CreateTopicRequest {
             name: self.name.clone(),
@@ -37,12 +52,19 @@ impl Create {
             replication_factor: self.replication_factor.unwrap_or(0),
             config: Some(self.config.config()),
             validate_only: false,
+            schema: schema.as_ref().map(to_wire),
+            schema_config,
         };
         let (topic, verb) = match client.topics().create(request).await {
             Ok(topic) => (topic, "created"),
             Err(error)
                 if self.if_not_exists && error.reason() == Some(ErrorReason::TopicExists) =>
             {
+                if schema.is_some() {
+                    write_stderr(
+                        "note: the schema is not applied to a topic that exists: use kelda schema update",
+                    );
+                }
                 (client.topics().get(&self.name).await?, "already exists:")
             }
             Err(error) => return Err(error.into()),

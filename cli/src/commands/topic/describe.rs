@@ -1,10 +1,17 @@
 //! `kelda topic describe`.
 
 use clap::Args;
+use kelda_client::Client;
+use kelda_proto::v1::{GetSchemaRequest, Topic, ValidationStats};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::view;
 use crate::{
-    client::ClientOptions, commands::node_names::NodeNames, failure::Failure, output::OutputOption,
+    client::ClientOptions,
+    commands::{node_names::NodeNames, schema::view::stats_json},
+    failure::Failure,
+    output::{OutputOption, write_stderr},
 };
 
 /// Show a topic's configuration and partitions
@@ -13,7 +20,8 @@ use crate::{
 /// batch_bytes_max, keep_until_settled} with -1 for no limit, create_time, partitions [{partition, leader_id, replicas
 /// [{node_id, state, behind_bytes, behind_ms}], log_start_offset, end_offset, size_bytes}]. Unknown values are null. The
 /// state is in_sync, behind, closed, damaged, silent or unspecified. For a topic from a backup, restore_state is restoring,
-/// held or released.
+/// held or released. A typed topic has schema {version, message_name, validation, allow_unknown_fields}, and here also
+/// validation_stats {checked_records, counted_records, refused_records, last_violation {field, rule, cause, time_ms}, incomplete}.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the topic
@@ -22,13 +30,44 @@ pub(crate) struct Describe {
     output: OutputOption,
 }
 
+#[derive(Serialize)]
+struct Described<'a> {
+    #[serde(flatten)]
+    topic: &'a Topic,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    validation_stats: Option<Value>,
+}
+
 impl Describe {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = options.connect().await?;
         let topic = client.topics().get(&self.name).await?;
         let names = NodeNames::for_output(&client, self.output.output).await;
-        self.output
-            .output
-            .print(&topic, |it| view::description(it, &names))
+        let stats = validation_stats(&client, &topic).await;
+        let described = Described {
+            topic: &topic,
+            validation_stats: stats.as_ref().map(stats_json),
+        };
+        self.output.output.print(&described, |_| {
+            view::description(&topic, stats.as_ref(), &names)
+        })
     }
+}
+
+/// The partitions are worth showing without them, above all during an outage.
+async fn validation_stats(client: &Client, topic: &Topic) -> Option<ValidationStats> {
+    topic.schema.as_ref()?;
+    let request = GetSchemaRequest {
+        topic: topic.name.clone(),
+        topic_id: Some(topic.id),
+        with_stats: true,
+        ..Default::default()
+    };
+    let fetched = client.schemas().get(request).await;
+    let note = |error| {
+        write_stderr(&format!(
+            "note: the counts of validation are unknown: {error}"
+        ));
+    };
+    fetched.map_err(note).ok()?.stats
 }

@@ -2,11 +2,11 @@
 
 use kelda_proto::{
     GROUPS_TOPIC,
-    v1::{PartitionInfo, RestoreState, Topic, TopicConfig},
+    v1::{PartitionInfo, RestoreState, Topic, TopicConfig, ValidationStats},
 };
 
 use crate::{
-    commands::{node_names::NodeNames, replica::trouble},
+    commands::{node_names::NodeNames, replica::trouble, schema},
     output::{Table, counted, pairs},
     parse::{duration, size},
     printable::printable,
@@ -14,16 +14,22 @@ use crate::{
 
 /// A topic in one sentence after a verb: `created topic orders (3 partitions, replication factor 1)`.
 pub(super) fn sentence(topic: &Topic, verb: &str) -> String {
+    let typed = topic.schema.as_ref().map(schema::view::name);
     format!(
-        "{verb} topic {} ({}, replication factor {})",
+        "{verb} topic {} ({}, replication factor {}){}",
         printable(&topic.name),
         counted(topic.partition_count, "partition"),
-        topic.replication_factor
+        topic.replication_factor,
+        typed.map(|it| format!(" of {it}")).unwrap_or_default()
     )
 }
 
 /// Everything that is known about a topic.
-pub(super) fn description(topic: &Topic, names: &NodeNames) -> String {
+pub(super) fn description(
+    topic: &Topic,
+    stats: Option<&ValidationStats>,
+    names: &NodeNames,
+) -> String {
     let config = config(topic);
     let mut facts = vec![
         ("topic", topic.name.clone()),
@@ -50,6 +56,12 @@ pub(super) fn description(topic: &Topic, names: &NodeNames) -> String {
         ),
     ];
     facts.extend(restore(topic).map(|it| ("restore", it)));
+    facts.extend(
+        topic
+            .schema
+            .iter()
+            .flat_map(|it| schema::view::facts(it, stats)),
+    );
     let mut text = pairs(&facts);
     let mut table = Table::new([
         "PARTITION",
@@ -211,6 +223,7 @@ mod tests {
                 size_bytes: Some(2048),
             }],
             restore: None,
+            schema: None,
         }
     }
 
@@ -221,7 +234,7 @@ mod tests {
             name: name.to_owned(),
             ..Node::default()
         });
-        let text = description(&topic(), &NodeNames::of(&nodes));
+        let text = description(&topic(), None, &NodeNames::of(&nodes));
         assert!(text.contains("retention:           7d\n"), "{text}");
         assert!(text.contains("retention bytes:     unlimited\n"), "{text}");
         assert!(

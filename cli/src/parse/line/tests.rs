@@ -80,9 +80,10 @@ fn a_refusal_names_the_flag_and_the_cause() {
 /// A new name for a value would otherwise make a flag that takes spaces and carriage returns literally.
 #[test]
 fn every_flag_but_those_for_users_text_ignores_the_surroundings_of_its_value() {
-    const TEXTS: [&str; 6] = [
+    const TEXTS: [&str; 7] = [
         "COMMAND",
         "DIRECTORY",
+        "EXPRESSION",
         "FORMAT",
         "KEY",
         "NAME=VALUE",

@@ -33,6 +33,7 @@ pub(super) fn run(binary: &Binary) -> Lines {
         group(&mut session);
         quotas(&mut session);
         backups(&mut session);
+        schemas(&mut session);
     }
     tools(&mut session);
     pages(&mut session);
@@ -84,6 +85,24 @@ fn backups(session: &mut Session<'_>) {
         let ended = session.spawn(&line, b"").wait();
         session.note(step, &ended);
     }
+}
+
+fn schemas(session: &mut Session<'_>) {
+    let first = b"message M { optional int32 a = 1; }";
+    let second = b"message M { optional int32 a = 1; optional int32 b = 2; }";
+    session.feed("topic create typed --proto - --message M -o json", first);
+    session.feed("schema update typed --proto - -o json", second);
+    session.feed("schema check typed --proto - -o json", first);
+    session.feed("produce typed", br#"{"a":1}"#);
+    session.steps(
+        "consume typed --filter value.a>0 -o json
+        topic describe typed -o json
+        schema list -o json
+        schema list typed -o json
+        schema show typed -o json
+        schema diff typed -o json
+        schema delete typed -o json",
+    );
 }
 
 fn failures(session: &mut Session<'_>) {

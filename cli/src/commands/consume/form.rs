@@ -1,0 +1,76 @@
+//! How a record is written.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use kelda_proto::v1::LogRecord;
+use kelda_schema::Schema;
+
+use super::{
+    decoder::decode,
+    view::{self, Delivery},
+};
+use crate::{
+    output::write_stderr,
+    parse::format::{Format, Located},
+    printable::{make_printable, printable_json},
+};
+
+/// Most values that are named because they are no messages.
+const NOTES_MAX: u64 = 10;
+
+pub(super) enum Form {
+    Text {
+        format: Format,
+        undecoded: AtomicU64,
+    },
+    Json {
+        for_terminal: bool,
+    },
+}
+
+impl Form {
+    /// With a schema, the value is written as ProtoJSON.
+    pub(super) fn write(
+        &self,
+        located: &Located<'_>,
+        schema: Option<&Schema>,
+        delivery: Option<Delivery>,
+        out: &mut Vec<u8>,
+    ) {
+        match (self, decode(schema, located.record)) {
+            (Self::Text { format, .. }, None) => format.write(located, out),
+            (Self::Text { format, .. }, Some(Ok(json))) => {
+                let record = &LogRecord {
+                    value: Some(Bytes::copy_from_slice(json.get().as_bytes())),
+                    ..located.record.clone()
+                };
+                format.write(&Located { record, ..*located }, out);
+            }
+            (Self::Text { format, undecoded }, Some(Err(cause))) => {
+                note(located, &cause, undecoded.fetch_add(1, Ordering::Relaxed));
+                format.write(located, out);
+            }
+            (Self::Json { for_terminal }, decoded) => {
+                let start = out.len();
+                view::write(located, decoded.as_ref(), delivery, out);
+                if *for_terminal {
+                    make_printable(out, start, printable_json);
+                }
+            }
+        }
+    }
+}
+
+fn note(located: &Located<'_>, cause: &str, notes_before: u64) {
+    match notes_before {
+        ..NOTES_MAX => write_stderr(&format!(
+            "note: the value at {}/{}:{} does not fit the schema, and is shown as it is stored: {cause}",
+            located.topic, located.partition, located.offset
+        )),
+        NOTES_MAX => {
+            write_stderr("note: more such values follow; -o json marks each with value_error");
+        }
+        _ => {}
+    }
+}

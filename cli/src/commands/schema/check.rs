@@ -1,0 +1,167 @@
+//! `kelda schema check`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use kelda_proto::v1::UpdateSchemaRequest;
+use kelda_schema::evolution;
+use serde::Serialize;
+
+use super::{
+    Source,
+    source::{Descriptors, is_proto},
+    update_request,
+};
+use crate::{
+    client::ClientOptions,
+    failure::{Exit, Failure},
+    output::{OutputOption, counted},
+};
+
+/// Check that a schema is valid, and reads all earlier versions; changes nothing
+///
+/// Without a topic it needs no broker. Exits with 7 after breaking changes, and with 1 if the schema is invalid. JSON: compatible,
+/// changed (null with nothing to compare), incompatibilities [{version, file, path, rule, cause}], where either version or file is null.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("checked").args(["proto", "descriptor_set"]).required(true))]
+pub(crate) struct Check {
+    /// Compare with all versions of this topic
+    topic: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    /// Compare with this earlier version: a descriptor set, unless its name ends with .proto; may be repeated
+    #[arg(long, value_name = "FILE", conflicts_with = "topic")]
+    against: Vec<PathBuf>,
+    /// As --include, for the imports of --against
+    #[arg(
+        long,
+        value_name = "DIR",
+        requires = "against",
+        conflicts_with = "topic"
+    )]
+    against_include: Vec<PathBuf>,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+#[derive(Serialize)]
+struct Verdict {
+    compatible: bool,
+    changed: Option<bool>,
+    incompatibilities: Vec<Incompatibility>,
+    /// The text if it is compatible.
+    #[serde(skip)]
+    success: String,
+}
+
+#[derive(Serialize)]
+struct Incompatibility {
+    version: Option<i32>,
+    file: Option<String>,
+    path: String,
+    rule: String,
+    cause: String,
+}
+
+impl Check {
+    pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let verdict = match &self.topic {
+            Some(topic) => self.against_topic(topic, options).await?,
+            // A forgotten topic must not pass for a check against the broker.
+            None if options.is_typed("server") || options.is_typed("context") => {
+                return Err(Failure::usage(
+                    "name the topic: without one, the check asks no broker",
+                ));
+            }
+            None => self.against_files()?,
+        };
+        self.output.output.print(&verdict, Verdict::text)?;
+        if verdict.compatible {
+            return Ok(());
+        }
+        let changes = counted(verdict.incompatibilities.len(), "breaking change");
+        Err(Failure::new(
+            Exit::Incompatible,
+            format!("the schema has {changes}"),
+        ))
+    }
+
+    async fn against_topic(
+        &self,
+        topic: &str,
+        options: &ClientOptions,
+    ) -> Result<Verdict, Failure> {
+        let client = options.connect().await?;
+        let request = UpdateSchemaRequest {
+            validate_only: true,
+            list_incompatibilities: true,
+            ..update_request(&client, topic, &self.source).await?
+        };
+        let checked = client.schemas().update(request).await?;
+        let compatible = checked.incompatibilities.is_empty();
+        let found = checked
+            .incompatibilities
+            .into_iter()
+            .map(|it| Incompatibility {
+                version: Some(it.version),
+                file: None,
+                path: it.path,
+                rule: it.rule,
+                cause: it.cause,
+            });
+        let version = checked.current.unwrap_or_default().version;
+        Ok(Verdict {
+            compatible,
+            changed: Some(checked.created || !compatible),
+            incompatibilities: found.collect(),
+            success: match checked.created {
+                true => format!("compatible: it would be version {version} of topic {topic}"),
+                false => format!("unchanged: it is version {version} of topic {topic}"),
+            },
+        })
+    }
+
+    fn against_files(&self) -> Result<Verdict, Failure> {
+        let schema = self.source.load(None)?.expect("the parser requires files");
+        let (mut incompatibilities, mut changed) = (Vec::new(), None);
+        for path in &self.against {
+            let descriptors = match is_proto(path) {
+                true => Descriptors::compile(path, &self.against_include)?,
+                false => Descriptors::read(path)?,
+            };
+            let earlier = descriptors.schema(schema.message_name())?;
+            changed = Some(earlier != schema);
+            let breaches = evolution::check(&earlier, &schema).into_iter();
+            incompatibilities.extend(breaches.map(|it| Incompatibility {
+                version: None,
+                file: Some(path.display().to_string()),
+                path: it.field,
+                rule: it.rule.to_owned(),
+                cause: it.message,
+            }));
+        }
+        Ok(Verdict {
+            compatible: incompatibilities.is_empty(),
+            changed,
+            incompatibilities,
+            success: match self.against.len() {
+                0 => "valid, but not compared: for that, name a topic or --against".to_owned(),
+                count => format!("compatible with {}", counted(count, "earlier version")),
+            },
+        })
+    }
+}
+
+impl Verdict {
+    fn text(&self) -> String {
+        if self.compatible {
+            return self.success.clone();
+        }
+        let lines = self.incompatibilities.iter().map(|it| {
+            let version = it.version.map(|it| format!("version {it}"));
+            let earlier = version.or_else(|| it.file.clone()).unwrap_or_default();
+            format!("{}: {} [{}, against {earlier}]", it.path, it.cause, it.rule)
+        });
+        Vec::from_iter(lines).join("\n")
+    }
+}

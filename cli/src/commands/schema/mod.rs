@@ -1,0 +1,107 @@
+//! `kelda schema`: shows, checks and changes the schemas of topics. `source` reads them from the user's files.
+
+mod check;
+mod config;
+mod delete;
+mod diff;
+mod list;
+mod show;
+mod source;
+mod update;
+pub(super) mod view;
+
+use clap::Subcommand;
+use kelda_client::{Client, Error};
+use kelda_proto::v1::{
+    self, GetSchemaRequest, GetSchemaResponse, ListSchemaVersionsRequest,
+    ListSchemaVersionsResponse,
+};
+use kelda_schema::Schema;
+
+pub(super) use self::{config::ValidationOptions, source::Source};
+use crate::{client::ClientOptions, failure::Failure};
+
+/// Stands for the newest version in a request.
+pub(super) const NEWEST: i32 = 0;
+
+/// Commands about schemas.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Schemas {
+    List(list::List),
+    Show(show::Show),
+    Diff(diff::Diff),
+    Check(check::Check),
+    Update(update::Update),
+    Delete(delete::Delete),
+}
+
+impl Schemas {
+    /// Runs the command.
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        match self {
+            Self::List(command) => command.run(options).await,
+            Self::Show(command) => command.run(options).await,
+            Self::Diff(command) => command.run(options).await,
+            Self::Check(command) => command.run(options).await,
+            Self::Update(command) => command.run(options).await,
+            Self::Delete(command) => command.run(options).await,
+        }
+    }
+}
+
+pub(super) async fn fetch(
+    client: &Client,
+    topic: &str,
+    version: i32,
+) -> Result<GetSchemaResponse, Error> {
+    let request = GetSchemaRequest {
+        topic: topic.to_owned(),
+        version,
+        ..Default::default()
+    };
+    Box::pin(client.schemas().get(request)).await
+}
+
+pub(super) fn from_wire(response: &GetSchemaResponse) -> Result<Schema, Failure> {
+    let stored = response
+        .version
+        .clone()
+        .and_then(|it| it.schema)
+        .unwrap_or_default();
+    Schema::load(&stored.descriptor_set, &stored.message_name).map_err(|error| {
+        Failure::failed(format!(
+            "this version of kelda cannot read the topic's schema: {error}"
+        ))
+    })
+}
+
+pub(super) fn to_wire(schema: &Schema) -> v1::Schema {
+    v1::Schema {
+        descriptor_set: schema.descriptor_set().clone(),
+        message_name: schema.message_name().to_owned(),
+    }
+}
+
+async fn versions(client: &Client, topic: &str) -> Result<ListSchemaVersionsResponse, Error> {
+    let request = ListSchemaVersionsRequest {
+        topic: topic.to_owned(),
+        topic_id: None,
+    };
+    client.schemas().list(request).await
+}
+
+/// The request that gives a topic the schema in these files, if any are named.
+async fn update_request(
+    client: &Client,
+    topic: &str,
+    source: &Source,
+) -> Result<v1::UpdateSchemaRequest, Failure> {
+    let listed = versions(client, topic).await?;
+    let known = listed.current.map(|it| it.message_name);
+    Ok(v1::UpdateSchemaRequest {
+        topic: topic.to_owned(),
+        topic_id: Some(listed.topic_id),
+        schema: source.load(known.as_deref())?.as_ref().map(to_wire),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,195 @@
+//! Compiles a `.proto` file with its imports into a descriptor set.
+//!
+//! protox's own `Compiler` follows imports to any depth, and takes quadratic time to keep the places of options and errors.
+//! So only its parser is used, and the places stay here.
+
+use std::{
+    fmt::Display,
+    path::{Path, PathBuf},
+    thread,
+};
+
+use kelda_validate::{VALIDATE_PROTO, VALIDATE_PROTO_PATH};
+use miette::Diagnostic;
+use prost_types::{FileDescriptorProto, SourceCodeInfo};
+use protox::{
+    file::{File, FileResolver as _, GoogleFileResolver},
+    prost_reflect::DescriptorPool,
+};
+
+use super::{
+    overridden, read,
+    roots::{Roots, is_plain},
+    text::Text,
+};
+use crate::failure::Failure;
+
+pub(super) const FILE_BYTES_MAX: usize = 2 << 20;
+pub(super) const IMPORTED_BYTES_MAX: usize = 8 << 20;
+pub(super) const IMPORTS_MAX: usize = 1000;
+pub(super) const IMPORT_DEPTH_MAX: usize = 100;
+/// Unless it is optimised, the lexer recurses for each character of a string that is not ASCII.
+const STACK_BYTES: usize = 128 << 20;
+/// Number of the field `dependency` in `FileDescriptorProto`.
+const DEPENDENCY: i32 = 3;
+
+struct Compiler {
+    roots: Roots,
+    pool: DescriptorPool,
+    /// The files that wait for an import, the main one first.
+    importing: Vec<String>,
+    imports: usize,
+    imported_bytes: usize,
+}
+
+struct Parsed<'a> {
+    text: Text<'a>,
+    descriptor: FileDescriptorProto,
+    places: SourceCodeInfo,
+}
+
+pub(super) fn compile(file: &Path, includes: &[PathBuf]) -> Result<Vec<u8>, Failure> {
+    if let Some(missing) = includes.iter().find(|it| !it.is_dir()) {
+        let message = format!("the import root {} is no directory", missing.display());
+        return Err(Failure::usage(message));
+    }
+    // As for protoc, the name may be relative to an import root.
+    let mut included = includes.iter().map(|it| it.join(file));
+    let included = included.find(|it| !file.exists() && it.exists());
+    let file = included.as_deref().unwrap_or(file);
+    let work = || -> Result<Vec<u8>, Failure> {
+        let parsed = Parsed::new(file, &read(file, FILE_BYTES_MAX)?)?;
+        let roots = Roots::new(file, parsed.descriptor.package(), includes);
+        let name = roots.main_name.clone();
+        let mut compiler = Compiler {
+            roots,
+            pool: DescriptorPool::new(),
+            importing: Vec::new(),
+            imports: 0,
+            imported_bytes: 0,
+        };
+        compiler.add(&name, &parsed)?;
+        Ok(compiler.pool.encode_to_vec())
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().stack_size(STACK_BYTES);
+        thread.spawn_scoped(scope, work)?.join().map_err(|_| {
+            Failure::failed(format!(
+                "the compiler crashed on {}: compile it with buf or protoc, and use --descriptor-set",
+                file.display()
+            ))
+        })?
+    })
+}
+
+impl Compiler {
+    fn add(&mut self, name: &str, parsed: &Parsed<'_>) -> Result<(), Failure> {
+        self.importing.push(name.to_owned());
+        for (index, import) in (0..).zip(&parsed.descriptor.dependency) {
+            self.import(import, &|cause| {
+                parsed.error(&[DEPENDENCY, index], format!("import {import:?} {cause}"))
+            })?;
+        }
+        self.importing.pop();
+        let descriptor = FileDescriptorProto {
+            name: Some(name.to_owned()),
+            ..parsed.descriptor.clone()
+        };
+        let added = self.pool.add_file_descriptor_proto(descriptor);
+        added.map_err(|error| parsed.error(error.path().unwrap_or_default(), explain(&error)))?;
+        let compiled = self.pool.get_file_by_name(name).expect("it was added");
+        match overridden::find(&parsed.descriptor, &compiled) {
+            Some(path) => Err(parsed.error(
+                &path,
+                "this rule and a later one of its field exclude each other: keep one of them",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn import(&mut self, name: &str, refuse: &dyn Fn(&str) -> Failure) -> Result<(), Failure> {
+        if self.pool.get_file_by_name(name).is_some() {
+            return Ok(());
+        }
+        self.check_import(name).map_err(|cause| refuse(&cause))?;
+        // A copy on the disk may be newer than the parser.
+        if let Ok(file) = GoogleFileResolver::new().open_file(name) {
+            let parsed = Parsed::of(Text::new(Path::new(name), b"")?, file);
+            return self.add(name, &parsed);
+        }
+        let (saved, path) = match self.roots.find(name) {
+            Some(path) => (read(&path, FILE_BYTES_MAX)?, path),
+            None if name == VALIDATE_PROTO_PATH => (VALIDATE_PROTO.into(), name.into()),
+            None => {
+                return Err(refuse(
+                    "is not found: name its root directory with -I; for dependencies of buf, pipe buf build -o - into --descriptor-set -",
+                ));
+            }
+        };
+        self.imports += 1;
+        self.imported_bytes += saved.len();
+        if self.imports > IMPORTS_MAX || self.imported_bytes > IMPORTED_BYTES_MAX {
+            return Err(refuse(&format!(
+                "exceeds the limit of {IMPORTS_MAX} imported files with {IMPORTED_BYTES_MAX} bytes in all"
+            )));
+        }
+        self.add(name, &Parsed::new(&path, &saved)?)
+    }
+
+    fn check_import(&self, name: &str) -> Result<(), String> {
+        if !is_plain(name) {
+            return Err(
+                "must be a path below an import root, with / and without . or ..".to_owned(),
+            );
+        }
+        if let Some(first) = self.importing.iter().position(|it| it == name) {
+            let cycle = self.importing[first..].join(" -> ");
+            return Err(format!("makes a cycle: {cycle} -> {name}"));
+        }
+        if self.importing.len() > IMPORT_DEPTH_MAX {
+            return Err(format!("is more than {IMPORT_DEPTH_MAX} imports deep"));
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Parsed<'a> {
+    fn new(path: &'a Path, saved: &[u8]) -> Result<Self, Failure> {
+        let text = Text::new(path, saved)?;
+        let file = File::from_source("", &text.content).map_err(|error| {
+            let label = error.labels().into_iter().flatten().last();
+            let offset = label.map_or(text.content.trim_end().len(), |it| it.offset());
+            text.error(offset, explain(&error))
+        })?;
+        Ok(Self::of(text, file))
+    }
+
+    fn of(text: Text<'a>, file: File) -> Self {
+        let mut descriptor = FileDescriptorProto::from(file);
+        let places = descriptor.source_code_info.take().unwrap_or_default();
+        Self {
+            text,
+            descriptor,
+            places,
+        }
+    }
+
+    /// A failure at the element with this path, or at the nearest one around it that stands in the text.
+    fn error(&self, path: &[i32], cause: impl Display) -> Failure {
+        let places = self.places.location.iter();
+        let around = places.filter(|it| path.starts_with(&it.path));
+        let offset = match around.max_by_key(|it| it.path.len()).map(|it| &it.span[..]) {
+            Some(&[line, column, ..]) => self.text.line_start(line as usize) + column as usize,
+            _ => 0,
+        };
+        self.text.error(offset, cause)
+    }
+}
+
+fn explain(error: &impl Diagnostic) -> String {
+    let cause = error.source().map(ToString::to_string);
+    let help = error.help().map(|it| it.to_string());
+    let parts = [Some(error.to_string()), cause, help].into_iter().flatten();
+    // They quote the file.
+    Vec::from_iter(parts.map(|it| format!("{it:.500}"))).join(": ")
+}

@@ -1,0 +1,127 @@
+//! Reads a schema from the user's files: `.proto` text, which `compile` turns into descriptors, or a descriptor set.
+
+mod compile;
+mod overridden;
+mod roots;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use kelda_schema::{Schema, SchemaError, limits::INPUT_BYTES_MAX};
+use kelda_validate::Validator;
+
+use crate::failure::Failure;
+
+/// The options that name a schema in files.
+#[derive(Debug, Args)]
+pub(crate) struct Source {
+    /// The .proto file that declares or imports the message type; needs no protoc; - is standard input
+    #[arg(long, value_name = "FILE", group = "schema")]
+    proto: Option<PathBuf>,
+    /// Search this directory for imports first; may be repeated
+    ///
+    /// After these come the directory that has the path of the file's package, the modules of buf.yaml, the directories around the
+    /// file, and the current one. google/protobuf and buf/validate are built in.
+    #[arg(long = "include", short = 'I', value_name = "DIR")]
+    #[arg(requires = "proto", conflicts_with = "descriptor_set")]
+    includes: Vec<PathBuf>,
+    /// Instead of --proto: the output of buf build -o, or of protoc --include_imports -o; - is standard input
+    #[arg(long, value_name = "FILE", group = "schema")]
+    descriptor_set: Option<PathBuf>,
+    /// Full name of the values' message type, such as shop.v1.Order; a topic that has a schema knows it
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+}
+
+/// Compiled files, of which a message type is yet to be chosen.
+pub(super) struct Descriptors<'a> {
+    path: &'a Path,
+    set: Vec<u8>,
+}
+
+impl Source {
+    /// Reads the files, if any are named.
+    fn descriptors(&self) -> Result<Option<Descriptors<'_>>, Failure> {
+        match (&self.proto, &self.descriptor_set) {
+            (Some(path), _) => Descriptors::compile(path, &self.includes).map(Some),
+            (None, path) => path.as_deref().map(Descriptors::read).transpose(),
+        }
+    }
+
+    /// The schema, if files are named. Without `--message`, its type is `known`.
+    pub(crate) fn load(&self, known: Option<&str>) -> Result<Option<Schema>, Failure> {
+        let Some(descriptors) = self.descriptors()? else {
+            return Ok(None);
+        };
+        let schema = descriptors.schema(self.message.as_deref().or(known).unwrap_or_default())?;
+        Validator::new(&schema).map_err(|it| descriptors.error(&it))?;
+        Ok(Some(schema))
+    }
+}
+
+impl<'a> Descriptors<'a> {
+    pub(super) fn compile(path: &'a Path, includes: &[PathBuf]) -> Result<Self, Failure> {
+        compile::compile(path, includes).map(|set| Self { path, set })
+    }
+
+    pub(super) fn read(path: &'a Path) -> Result<Self, Failure> {
+        let set = read(path, INPUT_BYTES_MAX)?;
+        let mistake = match set.as_slice() {
+            [] => "is empty",
+            [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => "is compressed: unpack it",
+            [b'{', ..] => "is JSON: let buf build write a file that ends with .binpb",
+            [0xff, 0xfe, ..] => {
+                "is UTF-16, as from > in PowerShell: let the compiler write it with -o"
+            }
+            _ if is_proto(path) => "is a .proto file: give it with --proto",
+            _ => return Ok(Self { path, set }),
+        };
+        let message = format!("the descriptor set {} {mistake}", path.display());
+        Err(Failure::failed(message))
+    }
+
+    pub(super) fn schema(&self, message: &str) -> Result<Schema, Failure> {
+        Schema::load(&self.set, message).map_err(|error| match error {
+            SchemaError::MessageNotFound { .. } if message.is_empty() => {
+                Failure::usage(format!("--message is missing: {error}"))
+            }
+            _ => self.error(&error),
+        })
+    }
+
+    fn error(&self, cause: &impl ToString) -> Failure {
+        Failure::failed(cause.to_string()).context(self.path.display())
+    }
+}
+
+pub(super) fn is_proto(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("proto"))
+}
+
+/// Reads a whole file, or standard input for `-`.
+fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let mut take =
+        |source: &mut dyn Read| source.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
+    let read = match path.to_str() {
+        Some("-") => take(&mut io::stdin()),
+        _ => File::open(path).and_then(|mut it| take(&mut it)),
+    };
+    let cause = match read {
+        Ok(length) if length <= bytes_max => return Ok(bytes),
+        Ok(_) => format!("it has more than {bytes_max} bytes"),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::failed(format!(
+        "cannot read {}: {cause}",
+        path.display()
+    )))
+}

@@ -1,0 +1,157 @@
+//! Where imports are found, and how many.
+
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+
+use super::{Tree, assert_refused, compiled};
+use crate::commands::schema::source::compile::{
+    FILE_BYTES_MAX, IMPORT_DEPTH_MAX, IMPORTED_BYTES_MAX, IMPORTS_MAX,
+};
+
+/// The name and package of each file.
+fn files(set: &[u8]) -> Vec<String> {
+    let files = FileDescriptorSet::decode(set).expect("descriptors").file;
+    files
+        .iter()
+        .map(|it| format!("{} {}", it.name(), it.package()))
+        .collect()
+}
+
+fn imports(count: usize) -> String {
+    Vec::from_iter((0..count).map(|it| format!("import '{it}.proto';\n"))).concat()
+}
+
+#[test]
+fn each_root_goes_before_the_later_ones() {
+    let (tree, main) = (Tree::new(), "api/shop/v1/order.proto");
+    tree.write(main, "package shop.v1; import 'money.proto';");
+    tree.write("buf.yaml", "modules:\n  - path: api\n  - path: module\n");
+    tree.write("first/other.proto", "");
+    tree.write("second/other.proto", "");
+    let roots = [
+        ".",
+        "api/shop",
+        "api/shop/v1",
+        "module",
+        "api",
+        "second",
+        "first",
+    ];
+    for (index, root) in roots.into_iter().enumerate() {
+        tree.write(&format!("{root}/money.proto"), format!("package p{index};"));
+        let set = tree.compile(main, &["first", "second"]).unwrap();
+        assert_eq!(
+            files(&set),
+            [
+                format!("money.proto p{index}").as_str(),
+                "shop/v1/order.proto shop.v1"
+            ]
+        );
+    }
+    assert_refused(tree.compile(main, &["frist"]), "frist is no directory");
+}
+
+#[test]
+fn the_modules_of_buf_are_roots_for_their_own_files() {
+    for (name, yaml) in [
+        (
+            "buf.yaml",
+            "\u{feff}modules:\r\n- name: x\r\n  path: \"./api\" # ours\r\n# theirs\r\n- path: third-party/\r\n",
+        ),
+        (
+            "buf.yaml",
+            "version: v2\nmodules: [{path: api}, {path: 'third-party'}]",
+        ),
+        (
+            "buf.work.yaml",
+            "version: v1\ndirectories:\n  - api\n  - third-party\n",
+        ),
+    ] {
+        let tree = Tree::new();
+        tree.write(name, yaml);
+        tree.write("third-party/money.proto", "package m;");
+        for main in ["api/events/a.proto", "old/a.proto"] {
+            tree.write(main, "package p;\n import 'money.proto';");
+        }
+        let set = tree.compile("api/events/a.proto", &[]).expect(yaml);
+        assert_eq!(files(&set), ["money.proto m", "events/a.proto p"]);
+        assert_refused(
+            tree.compile("old/a.proto", &[]),
+            "old/a.proto:2:2: import \"money.proto\" is not found",
+        );
+    }
+}
+
+#[test]
+fn a_copy_of_protovalidate_counts_and_one_of_a_well_known_type_does_not() {
+    let tree = Tree::new();
+    tree.write(
+        "a.proto",
+        "import 'google/protobuf/empty.proto'; import 'buf/validate/validate.proto';",
+    );
+    tree.write("google/protobuf/empty.proto", "edition = '2099';");
+    tree.write("buf/validate/validate.proto", "package own;");
+    let set = tree.compile("a.proto", &[]).unwrap();
+    assert_eq!(files(&set)[1], "buf/validate/validate.proto own");
+}
+
+#[test]
+fn a_bad_import_is_refused_at_its_place() {
+    for name in ["../a.proto", "/a.proto", "./a.proto", r"a\\b.proto", ""] {
+        assert_refused(
+            compiled(format!("import '{name}';")),
+            "must be a path below",
+        );
+    }
+    let tree = Tree::new();
+    tree.write("a.proto", "import 'b.proto';");
+    for (imported, cause) in [
+        (
+            "\nimport 'a.proto';",
+            "b.proto:2:1: import \"a.proto\" makes a cycle: a.proto -> b.proto -> a.proto",
+        ),
+        (
+            "// New.\nedition = \"2023\";",
+            "b.proto:2:1: edition 2023 is not supported",
+        ),
+    ] {
+        tree.write("b.proto", imported);
+        assert_refused(tree.compile("a.proto", &[]), cause);
+    }
+}
+
+#[test]
+fn imports_are_limited_in_number_depth_and_size() {
+    let tree = Tree::new();
+    for index in 0..=IMPORTS_MAX {
+        tree.write(&format!("{index}.proto"), "");
+    }
+    tree.write("a.proto", imports(IMPORTS_MAX + 1));
+    assert_refused(
+        tree.compile("a.proto", &[]),
+        &format!("a.proto:{}:1: import", IMPORTS_MAX + 1),
+    );
+    for index in 0..=IMPORT_DEPTH_MAX {
+        tree.write(
+            &format!("{index}.proto"),
+            format!("import '{}.proto';", index + 1),
+        );
+    }
+    tree.compile("1.proto", &[]).unwrap();
+    assert_refused(tree.compile("0.proto", &[]), "imports deep");
+    let full_files = IMPORTED_BYTES_MAX / FILE_BYTES_MAX;
+    for index in 0..full_files {
+        tree.write(
+            &format!("{index}.proto"),
+            format!("//  {}", "😀".repeat(FILE_BYTES_MAX / 4 - 1)),
+        );
+    }
+    assert_refused(
+        tree.compile("a.proto", &[]),
+        &format!("\"{full_files}.proto\" exceeds the limit"),
+    );
+    assert_refused(
+        compiled(" ".repeat(FILE_BYTES_MAX + 1)),
+        "more than 2097152 bytes",
+    );
+}
