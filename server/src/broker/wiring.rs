@@ -114,7 +114,7 @@ impl Broker {
             Capacity::new(config.in_flight_bytes_max, storage.clone(), raft_groups(), metrics());
         let producer = shared(Producer::new(
             lookup(), Arc::new(forwarder), capacity, reader.clone(), raft_groups(), readiness(),
-            metrics(), decompression.clone(),
+            metrics(), decompression,
         ));
         let placement = shared(Placement::new(
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
@@ -132,7 +132,7 @@ impl Broker {
             resources.start_time_ms, config.tells_cluster_id,
         ));
         let stats = shared(Stats::new(resources, lookup(), status()));
-        let schemas = SchemaAdmin::new(lookup(), topics(), stats(), readiness(), decompression);
+        let schemas = SchemaAdmin::new(lookup(), topics(), stats(), readiness());
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),

@@ -9,7 +9,7 @@ use kelda_proto::{
         schema_service_server::{SchemaService, SchemaServiceServer},
     },
 };
-use kelda_schema::limits::SCHEMA_BYTES_MAX;
+use kelda_schema::limits::{PROTO_TEXT_BYTES_MAX, SCHEMA_BYTES_MAX};
 use tonic::Request;
 
 use super::{
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Room for a descriptor set with its text and its template.
-const VERSION_BYTES: usize = 4 * SCHEMA_BYTES_MAX;
+const VERSION_BYTES: usize = 2 * SCHEMA_BYTES_MAX + PROTO_TEXT_BYTES_MAX;
 
 /// Manages the schemas of topics.
 pub(super) struct Schemas(Arc<SchemaAdmin>);

@@ -62,7 +62,7 @@ async fn a_new_version_must_read_the_earlier_ones_and_a_repeat_adds_none() {
     for (validate_only, created, count) in [(true, true, 1), (false, true, 2), (false, false, 2)] {
         let schema = Some(unnamed.clone());
         let done = update(channel, |it| {
-            (it.schema, it.validate_only) = (schema, validate_only)
+            (it.schema, it.validate_only) = (schema, validate_only);
         })
         .await
         .unwrap();
@@ -151,7 +151,7 @@ async fn a_restore_keeps_the_numbers_the_times_and_the_configuration() {
     let (old, new) = (TestNode::ephemeral().await, TestNode::ephemeral().await);
     let mut source = create_typed(&old.channel, TOPIC, 1, stricter()).await;
     update(&old.channel, |it| {
-        (it.schema, it.replace) = (Some(order_schema()), true)
+        (it.schema, it.replace) = (Some(order_schema()), true);
     })
     .await
     .unwrap();
@@ -180,6 +180,38 @@ async fn a_restore_keeps_the_numbers_the_times_and_the_configuration() {
     assert_eq!(restored.schema, source.schema);
     assert_eq!(restored.schema.unwrap().validation(), ValidationMode::Count);
     assert_eq!(history(&new.channel).await, versions);
+}
+
+#[tokio::test]
+async fn a_new_version_is_compared_with_older_ones_than_the_newest() {
+    let node = TestNode::ephemeral().await;
+    let mut source = create_typed(&node.channel, "source", 1, order_schema()).await;
+    source.schema.as_mut().unwrap().version = 2;
+    // A restore can bring versions that do not fit each other.
+    let versions =
+        [(1, wider("gift")), (2, order_schema())].map(|(version, schema)| v1::SchemaVersion {
+            version,
+            schema: Some(schema),
+            ..Default::default()
+        });
+    let request = v1::BeginRestoreRequest {
+        name: TOPIC.to_owned(),
+        source: Some(source),
+        restore_id: 7,
+        schema_versions: versions.into(),
+        ..Default::default()
+    };
+    BackupServiceClient::new(node.channel.clone())
+        .begin_restore(request)
+        .await
+        .unwrap();
+    refused(
+        update_schema(&node.channel, TOPIC, wider("other")).await,
+        ErrorReason::IncompatibleSchema,
+    );
+    update_schema(&node.channel, TOPIC, wider("gift"))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ pub struct SchemaAdmin {
     topics: Arc<TopicAdmin>,
     stats: Arc<Stats>,
     readiness: Arc<Readiness>,
-    /// Bounds the work that clients ask for.
+    /// Bounds the work that clients ask for. Produces do not share it, since a comparison of many versions can take seconds.
     work: Decompression,
 }
 
@@ -51,14 +51,13 @@ impl SchemaAdmin {
         topics: Arc<TopicAdmin>,
         stats: Arc<Stats>,
         readiness: Arc<Readiness>,
-        work: Decompression,
     ) -> Self {
         Self {
             lookup,
             topics,
             stats,
             readiness,
-            work,
+            work: Decompression::default(),
         }
     }
 

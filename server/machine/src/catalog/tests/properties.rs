@@ -40,6 +40,7 @@ impl Model {
             | Command::RemoveGrants(_)
             | Command::BeginRestore(_)
             | Command::AdvanceRestore(_)
+            | Command::SetSchema(_)
             | Command::ResetPartition(_)
             | Command::RecoverPartition(_)
             | Command::RaiseProtocol(_) => false,
