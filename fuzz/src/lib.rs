@@ -10,6 +10,7 @@ mod entry;
 mod http_requests;
 mod machines;
 mod requests;
+mod typed;
 
 pub use batch::record_batch;
 pub use credentials::credentials;
@@ -17,6 +18,7 @@ pub use entry::stored_entry;
 pub use http_requests::http_requests;
 pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;
+pub use typed::typed_topics;
 
 use prost::Message;
 

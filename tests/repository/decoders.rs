@@ -174,6 +174,11 @@ proptest! {
     }
 
     #[test]
+    fn any_edit_of_a_schema_a_value_or_a_filter_is_taken_or_refused(input in edit()) {
+        checks::typed_topics(&input);
+    }
+
+    #[test]
     fn any_record_batch_is_read_or_refused(input in prop_oneof![chosen(), records()]) {
         checks::record_batch(&input);
     }
