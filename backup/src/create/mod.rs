@@ -7,6 +7,7 @@ mod groups;
 mod log;
 mod partition;
 mod reuse;
+mod schemas;
 mod topics;
 mod upload;
 

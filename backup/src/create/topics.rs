@@ -16,6 +16,7 @@ use super::{
     log::{self, Log},
     partition,
     reuse::Earlier,
+    schemas,
 };
 use crate::{
     Error,
@@ -65,6 +66,11 @@ pub(super) async fn copy(
         let Some((partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
             continue;
         };
+        // After the records, so that none of them was written with a version that the backup lacks.
+        let schema = schemas::copy(run.client, topic, manifest).await;
+        let Some(schema) = unless_gone(run, topic, schema)? else {
+            continue;
+        };
         skipped.remove(&topic.name);
         manifest.gaps.extend(gaps.into_iter().flatten());
         manifest.topics.push(Topic {
@@ -72,8 +78,10 @@ pub(super) async fn copy(
             source: Encoded(v1::Topic {
                 // It may have grown since it was listed.
                 partition_count: partitions.len() as i32,
+                schema: schema.current,
                 ..(*topic).clone()
             }),
+            schema_versions: schema.versions.into_iter().map(Encoded).collect(),
             partitions,
         });
     }

@@ -20,6 +20,9 @@ pub(crate) struct Group {
     pub(crate) number: usize,
     pub(crate) crc32c: u32,
     pub(crate) bytes: u64,
+    /// Whether it has a filter, which a version before format 3 would drop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_filter: bool,
 }
 
 impl Group {
@@ -49,6 +52,7 @@ pub(crate) fn encode(name: &str, number: usize, pages: &[GroupExport]) -> (Group
         number,
         crc32c: crc32c(&bytes),
         bytes: bytes.len() as u64,
+        has_filter: pages.iter().any(|it| !it.filter.is_empty()),
     };
     (group, bytes.into())
 }

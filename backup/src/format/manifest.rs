@@ -1,5 +1,7 @@
 //! The manifest: JSON that names every object of one backup. A backup exists once its manifest does.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use kelda_proto::{batch::crc32c, v1};
@@ -11,7 +13,7 @@ use super::{group::Group, names, segment::Segment};
 use crate::{Damage, Error};
 
 /// Rises with anything that an earlier version would drop or misread, in any object.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,6 +23,9 @@ pub(crate) struct Manifest {
     /// The topics that were asked for, in ascending order. None: the whole cluster.
     pub(crate) selection: Vec<String>,
     pub(crate) topics: Vec<Topic>,
+    /// Those of all schemas by their SHA-256, since many topics may share one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) descriptor_sets: BTreeMap<String, Encoded<Bytes>>,
     pub(crate) groups: Vec<Group>,
     pub(crate) quotas: Vec<Encoded<v1::Quota>>,
     /// Tokens and grants.
@@ -38,6 +43,9 @@ pub(crate) struct Manifest {
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) source: Encoded<v1::Topic>,
+    /// Oldest first, without their descriptor sets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) schema_versions: Vec<Encoded<v1::SchemaVersion>>,
     /// In the order of their numbers.
     pub(crate) partitions: Vec<Partition>,
 }
@@ -98,14 +106,24 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
         let backup = serde_json::value::to_raw_value(self).expect("it is plain data");
         let envelope = Envelope {
-            // Format 2 adds only `access`, so earlier versions can still read a backup without it.
-            format: if self.access.is_empty() { 1 } else { FORMAT },
+            format: self.format(),
             crc32c: crc32c(backup.get().as_bytes()),
             backup: &backup,
         };
         serde_json::to_vec(&envelope)
             .expect("it is plain data")
             .into()
+    }
+
+    /// The lowest format that holds it, so that earlier versions can read as many backups as possible.
+    fn format(&self) -> u32 {
+        if !self.descriptor_sets.is_empty() || self.groups.iter().any(|it| it.has_filter) {
+            3
+        } else if !self.access.is_empty() {
+            2
+        } else {
+            1
+        }
     }
 
     pub(crate) fn decode(id: &str, bytes: &[u8]) -> Result<Self, Error> {
@@ -121,8 +139,8 @@ impl Manifest {
         }
         // The bytes are as they were written, so a field that does not fit is one of a later version.
         let manifest: Self = serde_json::from_str(envelope.backup.get()).map_err(|_| too_new())?;
-        if envelope.format == 0 || manifest.id != id || !manifest.topics.iter().all(Topic::is_valid)
-        {
+        let is_valid = |it: &Topic| it.is_valid() && manifest.schema_versions(it).is_some();
+        if envelope.format == 0 || manifest.id != id || !manifest.topics.iter().all(is_valid) {
             return Err(Damage::Malformed.of(&object));
         }
         Ok(manifest)
@@ -130,6 +148,17 @@ impl Manifest {
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.iter().find(|it| it.name == name)
+    }
+
+    /// The versions of a topic's schema with their descriptor sets. A decoded manifest lacks none.
+    pub(crate) fn schema_versions(&self, topic: &Topic) -> Option<Vec<v1::SchemaVersion>> {
+        let whole = |saved: &Encoded<v1::SchemaVersion>| {
+            let mut version = saved.0.clone();
+            version.schema.as_mut()?.descriptor_set =
+                self.descriptor_sets.get(&version.sha256)?.0.clone();
+            Some(version)
+        };
+        topic.schema_versions.iter().map(whole).collect()
     }
 
     /// All segments, with the names of their objects.
@@ -164,6 +193,8 @@ impl Topic {
 
     fn is_valid(&self) -> bool {
         usize::try_from(self.source.0.partition_count) == Ok(self.partitions.len())
+            && self.source.0.schema.as_ref().map(|it| it.version)
+                == self.schema_versions.last().map(|it| it.0.version)
             && self.partitions.iter().all(Partition::is_valid)
     }
 }

@@ -6,6 +6,7 @@ use kelda_proto::{
 use proptest::{collection::vec, prelude::*};
 
 use super::{
+    group,
     manifest::{Encoded, Manifest, Partition, Topic},
     names, segment,
 };
@@ -40,6 +41,7 @@ fn manifest(starts: &[i64]) -> Manifest {
             partition_count: 1,
             ..Default::default()
         }),
+        schema_versions: Vec::new(),
         partitions: vec![Partition {
             log_start_offset: 5,
             end_offset: 9,
@@ -107,7 +109,7 @@ fn segments_that_overlap_or_lie_outside_their_log_are_refused() {
 fn nothing_of_a_later_version_is_dropped_in_silence() {
     let today = serde_json::to_string(&manifest(&[5])).unwrap();
     for (format, backup) in [
-        (3, today.clone()),
+        (4, today.clone()),
         (1, today.replace(r#""quotas""#, r#""schemas":[],"quotas""#)),
         // A quota with a field 15.
         (1, today.replace(r#""quotas":[]"#, r#""quotas":["eAE="]"#)),
@@ -116,6 +118,62 @@ fn nothing_of_a_later_version_is_dropped_in_silence() {
         let text = format!(r#"{{"format":{format},"crc32c":{checksum},"backup":{backup}}}"#);
         let decoded = Manifest::decode(ID, text.as_bytes());
         assert!(matches!(decoded, Err(Error::TooNew { .. })), "{text}");
+    }
+}
+
+fn typed_manifest() -> Manifest {
+    let mut typed = manifest(&[5]);
+    typed.topics[0]
+        .source
+        .0
+        .schema
+        .get_or_insert_default()
+        .version = 7;
+    typed.topics[0]
+        .schema_versions
+        .push(Encoded(v1::SchemaVersion {
+            version: 7,
+            schema: Some(v1::Schema::default()),
+            sha256: "ab".to_owned(),
+            ..Default::default()
+        }));
+    typed
+        .descriptor_sets
+        .insert("ab".to_owned(), Encoded("set".into()));
+    typed
+}
+
+#[test]
+fn only_schemas_and_filters_need_format_3() {
+    let with_group = |filter: &str| {
+        let page = v1::GroupExport {
+            filter: filter.to_owned(),
+            ..Default::default()
+        };
+        Manifest {
+            groups: vec![group::encode("workers", 0, &[page]).0],
+            ..manifest(&[5])
+        }
+    };
+    for new in [typed_manifest(), with_group("offset > 1")] {
+        assert!(new.encode().starts_with(br#"{"format":3,"#));
+    }
+    let old = String::from_utf8(with_group("").encode().into()).unwrap();
+    assert!(old.starts_with(r#"{"format":1,"#));
+    for field in ["descriptor_sets", "schema_versions", "has_filter"] {
+        assert!(!old.contains(field), "{old}");
+    }
+}
+
+#[test]
+fn a_manifest_that_lacks_a_part_of_a_schema_is_damaged() {
+    assert!(Manifest::decode(ID, &typed_manifest().encode()).is_ok());
+    let (mut without_set, mut without_version) = (typed_manifest(), typed_manifest());
+    without_set.descriptor_sets.clear();
+    without_version.topics[0].schema_versions.clear();
+    for broken in [without_set, without_version] {
+        let decoded = Manifest::decode(ID, &broken.encode());
+        assert!(matches!(decoded, Err(Error::Damaged { .. })));
     }
 }
 

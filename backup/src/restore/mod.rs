@@ -163,6 +163,7 @@ impl Run<'_> {
             return Ok(restored);
         }
         let planned = plan::topics(self, existing)?;
+        plan::check_support(self, &planned).await?;
         restored.access_skipped = self.plan_access(existing).await?;
         if self.options.topic.is_none() {
             let names = self.manifest.topics.iter().map(|it| it.name.clone());
@@ -239,8 +240,19 @@ impl Run<'_> {
             source: Some(saved.source.0.clone()),
             replication_factor: self.options.replication_factor.unwrap_or(0),
             restore_id: self.restore_id,
+            schema_versions: self
+                .manifest
+                .schema_versions(saved)
+                .expect("decoding has checked them"),
         };
         let topic = self.client.backups().begin_restore(request).await;
+        let topic = topic.and_then(|topic| {
+            // During an upgrade, an older node may answer this call although a newer one answered the check.
+            if is_unfinished(&topic) && topic.schema.is_none() && saved.source.0.schema.is_some() {
+                return Err(kelda_client::Error::Unsupported { feature: "schema" });
+            }
+            Ok(topic)
+        });
         let topic = topic.map_err(Error::cannot(format!("create topic {name}")))?;
         Ok(Target { saved, topic })
     }
