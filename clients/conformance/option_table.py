@@ -27,6 +27,8 @@ OPTIONS = {
     "assign and revoke callbacks": "revoke-signal",
     "epoch and stop signal": "revoke-signal",
     "test fixture": "test-fixture",
+    "schema calls": "schemas",
+    "filter": "filters",
 }
 
 
