@@ -12,6 +12,9 @@ use crate::middleware::{Client, TURNS_MAX};
 /// than 3 MiB, at most as much as a whole batch. No setting counts it, so it must stay small.
 const DECOMPRESSED_AT_ONCE: usize = 5;
 
+/// Most slices of filtered reads at a time. Each may decompress a whole batch.
+const SCANS_AT_ONCE_MAX: usize = 4;
+
 // However much one client has to decompress, permits remain for others.
 const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
 
@@ -43,6 +46,14 @@ impl Default for Decompression {
 }
 
 impl Decompression {
+    /// A separate limit for filtered reads, which would otherwise keep every core busy. They get half of the cores.
+    pub(super) fn for_scans() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
+        }
+    }
+
     /// As [`run_blocking`], once `client` has its turn and a permit is free. `work` gives back nothing of what it has decompressed.
     pub(super) async fn run<T: Send + 'static>(
         &self,

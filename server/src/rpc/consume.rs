@@ -32,7 +32,7 @@ use super::{
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
     framing::{Requests, Single, grpc, responses},
     proofs::on_name,
-    records::{Outgoing, Wanted, outgoing},
+    records::{Outgoing, Wanted, of_matches, outgoing},
     status::{status, unimplemented},
     subscribe,
 };
@@ -233,12 +233,13 @@ impl ClientConsume {
 
     async fn fetched(
         &self,
-        request: FetchRequest,
+        mut request: FetchRequest,
         answer: &Answer,
     ) -> Result<Encoded<FetchResponse>, Error> {
         let proof = Proof::for_name(&self.authorizer, &request.topic).await?;
+        let filter = std::mem::take(&mut request.filter);
         let (call, format) = convert::fetch(request)?;
-        let (fetched, outgoing) = self.read(&proof, call, format, answer).await?;
+        let (fetched, outgoing) = self.read(&proof, call, &filter, format, answer).await?;
         let (bounds, topic_id) = (fetched.bounds, fetched.topic_id);
         Ok(Encoded {
             message: FetchResponse {
@@ -249,6 +250,8 @@ impl ClientConsume {
                 end_offset: convert::offset(bounds.end),
                 topic_id: topic_id.0,
                 gap: fetched.gap,
+                filtered: !filter.is_empty(),
+                schema_version: self.reader.schema_version(proof.name()),
             },
             records: outgoing.records,
         })
@@ -271,7 +274,7 @@ impl ClientConsume {
             skip_damaged: false,
             topic_id: request.topic_id.map(TopicId),
         };
-        let (fetched, outgoing) = self.read(&proof, call, Format::Records, answer).await?;
+        let (fetched, outgoing) = self.read(&proof, call, "", Format::Records, answer).await?;
         if outgoing.records.is_empty() {
             return Err(Error::OffsetOutOfRange {
                 offset: request.offset,
@@ -283,6 +286,7 @@ impl ClientConsume {
             message: GetRecordResponse {
                 record: None,
                 topic_id: fetched.topic_id.0,
+                schema_version: self.reader.schema_version(proof.name()),
             },
             records: outgoing.records,
         })
@@ -292,6 +296,7 @@ impl ClientConsume {
         &self,
         proof: &Proof<may::Consume>,
         mut call: Fetch,
+        filter: &str,
         format: Format,
         answer: &Answer,
     ) -> Result<(Fetched, Outgoing), Error> {
@@ -305,6 +310,22 @@ impl ClientConsume {
             .messaging("receive", topic)
             .with_text("messaging.destination.partition.id", &call.partition);
         let trace = span.trace();
+        if !filter.is_empty() {
+            let fetching = self
+                .reader
+                .fetch_filtered(proof, &call, filter, &self.throttle, answer)
+                .boxed();
+            let fetched = self
+                .stopping
+                .run_until_cancelled(trace.within(fetching))
+                .await;
+            let (fetched, matches) = fetched.ok_or(Error::NotReady)??;
+            let outgoing = of_matches(&matches, format, FETCHED_RECORDS);
+            // The reader has checked that they fit.
+            let _ = answer.keep(&fetched.permit, outgoing.bytes());
+            drop(span.with_number("messaging.batch.message_count", outgoing.amount.records));
+            return Ok((fetched, outgoing));
+        }
         loop {
             let fetched = tokio::select! {
                 fetched = trace.clone().within(self.reader.fetch(proof, &call, answer)) => fetched?,

@@ -4,14 +4,15 @@
 
 use bytes::Bytes;
 use kelda_proto::{
-    batch::{Records, Rules, framed_len},
+    batch::{Records, Rules, crc32c, framed_len},
+    internal::v1::ScannedRecord,
     v1::{self, Compression},
 };
 use prost::Message as _;
 
 use super::convert::{self, Format};
 use crate::{
-    broker::{Page, PageRecord, ReadBatch, Reader},
+    broker::{Matches, Page, PageRecord, ReadBatch, Reader},
     types::{Amount, Offset},
 };
 
@@ -41,7 +42,7 @@ pub(super) struct Wanted {
 }
 
 /// A message on its way to a client.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Outgoing {
     /// Encoded `ConsumedRecord`s, each in the field that was wanted.
     pub(super) records: Bytes,
@@ -50,6 +51,10 @@ pub(super) struct Outgoing {
     pub(super) next_offset: Offset,
     /// Its records, and their bytes without offsets and times.
     pub(super) amount: Amount,
+    /// With a filter: the offsets of its records.
+    pub(super) matches: Vec<i64>,
+    /// With a filter: the bytes that were scanned for them.
+    pub(super) scanned_bytes: u64,
 }
 
 impl Outgoing {
@@ -106,6 +111,7 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
         batches: fitting,
         amount,
         next_offset,
+        ..Outgoing::default()
     }
 }
 
@@ -179,13 +185,55 @@ pub(super) fn of_page(page: &Page, wanted: Wanted) -> Outgoing {
     plain(records, amount, Offset(wanted.from.0 + amount.records))
 }
 
+/// One message with all the matches of a filter. `field` is as in [`Wanted`].
+pub(super) fn of_matches(matches: &Matches, format: Format, field: u32) -> Outgoing {
+    let (mut records, mut batches) = (Vec::new(), Vec::new());
+    if format == Format::Batches {
+        let runs = matches
+            .records
+            .chunk_by(|a, b| a.offset + 1 == b.offset && a.append_time_ms == b.append_time_ms);
+        batches.extend(runs.map(repacked));
+    } else {
+        let consumed = || matches.records.iter().map(PageRecord::from);
+        records.reserve_exact(consumed().map(|it| framed_len(it.consumed_len())).sum());
+        consumed().for_each(|it| it.append_consumed(field, &[], &mut records));
+    }
+    Outgoing {
+        batches,
+        matches: matches.records.iter().map(|it| it.offset).collect(),
+        scanned_bytes: matches.scanned_bytes,
+        ..plain(records, matches.amount(), matches.next_offset)
+    }
+}
+
+/// A batch of one or more consecutive records that were appended at the same time.
+fn repacked(run: &[ScannedRecord]) -> v1::StoredBatch {
+    const RECORDS_FIELD: u32 = 1;
+
+    let mut records: Vec<u8> =
+        Vec::with_capacity(run.iter().map(|it| framed_len(it.encoded.len())).sum());
+    for record in run {
+        prost::encoding::bytes::encode(RECORDS_FIELD, &record.encoded, &mut records);
+    }
+    v1::StoredBatch {
+        base_offset: run[0].offset,
+        append_time_ms: run[0].append_time_ms,
+        batch: Some(v1::RecordBatch {
+            compression: Compression::None.into(),
+            record_count: run.len() as i32,
+            crc32c: crc32c(&records),
+            records: records.into(),
+        }),
+    }
+}
+
 fn plain(records: Vec<u8>, amount: Amount, next_offset: Offset) -> Outgoing {
     Outgoing {
         // Without what it has grown by in advance.
         records: records.into_boxed_slice().into(),
-        batches: Vec::new(),
         amount,
         next_offset,
+        ..Outgoing::default()
     }
 }
 

@@ -3,19 +3,21 @@
 use kelda_proto::v1::{DeadLetterReason, RecordState, ThrottleReason};
 
 use super::{
-    ConsumerGroup, Key, PartitionId,
-    queue::{At, State},
+    ConsumerGroup, DETAIL_BYTES_MAX, Key, PartitionId,
+    queue::{At, Record, State},
 };
 
 /// The breaker checks so many records, so that their number is a percentage.
 const BREAKER_RECORDS: u32 = 100;
+/// Dead records of a partition that keep their detail while they wait for their dead letters.
+const DETAILS_MAX: i64 = 10_000;
 
 /// Why a record is given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Death {
     /// Reason.
     pub reason: DeadLetterReason,
-    /// The member's words.
+    /// The member's words, or why the filter failed.
     pub detail: String,
 }
 
@@ -50,6 +52,27 @@ impl From<DeadLetterReason> for Death {
 }
 
 impl ConsumerGroup {
+    /// With as much of the detail as there is room for.
+    pub(super) fn death(&self, id: PartitionId, reason: DeadLetterReason, detail: &str) -> Death {
+        let is_kept = !self.is_budget_full() && self.queue.tally(id).dead < DETAILS_MAX;
+        let fits = |(start, c): &(usize, char)| is_kept && start + c.len_utf8() <= DETAIL_BYTES_MAX;
+        let kept = detail.char_indices().take_while(fits);
+        Death {
+            reason,
+            detail: kept.map(|(_, c)| c).collect(),
+        }
+    }
+
+    /// Gives up a record that may not be the one that holds its key. The breaker does not count it, since no member has failed.
+    pub(super) fn withdraw(&mut self, at: At, death: Death) {
+        let record = Record {
+            state: State::Dead(Box::new(death)),
+            key: None,
+            ..self.queue.finish(at)
+        };
+        self.queue.insert(at, record);
+    }
+
     pub(super) fn give_up(&mut self, at: At, death: &Death) {
         self.queue
             .set_state(at, State::Dead(Box::new(death.clone())));

@@ -155,6 +155,7 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
         config: settings.config,
         paused: settings.paused,
         skip_damaged: settings.skip_damaged,
+        filter: settings.filter.clone(),
         ..GroupExport::default()
     }
 }
@@ -173,6 +174,7 @@ fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> Exported
         lost_records: stored.lost_records,
         lost_end_offset: stored.lost_end_offset,
         damaged_end_offset: stored.damaged_end_offset,
+        filtered_end_offset: stored.filtered_end_offset,
         history_offset: stored.history_offset,
         restored_end_offset: was_restored.then_some(stored.restored_end_offset),
         endings: Vec::new(),

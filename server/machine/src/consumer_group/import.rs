@@ -181,6 +181,9 @@ impl ConsumerGroup {
             self.set_paused(self.paused().unwrap_or(page.paused()));
         }
         self.settings.skip_damaged |= page.skip_damaged;
+        if self.filter().is_empty() {
+            self.set_filter(&page.filter);
+        }
         self.counts = page.counts.unwrap_or_default();
         Ok(())
     }
@@ -253,6 +256,7 @@ impl ConsumerGroup {
                 .filter(|_| !self.is_queue())
                 .map(cut),
             damaged_end_offset: cut(partition.damaged_end_offset),
+            filtered_end_offset: cut(partition.filtered_end_offset),
             history_offset: cut(partition.history_offset),
             restored_end_offset: partition.restored_end_offset.map_or(end, cut),
             ..StoredPosition::default()

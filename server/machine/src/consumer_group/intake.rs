@@ -135,7 +135,8 @@ impl ConsumerGroup {
         self.window_left(id) <= 0
     }
 
-    fn window_left(&self, id: PartitionId) -> i64 {
+    /// How many more due records the window of a partition takes.
+    pub fn window_left(&self, id: PartitionId) -> i64 {
         let (tally, window) = (
             self.queue.tally(id),
             i64::from(self.config().window_records()),

@@ -1,6 +1,6 @@
 //! Lost records: a log has deleted them before the consumer group was done with them. Each is counted once.
 //!
-//! Damaged records leave the same way. Their `cause` is `Damaged` instead of `Lost`.
+//! Damaged records leave the same way, as do those that a filter passes over. Their `cause` is `Damaged` or `Filtered`.
 
 use std::ops::Range;
 
@@ -129,6 +129,9 @@ impl ConsumerGroup {
             return;
         }
         let count = offsets.end - offsets.start;
+        if cause == RecordState::Filtered {
+            return add_to_counter(&mut self.counts_mut().filtered, count);
+        }
         let damaged = cause == RecordState::Damaged;
         if damaged {
             add_to_counter(&mut self.counts_mut().damaged, count);

@@ -107,6 +107,7 @@ impl ConsumerGroup {
             resumed: resumes && goes_on,
             mode: self.settings.mode,
             config: self.settings.config,
+            filter: self.settings.filter.clone(),
             ..Default::default()
         };
         let member = self.members.entry(id.clone()).or_default();
@@ -147,9 +148,9 @@ impl ConsumerGroup {
     pub(super) fn member(&self, stream: &MemberStream) -> Result<&Member, Refusal> {
         match self.members.get(&stream.member_id) {
             Some(member) if member.stored.stream.as_ref() == Some(stream) => Ok(member),
-            Some(member) if member.is_session_of(stream) => {
-                Err(Refusal::SessionEnded("another stream has resumed it"))
-            }
+            Some(member) if member.is_session_of(stream) => Err(Refusal::SessionEnded(
+                "another stream has resumed it, or the filter has changed",
+            )),
             Some(_) => Err(Refusal::Fenced),
             None => Err(Refusal::SessionEnded(
                 "it timed out, or the offsets were reset",

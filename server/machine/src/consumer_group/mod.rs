@@ -13,6 +13,7 @@ mod damage;
 mod dead;
 mod export;
 mod failures;
+mod filter;
 mod history;
 mod import;
 mod intake;
@@ -37,6 +38,7 @@ mod submit;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unreported;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +47,7 @@ use budget::Usage;
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
 pub use export::Export;
+pub use filter::Judged;
 pub use import::{imported_letters, imported_topic};
 pub use intake::Found;
 use kelda_proto::{
@@ -63,6 +66,7 @@ pub use rows::{are_counters, summary};
 pub use settings::Defaults;
 pub use submit::DETAIL_BYTES_MAX;
 pub use topics::selected;
+pub use unreported::Unreported;
 pub use views::most_lagging;
 
 use super::table;
@@ -169,6 +173,10 @@ pub enum Refusal {
         "reads other topics: leave the topics out, change those of the consumer group, or use another name"
     )]
     OtherTopics,
+    #[error(
+        "does not have this filter: leave the filter out, change that of the consumer group, or use another name"
+    )]
+    OtherFilter,
     #[error("has no topics yet: name them")]
     NoTopics,
     #[error("does not read this topic and partition: describe it to see which it reads")]

@@ -74,6 +74,8 @@ impl ConsumerGroup {
             self.store_offset(id, offset.offset, &offset.metadata);
             if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
                 self.forget_from(id, next);
+                let position = self.position_mut(id);
+                position.filtered_end_offset = position.filtered_end_offset.min(next);
             }
         }
         Ok(())

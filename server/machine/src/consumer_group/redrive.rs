@@ -4,7 +4,7 @@
 
 use kelda_proto::{
     internal::v1::{GroupRetry, Redriven, RetriedLetter},
-    v1::{GroupMode, OffsetRange, RedeliveryCause},
+    v1::{GroupMode, OffsetRange, RecordState, RedeliveryCause},
 };
 
 use super::{
@@ -140,6 +140,14 @@ impl ConsumerGroup {
             }
             None => {}
         }
+        if letter.is_unmatched {
+            // A reset may have moved the queue back, which then counts the record when it comes to it.
+            if Some(at.1) < self.partitions[&at.0].next() {
+                self.lose(at.0, at.1..at.1 + 1, RecordState::Filtered);
+                self.remember(at.0, at.1..at.1 + 1, RecordState::Filtered);
+            }
+            return;
+        }
         let past = Past {
             cause: RedeliveryCause::Redriven,
             waited_until_ms: Some(due_ms),
@@ -159,6 +167,9 @@ impl ConsumerGroup {
             self.queue.insert(at, record);
         } else {
             self.queue.line_up(at, record);
+        }
+        if !letter.filter_failure.is_empty() {
+            self.fail_filter(at, &letter.filter_failure);
         }
         // Its partition may have no row yet.
         self.position_mut(at.0);

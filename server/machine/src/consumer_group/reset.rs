@@ -154,6 +154,7 @@ impl ConsumerGroup {
         position.history_offset =
             next.map_or(to_offset, |_| position.history_offset.min(to_offset));
         position.damaged_end_offset = position.damaged_end_offset.min(to_offset);
+        position.filtered_end_offset = position.filtered_end_offset.min(to_offset);
         position.reset_offset = if has_kept { to_offset } else { 0 };
         self.note_unread(id);
     }

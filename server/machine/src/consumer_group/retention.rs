@@ -148,14 +148,7 @@ impl ConsumerGroup {
         if record.has_expired(self.now.wall_ms) {
             self.expire(at);
         } else if record.waited_until_ms().is_some() {
-            // It may not be the one that holds its key. The breaker does not count it, since no member has failed.
-            let state = State::Dead(Box::new(DeadLetterReason::Retention.into()));
-            let record = Record {
-                state,
-                key: None,
-                ..self.queue.finish(at)
-            };
-            self.queue.insert(at, record);
+            self.withdraw(at, DeadLetterReason::Retention.into());
         } else {
             self.lose_record(at, RecordState::Lost);
         }

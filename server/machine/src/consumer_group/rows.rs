@@ -111,6 +111,7 @@ pub fn are_counters(counts: v1::GroupCounts) -> bool {
         redeliveries_released,
         redeliveries_redriven,
         damaged,
+        filtered,
     } = counts;
     let numbers = [
         rebalances,
@@ -126,6 +127,7 @@ pub fn are_counters(counts: v1::GroupCounts) -> bool {
         redeliveries_released,
         redeliveries_redriven,
         damaged,
+        filtered,
     ];
     numbers.into_iter().all(is_counter)
 }

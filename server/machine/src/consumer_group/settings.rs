@@ -56,11 +56,18 @@ impl ConsumerGroup {
                 Refusal::NoMode
             });
         }
+        // Otherwise one caller could make all the other members miss records.
+        if self.has_topics() && !terms.filter.is_empty() && terms.filter != self.filter() {
+            return Err(Refusal::OtherFilter);
+        }
         match (&self.settings.topics, &terms.topics) {
             (None, None) => return self.check_exists().and(Err(Refusal::NoTopics)),
             (None, Some(topics)) => {
                 self.check_first_topics(&selected(topics, catalog))?;
                 self.create(mode);
+                if !terms.filter.is_empty() {
+                    self.set_filter(&terms.filter);
+                }
                 self.set_topics(topics.clone(), catalog);
                 self.start_at(defaults.starts);
             }
@@ -135,12 +142,18 @@ impl ConsumerGroup {
         self.check_mode(
             self.is_queue() || (config == QueueConfig::default() && change.paused.is_none()),
         )?;
+        if self.is_table_full() && change.filter().len() > self.filter().len() {
+            return Err(Refusal::TABLE_FULL);
+        }
         if let Some(topics) = &change.topics {
             self.check_capacity_for(&selected(topics, catalog))?;
             self.settings.added_prefixes.clear();
             self.set_topics(topics.clone(), catalog);
         }
         self.configure(config);
+        if let Some(filter) = &change.filter {
+            self.set_filter(filter);
+        }
         if let Some(skips) = change.skip_damaged {
             self.settings.skip_damaged = skips;
             self.changed.insert(Key::Settings);

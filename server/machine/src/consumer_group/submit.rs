@@ -12,7 +12,7 @@ use kelda_proto::{
 };
 
 use super::{
-    ConsumerGroup, Death, PartitionId, Refusal,
+    ConsumerGroup, PartitionId, Refusal,
     failures::Blame,
     queue::{At, Lease, State},
     rows::is_counter,
@@ -21,8 +21,6 @@ use super::{
 
 /// Bytes of a settlement's detail that are kept.
 pub const DETAIL_BYTES_MAX: usize = 256;
-/// Dead records of a partition that keep their detail while they wait for their dead letters.
-const DETAILS_MAX: i64 = 10_000;
 
 /// Settles for one caller.
 #[derive(Default)]
@@ -69,6 +67,13 @@ impl ConsumerGroup {
             }
         }
         let id = member.map(|stream| stream.member_id.as_str());
+        // Before the member gives partitions up, and again after its commits.
+        let pass_unmatched = |group: &mut Self| {
+            for (id, unmatched) in id.iter().cycle().zip(&submit.unmatched) {
+                group.pass_unmatched(id, unmatched);
+            }
+        };
+        pass_unmatched(self);
         let outcomes = submit
             .requests
             .iter()
@@ -97,6 +102,7 @@ impl ConsumerGroup {
                 _ => GroupOutcome::default(),
             });
         let outcomes = outcomes.collect();
+        pass_unmatched(self);
         for start in submit.log_starts.iter().filter(|it| is_counter(it.offset)) {
             let id = PartitionId::new(start.topic_id, start.partition);
             self.observe(id, start.offset..start.offset);
@@ -179,16 +185,7 @@ impl ConsumerGroup {
         acked: &mut Runs,
     ) {
         let duration_ms = settlement.duration_ms.map(|it| it.clamp(0, DELAY_MS_MAX));
-        let death = |group: &Self, reason| {
-            let is_kept = !group.is_budget_full() && group.queue.tally(at.0).dead < DETAILS_MAX;
-            let fits =
-                |(start, c): &(usize, char)| is_kept && start + c.len_utf8() <= DETAIL_BYTES_MAX;
-            let kept = settlement.detail.char_indices().take_while(fits);
-            Death {
-                reason,
-                detail: kept.map(|(_, c)| c).collect(),
-            }
-        };
+        let death = |group: &Self, reason| group.death(at.0, reason, &settlement.detail);
         match settlement.action() {
             SettleAction::Ack => {
                 if !self.queue.finish_with(acked, at).needs_log() {

@@ -43,6 +43,7 @@ pub(super) fn summary(settings: &GroupSettings, members: usize) -> v1::ConsumerG
         added_prefixes: settings.added_prefixes.clone(),
         member_count: members as i32,
         skip_damaged: settings.skip_damaged,
+        filter: settings.filter.clone(),
         paused: settings.paused() != ThrottleReason::Unspecified,
     }
 }

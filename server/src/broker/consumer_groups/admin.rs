@@ -168,6 +168,11 @@ impl ConsumerGroupCaller<may::ManageGroup> {
             // The new topics replace the old ones, also those that the caller was not shown.
             self.require_on_all_topics(Operation::Describe).await?;
         }
+        if let Some(filter) = &change.filter {
+            // The counts of a filter tell what the records hold.
+            self.require_on_all_topics(Operation::Consume).await?;
+            self.reader.admit_filter(filter)?;
+        }
         if change.skip_damaged.is_some() {
             self.gateway.check_upgraded()?;
         }
@@ -283,6 +288,20 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
 }
 
 impl<P: may::OnGroup> ConsumerGroupCaller<P> {
+    /// The settings of the consumer group, not redacted; empty ones if it does not exist.
+    pub(super) async fn summary(&self) -> Result<ConsumerGroup, Error> {
+        // Unlike a description, a list asks no leaders for the lag.
+        let list = ListGroupsRequest {
+            prefix: self.group().to_owned(),
+            page_size: 1,
+            page_token: String::new(),
+        };
+        let first = self.call(&list).await?.groups.pop();
+        Ok(first
+            .filter(|it| it.name == self.group())
+            .unwrap_or_default())
+    }
+
     /// Requires that the caller may see a topic. With an id, gives the error that names both ids; the coordinator checks again.
     async fn check_topic(&self, topic: &str, id: Option<u64>) -> Result<(), Error> {
         self.proof.and::<may::Describe>(topic).await?;

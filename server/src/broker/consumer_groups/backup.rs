@@ -76,6 +76,10 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         self.require_imported(&request).await?;
         let gateway = &self.gateway;
         gateway.check_upgraded()?;
+        // It is not compiled, since the schemas may be restored later.
+        if let Some(page) = &request.page {
+            self.reader.admit_filter(&page.filter)?;
+        }
         // A topic that this node has not heard of would be left out in silence.
         gateway.lookup.catch_up_soon().await?;
         let mut logs = Vec::new();

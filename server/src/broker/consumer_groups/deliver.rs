@@ -71,6 +71,7 @@ impl ConsumerGroupCaller {
     ) -> Result<Delivery, Error> {
         if let Some(terms) = &take.terms {
             self.require_topics(terms.topics.as_ref()).boxed().await?;
+            self.reader.admit_filter(&terms.filter)?;
         }
         let taken = match self.call_waiting(&take, wait).await {
             Err(error) if is_unreached(&error) => self.call(&take).await,
@@ -81,9 +82,9 @@ impl ConsumerGroupCaller {
         self.redact_throttles(&mut taken.throttles);
         let mut delivery = Delivery {
             response: ReceiveResponse {
-                leases: Vec::new(),
                 gaps: taken.gaps,
                 throttles: taken.throttles,
+                ..ReceiveResponse::default()
             },
             last_lease: taken.leases.last().map(|it| (it.id, it.topic.clone())),
             ..Delivery::default()
@@ -137,7 +138,10 @@ impl ConsumerGroupCaller {
             }) {
                 Ok((records, amount, Ok(()))) => {
                     unsent.add(&lease, amount.records as usize, 0);
-                    response.leases.push(without_records(&lease, amount));
+                    response.leases.push(GroupRecords {
+                        schema_version: self.reader.schema_version(&lease.topic),
+                        ..without_records(&lease, amount)
+                    });
                     delivery.records.insert(lease.id, records);
                 }
                 Ok((.., Err(exceeded))) => {
@@ -235,6 +239,7 @@ fn without_records(lease: &GroupLease, amount: Amount) -> GroupRecords {
         topic: lease.topic.clone(),
         partition: lease.partition,
         first_offset: lease.offsets.first().copied().unwrap_or_default(),
+        topic_id: lease.topic_id,
         lease_id: lease.id,
         lease_left_ms: lease.left_ms,
         credit: Some(Credit {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, future::ready, time::Duration};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{
-        DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch,
+        DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, UnmatchedRecords,
         read_request::Question,
     },
     v1::{
@@ -71,6 +71,9 @@ impl ConsumerGroupCaller {
         self.require_topics(named.or(description.topics.as_ref()))
             .boxed()
             .await?;
+        if let Some(terms) = &join.terms {
+            self.reader.admit_filter(&terms.filter)?;
+        }
         let node = gateway.raft_groups.node();
         description.node_id = node.0;
         description.client_address = self
@@ -122,7 +125,11 @@ impl ConsumerGroupCaller {
     }
 
     /// Carries messages out, in one commit. After an error, they may have taken effect or not.
-    pub async fn submit(&self, messages: Vec<Submitted>) -> Result<Vec<Outcome>, Error> {
+    pub async fn submit(
+        &self,
+        messages: Vec<Submitted>,
+        unmatched: Vec<UnmatchedRecords>,
+    ) -> Result<Vec<Outcome>, Error> {
         self.require_submitted(submitted_topics(&messages)).await?;
         let started = Instant::now();
         let count = |is: fn(&Message) -> bool| messages.iter().filter(|it| is(&it.message)).count();
@@ -146,6 +153,7 @@ impl ConsumerGroupCaller {
                 message: Some(message),
             });
         }
+        submit.unmatched = unmatched;
         let outcomes = self.call(&submit).await?.outcomes;
         let (metrics, elapsed) = (self.gateway.metrics.consumer_groups(), started.elapsed());
         (0..commits).for_each(|_| metrics.committed(elapsed));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kelda_proto::v1::{GroupTopics, ImportGroupRequest, ListGroupsRequest};
+use kelda_proto::v1::{GroupTopics, ImportGroupRequest};
 
 use super::{ConsumerGroupCaller, dead_letters::topic_name};
 use crate::{
@@ -74,16 +74,7 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         if allows_all || !self.gateway.topic.exists(false).await? {
             return Ok(());
         }
-        // Unlike a description, a list asks no leaders for the lag.
-        let list = ListGroupsRequest {
-            prefix: self.group().to_owned(),
-            page_size: 1,
-            page_token: String::new(),
-        };
-        let first = self.call(&list).await?.groups.pop();
-        let group = first
-            .filter(|it| it.name == self.group())
-            .unwrap_or_default();
+        let group = self.summary().await?;
         let topics = group.topics.unwrap_or_default();
         let prefixes = group.added_prefixes.iter().chain([&topics.prefix]);
         let mut resources: Vec<_> = prefixes.flat_map(|it| selected_by(it)).collect();

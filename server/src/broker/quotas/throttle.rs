@@ -174,10 +174,20 @@ impl Throttle {
     /// # Errors
     /// If others have used a quota up meanwhile. The records must not be sent then.
     pub fn deliver(&self, topic: &str, amount: Amount) -> Result<(), Exceeded> {
-        if self.quotas.limiter().is_active() && amount.records > 0 {
+        self.deliver_scanned(topic, amount, 0)
+    }
+
+    /// As [`Throttle::deliver`], for the matches among so many scanned bytes. All of these count for the quotas.
+    pub fn deliver_scanned(
+        &self,
+        topic: &str,
+        amount: Amount,
+        scanned_bytes: u64,
+    ) -> Result<(), Exceeded> {
+        if self.quotas.limiter().is_active() && (amount.records > 0 || scanned_bytes > 0) {
             let amounts = [
                 (Kind::RecordsOut, amount.records),
-                (Kind::BytesOut, amount.bytes),
+                (Kind::BytesOut, amount.bytes.max(scanned_bytes)),
             ];
             self.quotas.limiter().admit(&self.usage(topic, &amounts))?;
         }

@@ -2,12 +2,15 @@
 
 mod damage;
 pub(super) mod each;
+mod filtered;
+mod filters;
 pub(super) mod lag;
 pub(super) mod local;
 mod nearby;
 pub(super) mod offsets;
 pub(super) mod pages;
 pub(super) mod remote;
+mod scan;
 
 use std::{
     collections::HashSet,
@@ -15,6 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub use filtered::Matches;
+use filters::Filters;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use local::LocalReader;
 use pages::Pages;
@@ -64,6 +69,8 @@ struct ReadPath {
     metrics: Arc<Metrics>,
     decompression: Decompression,
     pages: Pages,
+    filters: Filters,
+    scans: Decompression,
 }
 
 /// Reads one partition, for a caller who has proved that it may consume the topic. Clones share where they read from.
@@ -99,6 +106,8 @@ impl Reader {
             metrics,
             decompression,
             pages: Pages::default(),
+            filters: Filters::default(),
+            scans: Decompression::for_scans(),
         };
         Self {
             path: Arc::new(path),
@@ -118,6 +127,13 @@ impl Reader {
     /// The topics and partitions that this node knows.
     pub fn catalog(&self) -> CatalogView {
         self.path.lookup.catalog()
+    }
+
+    /// The newest version of a topic's schema; 0 if it has none.
+    pub fn schema_version(&self, topic: &str) -> i32 {
+        self.catalog()
+            .topic(topic)
+            .map_or(0, |it| it.schema_version())
     }
 
     /// Readers of partitions of a topic, which must have the id that is demanded: of those that are named, in that order, and

@@ -33,7 +33,7 @@ impl PartitionReader {
         self.reader.page(&self.topic.name, self.id(), offset).await
     }
 
-    fn id(&self) -> PartitionId {
+    pub(super) fn id(&self) -> PartitionId {
         PartitionId {
             topic: self.topic.id,
             number: self.number,

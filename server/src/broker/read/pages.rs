@@ -26,7 +26,7 @@ use crate::{
 /// Memory of the cache: two of the largest batches.
 const CACHE_BYTES: usize = 36 << 20;
 /// A page ends with the batch that takes it beyond this.
-const PAGE_BYTES: usize = 256 << 10;
+pub(super) const PAGE_BYTES: usize = 256 << 10;
 /// Memory of a page beside its records, about.
 const PAGE_EXTRA_BYTES: usize = 256;
 /// How long a page is used on a node that has no replica, and so does not hear when records are deleted.
@@ -88,7 +88,7 @@ impl Page {
         })
     }
 
-    fn has(&self, offset: i64) -> bool {
+    pub(super) fn has(&self, offset: i64) -> bool {
         self.records_from(offset).next().is_some()
     }
 
@@ -97,7 +97,7 @@ impl Page {
     }
 
     /// `None` if the batches cannot be decoded.
-    fn unpack(read: &ReadResponse) -> Option<Self> {
+    pub(super) fn unpack(read: &ReadResponse) -> Option<Self> {
         let mut page = Self {
             base_offset: read.batches.first()?.base_offset,
             bytes: Vec::with_capacity(packed(read).map(|it| it.records.len()).sum()),
@@ -138,7 +138,7 @@ fn packed(read: &ReadResponse) -> impl Iterator<Item = &RecordBatch> {
 }
 
 impl Pages {
-    fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
+    pub(super) fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
         let cache = self.0.locked();
         let (_, page) = cache
             .pages
@@ -147,7 +147,7 @@ impl Pages {
         page.has(offset).then(|| Arc::clone(page))
     }
 
-    fn add(&self, id: PartitionId, page: &Arc<Page>) {
+    pub(super) fn add(&self, id: PartitionId, page: &Arc<Page>) {
         let mut cache = self.0.locked();
         cache.bytes += page.memory();
         cache.pages.insert((id, page.base_offset), Arc::clone(page));

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{StreamExt as _, TryStreamExt as _, future};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future};
 use kelda_proto::{
     errors,
     internal::v1::{
@@ -22,7 +22,7 @@ use crate::{
         Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, partition::Partition,
         peer::not_leader, route::LeaderCall,
     },
-    machine::catalog::Topic,
+    machine::{catalog::Topic, consumer_group::PartitionId},
     peers::{CallError, PeerClient},
     types::{Offset, PartitionNumber, TopicId, lock::Locked as _},
 };
@@ -96,7 +96,7 @@ impl RemoteReader {
         )
     }
 
-    async fn ask(&self, question: Question) -> Result<ReadResponse, Error> {
+    pub(super) async fn ask(&self, question: Question) -> Result<ReadResponse, Error> {
         let request = ReadRequest {
             topic: self.topic.name.clone(),
             topic_id: self.topic.id.0,
@@ -284,6 +284,10 @@ impl Reader {
                 response.append_time_ms = reader.append_time_ms(offset(*from)).await?;
                 response.size_bytes = log.raft_group.stored_bytes();
             }
+            Some(Question::Scan(scan)) => {
+                let id = PartitionId::new(request.topic_id, request.partition);
+                response.scanned = Some(self.scan_here(&reader, id, scan).boxed().await?);
+            }
             None => return Err(Error::invalid("question", "must be given")),
         }
         let bounds = reader.bounds();
@@ -372,7 +376,7 @@ pub(in crate::broker) fn from_position(start: &v1::StartPosition) -> Start {
     }
 }
 
-fn stored_batch(batch: &ReadBatch) -> v1::StoredBatch {
+pub(super) fn stored_batch(batch: &ReadBatch) -> v1::StoredBatch {
     v1::StoredBatch {
         base_offset: batch.base_offset.into(),
         append_time_ms: batch.append_time_ms,

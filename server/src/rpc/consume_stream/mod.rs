@@ -78,6 +78,9 @@ pub(super) async fn events(
     let finding = Trace::current().span("find start");
     let readers = reader.readers(proof, plan.topic_id, &named, plan.all);
     let readers = readers.await?;
+    if let Some(first) = readers.first() {
+        first.check_filter(&plan.filter).await?;
+    }
     // Some may have been added meanwhile.
     share.fit(readers.len())?;
     let (sender, receiver) = mpsc::channel(1);
@@ -265,6 +268,8 @@ impl Stream {
             positions: self.positions(),
             heartbeat_interval_ms: i32::try_from(self.plan.heartbeat.as_millis())
                 .unwrap_or(HEARTBEAT_MS_MAX),
+            filtered: !self.plan.filter.is_empty(),
+            schema_version: self.reader.schema_version(&self.plan.topic),
             // A topic has partitions.
             topic_id: self
                 .partitions
@@ -279,6 +284,9 @@ impl Stream {
         while let Some(index) = self.next_ready().await? {
             self.read(index).await?;
             self.schedule(index);
+            if Instant::now() >= self.heartbeat_due {
+                self.heartbeat().await?;
+            }
         }
         let positions = self.positions();
         self.send(Event::End(ConsumeEnd { positions })).await
@@ -397,6 +405,7 @@ impl Stream {
             partition: partition.reader.partition().0,
             records: Vec::new(),
             batches: message.batches,
+            schema_version: self.reader.schema_version(&self.plan.topic),
             throttled_ms: self.throttled.take_ms(),
             next_offset: convert::offset(partition.position),
             end_offset: convert::offset(partition.end),
@@ -435,9 +444,13 @@ impl Stream {
 
     /// Delivers a message to the connection, when that has taken the one before it.
     async fn deliver(&mut self, event: Event, records: Bytes) -> Result<(), Stopped> {
+        // Only heartbeats tell how far the partitions without matches are.
+        let replaces_heartbeat = self.plan.filter.is_empty() || !matches!(event, Event::Records(_));
         let message = ConsumeResponse { event: Some(event) };
         self.slot().await?.send(Ok(Encoded { message, records }));
-        self.heartbeat_due = Instant::now() + self.plan.heartbeat;
+        if replaces_heartbeat {
+            self.heartbeat_due = Instant::now() + self.plan.heartbeat;
+        }
         Ok(())
     }
 

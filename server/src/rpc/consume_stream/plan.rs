@@ -1,6 +1,6 @@
 //! What a client asks of a consume stream, checked.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use kelda_proto::v1::{ConsumeRequest, OutOfRangePolicy};
 
@@ -34,6 +34,8 @@ pub(super) struct Plan {
     pub(super) format: Format,
     pub(super) policy: OutOfRangePolicy,
     pub(super) skip_damaged: bool,
+    /// Empty: none.
+    pub(super) filter: Arc<str>,
     pub(super) heartbeat: Duration,
     pub(super) bytes_max: usize,
 }
@@ -96,6 +98,7 @@ impl Plan {
             format,
             policy,
             skip_damaged: request.skip_damaged,
+            filter: request.filter.into(),
             heartbeat: Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs())),
             bytes_max: convert::size(bytes_max),
         })

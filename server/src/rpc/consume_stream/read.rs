@@ -10,7 +10,7 @@ use crate::{
     rpc::{
         convert::{Format, READ_BYTES_DEFAULT},
         encoded::CONSUMED_RECORDS,
-        records::{Outgoing, Wanted, of_page, outgoing},
+        records::{Outgoing, Wanted, of_matches, of_page, outgoing},
     },
     storage::Damage,
     types::{Amount, Offset},
@@ -21,6 +21,8 @@ pub(in crate::rpc) struct Read {
     pub(in crate::rpc) partition: PartitionReader,
     pub(in crate::rpc) wanted: Wanted,
     pub(in crate::rpc) to: Offset,
+    /// Empty: none.
+    pub(in crate::rpc) filter: Arc<str>,
     /// A member of a consumer group reads from the nearest replica, and plain records from the cache of pages.
     pub(in crate::rpc) is_for_member: bool,
     pub(in crate::rpc) throttled: Arc<Throttled>,
@@ -46,6 +48,7 @@ impl Read {
                 records_max: to.0 - partition.position.0,
             },
             to,
+            filter: Arc::clone(&stream.plan.filter),
             is_for_member: false,
             throttled: Arc::clone(&stream.throttled),
             answer: Arc::clone(&stream.answer),
@@ -80,8 +83,13 @@ impl Read {
                 records: outgoing.iter().map(|it| it.amount.records).sum(),
                 bytes: outgoing.iter().map(|it| it.amount.bytes).sum(),
             };
+            let scanned_bytes = outgoing.iter().map(|it| it.scanned_bytes).sum();
             // It is read again later: a stream that waits holds no room.
-            if room.fits(bytes) && throttle.deliver(topic, amount).is_err() {
+            if room.fits(bytes)
+                && throttle
+                    .deliver_scanned(topic, amount, scanned_bytes)
+                    .is_err()
+            {
                 continue;
             }
             if answer.keep(&room, bytes) {
@@ -91,6 +99,23 @@ impl Read {
     }
 
     async fn read(&self, wanted: Wanted) -> Result<Vec<Outgoing>, Error> {
+        if !self.filter.is_empty() {
+            let size = Amount {
+                records: wanted.records_max,
+                bytes: wanted.bytes_max as u64,
+            };
+            let reading = self.partition.read_filtered(
+                &self.filter,
+                wanted.from..self.to,
+                size,
+                &self.throttle,
+            );
+            return Ok(vec![of_matches(
+                &reading.await?,
+                wanted.format,
+                wanted.field,
+            )]);
+        }
         let (topic, number) = (self.partition.topic(), self.partition.partition());
         let from = wanted.from.into();
         let batches = match (self.is_for_member, wanted.format) {

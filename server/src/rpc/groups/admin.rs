@@ -63,11 +63,15 @@ pub(super) async fn list_records(
     let mut checks = Checks::default();
     if matches!(
         RecordState::try_from(request.state),
-        Err(_) | Ok(RecordState::Pending | RecordState::Done | RecordState::Passed)
+        Err(_)
+            | Ok(RecordState::Pending
+                | RecordState::Done
+                | RecordState::Passed
+                | RecordState::Filtered)
     ) {
         checks.fail(
             "state",
-            "must be a RecordState other than PENDING, DONE and PASSED",
+            "must be a RecordState other than PENDING, DONE, PASSED and FILTERED",
         );
     }
     let size = checks.number(

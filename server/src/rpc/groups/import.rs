@@ -46,6 +46,7 @@ pub(in crate::rpc) fn check_import(request: &ImportGroupRequest) -> Result<(), E
         mode: page.mode,
         start: None,
         config: page.config,
+        filter: String::new(),
     };
     checks.terms(&page.group, terms);
     for prefix in page.added_prefixes.iter().cloned() {

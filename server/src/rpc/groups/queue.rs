@@ -37,30 +37,26 @@ pub(super) async fn receive(
             "must be a queue mode: a consumer group in the mode LOG needs Subscribe",
         );
     }
-    let ReceiveRequest {
-        group,
-        topics,
-        mode,
-        start,
-        config,
-        records_max,
-        wait_ms_max,
-    } = request;
-    let terms = checks.terms(
-        &group,
-        GroupTerms {
-            topics,
-            mode,
-            start,
-            config,
-        },
-    );
+    let filtered = !request.filter.is_empty();
+    let terms = GroupTerms {
+        topics: request.topics,
+        mode: request.mode,
+        start: request.start,
+        config: request.config,
+        filter: request.filter,
+    };
+    let terms = checks.terms(&request.group, terms);
     let records = checks
-        .number("records_max", records_max, 1, TAKE_RECORDS_MAX as i32)
+        .number(
+            "records_max",
+            request.records_max,
+            1,
+            TAKE_RECORDS_MAX as i32,
+        )
         .into();
     let wait_ms = checks.number(
         "wait_ms_max",
-        wait_ms_max,
+        request.wait_ms_max,
         WAIT_MS_DEFAULT,
         FETCH_WAIT_MAX_MS,
     );
@@ -87,7 +83,7 @@ pub(super) async fn receive(
         match delivery.exceeded {
             Some(exceeded) if is_empty => return Err(caller.throttle().refusal(exceeded)),
             _ if is_empty && Instant::now() < deadline => {}
-            _ => return decoded(delivery),
+            _ => return decoded(delivery).map(|it| ReceiveResponse { filtered, ..it }),
         }
     }
 }
@@ -123,10 +119,13 @@ pub(super) async fn settle(
         settlements: request.settlements,
     });
     match caller
-        .submit(vec![Submitted {
-            message,
-            unchecked: Vec::new(),
-        }])
+        .submit(
+            vec![Submitted {
+                message,
+                unchecked: Vec::new(),
+            }],
+            Vec::new(),
+        )
         .await?
         .pop()
     {

@@ -181,6 +181,7 @@ fn terms(checks: &mut Checks, hello: &SubscribeHello, format: Format) -> GroupTe
         mode: hello.mode,
         start: hello.start,
         config: hello.config,
+        filter: hello.filter.clone(),
     };
     match (format, GroupMode::try_from(hello.mode)) {
         (Format::Batches, Ok(GroupMode::Unspecified)) => terms.set_mode(GroupMode::Log),

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use kelda_proto::v1::{SubscribeConfirm, subscribe_request::Message};
+use kelda_proto::{
+    internal::v1::UnmatchedRecords,
+    v1::{SubscribeConfirm, subscribe_request::Message},
+};
 use tokio::time::sleep;
 
 use super::Slot;
@@ -23,6 +26,8 @@ const LINGER: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(super) struct Inbox {
     waiting: Vec<Submitted>,
+    /// The stream's own report, for the next call.
+    pub(super) unmatched: Vec<UnmatchedRecords>,
     bytes: usize,
     /// Whether all that waits are commits that came during a call.
     may_linger: bool,
@@ -38,20 +43,27 @@ impl Inbox {
         self.waiting.push(submitted);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.unmatched.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= BYTES_MAX
     }
 
     /// Starts the next call if it is time. Returns whether one is under way.
     pub(super) fn start(&mut self, caller: &ConsumerGroupCaller) -> bool {
-        if self.call.is_free() && !self.waiting.is_empty() {
+        if self.call.is_free() && !self.is_empty() {
             if std::mem::take(&mut self.may_linger) && !self.is_full() {
                 self.call.start(sleep(LINGER).map(|()| Ok(Vec::new())));
                 return true;
             }
             self.bytes = 0;
-            self.call
-                .start(submit(caller.clone(), std::mem::take(&mut self.waiting)));
+            self.call.start(submit(
+                caller.clone(),
+                std::mem::take(&mut self.waiting),
+                std::mem::take(&mut self.unmatched),
+            ));
         }
         !self.call.is_free()
     }
@@ -60,6 +72,7 @@ impl Inbox {
 async fn submit(
     caller: ConsumerGroupCaller,
     messages: Vec<Submitted>,
+    unmatched: Vec<UnmatchedRecords>,
 ) -> Result<Vec<SubscribeConfirm>, Error> {
     let id = |submitted: &Submitted| match &submitted.message {
         Message::Commit(commit) => Some(commit.correlation_id),
@@ -67,7 +80,9 @@ async fn submit(
         _ => None,
     };
     let ids: Vec<_> = messages.iter().map(id).collect();
-    let outcomes = ids.into_iter().zip(caller.submit(messages).await?);
+    let outcomes = ids
+        .into_iter()
+        .zip(caller.submit(messages, unmatched).await?);
     let confirms = outcomes.filter_map(|(id, it)| {
         Some(SubscribeConfirm {
             correlation_id: id?,

@@ -23,7 +23,7 @@ use kelda_proto::{
 };
 use tokio::time::sleep;
 
-use super::{Context, Slot, outbox::Outbox};
+use super::{Context, Slot, filtering::Filtering, outbox::Outbox};
 use crate::{
     broker::{ConsumerGroupCaller, Cost, Error, More, PartitionReader},
     machine::consumer_group::{PartitionId, damage_throttle, most_lagging},
@@ -61,6 +61,7 @@ pub(super) struct LogFeed {
     caller: Arc<ConsumerGroupCaller>,
     format: Format,
     share: Share,
+    pub(super) filtering: Filtering,
     /// `None` until the member is told its first assignment.
     topic_ids: Option<BTreeMap<String, u64>>,
     partitions: BTreeMap<Key, Partition>,
@@ -123,12 +124,14 @@ impl LogFeed {
         caller: ConsumerGroupCaller,
         format: Format,
         share: Share,
+        filter: &str,
     ) -> Self {
         Self {
             context,
             caller: Arc::new(caller),
             format,
             share,
+            filtering: Filtering::new(filter),
             topic_ids: None,
             partitions: BTreeMap::new(),
             waiting: FuturesUnordered::new(),
@@ -157,6 +160,9 @@ impl LogFeed {
                 has_changed = true;
                 self.wait(key);
             }
+        }
+        for key in old.keys() {
+            self.filtering.unreported.forget(*key);
         }
         if has_changed || !old.is_empty() {
             self.topic_ids = Some(
@@ -253,6 +259,7 @@ impl LogFeed {
 
     pub(super) fn start(&mut self, credit: Credit) {
         if self.reading.is_free()
+            && self.filtering.allows_reading()
             && let Some((key, partition)) = self.next_allowed()
         {
             let Context {
@@ -277,6 +284,7 @@ impl LogFeed {
                 partition,
                 wanted,
                 to: Offset(u64::MAX),
+                filter: Arc::clone(&self.filtering.filter),
                 is_for_member: true,
                 throttled,
                 answer,
@@ -297,8 +305,12 @@ impl LogFeed {
                 Err(_) => return,
             },
             (key, read) = self.reading.done() => (key, read.map(|read| self.send(key, read, outbox))),
+            () = self.filtering.wait() => return,
         };
         if let (Err(error), Some(partition)) = (done, self.active(key)) {
+            if matches!(error, Error::FilterFailed { .. }) {
+                return self.filtering.fail(error);
+            }
             if let Some(deleted) = error.deleted() {
                 return self.skip(key, deleted, false, outbox);
             }
@@ -357,46 +369,50 @@ impl LogFeed {
     }
 
     fn send(&mut self, key: Key, read: Vec<Outgoing>, outbox: &mut Outbox) {
-        let Some(partition) = self.active(key) else {
+        let Some(partition) = self.partitions.get_mut(&key).filter(|it| !it.is_revoked) else {
             return self.context.answer.shrink_to(0);
         };
         partition.failure = None;
-        for Outgoing {
-            records,
-            batches,
-            next_offset,
-            amount,
-        } in read.into_iter().filter(|it| it.amount.records > 0)
-        {
+        for message in read {
+            let from = partition.position.replace(message.next_offset);
+            let (from, next_offset) = (from.unwrap_or_default().into(), message.next_offset.into());
+            if !self.filtering.filter.is_empty() {
+                let unreported = &mut self.filtering.unreported;
+                unreported.scanned(key, from..next_offset, &message.matches);
+            }
+            if message.amount.records == 0 {
+                continue;
+            }
             let event = GroupRecords {
                 topic: partition.topic.clone(),
                 partition: key.0.number.0,
+                topic_id: key.0.topic.0,
                 epoch: key.1,
-                batches,
-                first_offset: partition
-                    .position
-                    .replace(next_offset)
-                    .unwrap_or_default()
-                    .into(),
-                next_offset: next_offset.into(),
+                batches: message.batches,
+                first_offset: message.matches.first().copied().unwrap_or(from),
+                next_offset,
+                schema_version: self.context.reader.schema_version(&partition.topic),
                 credit: Some(Credit {
-                    records: amount.records.cast_signed(),
-                    bytes: amount.bytes.cast_signed(),
+                    records: message.amount.records.cast_signed(),
+                    bytes: message.amount.bytes.cast_signed(),
                 }),
                 ..GroupRecords::default()
             };
-            outbox.add_records(event, records);
+            outbox.add_records(event, message.records);
         }
     }
 
-    /// Whether the stream has seen that an offset is within its log.
-    pub(super) fn vouches_for(&self, offset: &GroupOffset) -> bool {
+    /// Notes a commit of the member. Returns whether the stream has seen that its offset is within the log.
+    pub(super) fn note_commit(&mut self, offset: &GroupOffset) -> bool {
         let topic_id = self
             .topic_ids
             .as_ref()
             .and_then(|ids| ids.get(&offset.topic))
             .filter(|id| offset.topic_id.is_none_or(|it| it == **id));
         let key = topic_id.map(|id| (PartitionId::new(*id, offset.partition), offset.epoch));
+        if let Some(key) = key {
+            self.filtering.unreported.committing(key, offset.offset);
+        }
         let offsets = key.and_then(|key| self.partitions.get(&key)?.offsets());
         offsets.is_some_and(|[start, _, end]| (start..=end).contains(&offset.offset))
     }

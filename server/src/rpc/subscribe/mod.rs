@@ -4,6 +4,7 @@
 //! Records come from `log.rs` or `queue.rs`, as far as `credit.rs` allows. Commits and settles go through `inbox.rs`.
 
 mod credit;
+mod filtering;
 mod hello;
 mod inbox;
 mod liveness;

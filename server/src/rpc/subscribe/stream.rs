@@ -62,7 +62,7 @@ pub(super) struct Stream {
 }
 
 enum Feed {
-    Log(LogFeed),
+    Log(Box<LogFeed>),
     Queue(QueueFeed),
 }
 
@@ -98,12 +98,13 @@ impl Feed {
 impl Stream {
     pub(super) fn new(context: Context, joined: Joined, requests: Requests, share: Share) -> Self {
         let feed = match joined.welcome.mode() {
-            GroupMode::Log => Feed::Log(LogFeed::new(
+            GroupMode::Log => Feed::Log(Box::new(LogFeed::new(
                 context.clone(),
                 joined.caller.clone(),
                 joined.format,
                 share,
-            )),
+                &joined.welcome.filter,
+            ))),
             _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
         };
         let mut outbox = Outbox::default();
@@ -136,6 +137,9 @@ impl Stream {
                 Error::NotReady.into()
             }
         };
+        if let Feed::Log(log) = &mut self.feed {
+            self.inbox.unmatched.extend(log.filtering.report(true));
+        }
         // Nobody polls them from here on, so they must hold nothing that others wait for.
         drop((self.feed, self.heartbeat, self.watching));
         let (caller, mut outbox) = (self.caller, self.outbox);
@@ -207,6 +211,13 @@ impl Stream {
     }
 
     fn start_work(&mut self) -> Result<(), Error> {
+        if let Feed::Log(log) = &mut self.feed {
+            log.filtering.check()?;
+            if self.inbox.call.is_free() {
+                let report = log.filtering.report(!self.inbox.is_empty());
+                self.inbox.unmatched.extend(report);
+            }
+        }
         self.inbox.start(&self.caller);
         if self.watching.is_free() {
             let (caller, watch) = (self.caller.clone(), self.watch);
@@ -269,14 +280,14 @@ impl Stream {
             .message
             .ok_or_else(|| Error::invalid("message", "must be given"))?;
         let (mut checks, mut unchecked) = (Checks::default(), Vec::new());
-        match (&message, &self.feed) {
+        match (&message, &mut self.feed) {
             (Message::Heartbeat(_), _) => return Ok(()),
             (Message::Credit(credit), _) => self.outbox.credit.add(*credit)?,
             (Message::Commit(commit), Feed::Log(log)) => {
                 checks.offsets("commit.", &commit.offsets);
                 unchecked.extend(
                     (0..commit.offsets.len())
-                        .filter(|index| !log.vouches_for(&commit.offsets[*index])),
+                        .filter(|index| !log.note_commit(&commit.offsets[*index])),
                 );
             }
             (Message::RevokeDone(_), Feed::Log(_)) => {}

@@ -91,7 +91,14 @@ impl Rig {
         assert!(new.members.is_empty() && !new.queue.has_leases());
         assert!(new.epoch >= old.epoch && new.lease_id >= old.lease_id);
         assert_eq!(new.redriven.ranges, old.redriven.ranges);
+        assert_eq!(new.filter(), old.filter());
         for (id, partition) in &old.partitions {
+            assert_eq!(
+                new.partitions[&restored(id.number.0)]
+                    .stored
+                    .filtered_end_offset,
+                partition.stored.filtered_end_offset.min(end)
+            );
             assert_eq!(
                 new.partitions[&restored(id.number.0)].stored.offset,
                 partition.stored.offset.map(|it| it.min(end))

@@ -4,6 +4,8 @@
 mod backup;
 mod budget;
 mod damage;
+mod filter;
+mod filter_properties;
 mod history;
 mod ledger;
 mod limits;
@@ -229,7 +231,7 @@ fn retry_of(dead: &Dead, letter: i64, key: Option<u64>) -> GroupRetry {
         key,
         size_bytes: dead.size_bytes,
         due_ms: dead.due_ms,
-        predates_restore: false,
+        ..Default::default()
     };
     GroupRetry {
         topic_id: LETTERS,

@@ -134,7 +134,7 @@ impl Rig {
                 partition: 0,
                 offset,
             }],
-            damaged: Vec::new(),
+            ..GroupSubmit::default()
         };
         self.group.submit(None, &submit).unwrap();
     }

@@ -24,7 +24,7 @@ use crate::{
             wire::Header,
         },
     },
-    machine::consumer_group::{Eviction, Outline, PartitionId, Refusal},
+    machine::consumer_group::{Eviction, Judged, Outline, PartitionId, Refusal},
 };
 
 /// How long the queues of one call may read their backlog and write dead letters.
@@ -214,22 +214,47 @@ async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
         match running.change(|state, _| state.group.evict(&deletion)) {
             Eviction::Done(offset) => return Some(offset),
             Eviction::Wait => running.wait_for_dead_letters().await,
-            Eviction::Read(from) => match find(running, id, &deletion.topic, from).await {
-                Ok(found) => {
-                    running
-                        .change(|state, _| state.group.evict_unread(&mut deletion, from, &found));
+            Eviction::Read(from) => {
+                match find_evicted(running, (id, &deletion.topic), from).await {
+                    Ok((filter, found)) => {
+                        running.change(|state, _| {
+                            state
+                                .group
+                                .evict_judged(&mut deletion, from, &filter, &found);
+                        });
+                    }
+                    // No reader can have these records, and the log must get rid of them.
+                    Err(error) if error.is_corrupt() => running.change(|state, _| {
+                        let end = error.damaged().map_or(from + 1, |it| it.end);
+                        state.group.evict_damaged(&deletion, from..end);
+                    }),
+                    Err(_) => return None,
                 }
-                // No reader can have these records, and the log must get rid of them.
-                Err(error) if error.is_corrupt() => running.change(|state, _| {
-                    let end = error.damaged().map_or(from + 1, |it| it.end);
-                    state.group.evict_damaged(&deletion, from..end);
-                }),
-                Err(_) => return None,
-            },
+            }
         }
         // Pages from the cache never wait.
         yield_now().await;
     }
+}
+
+/// Unread records, with the filter of the consumer group as it was before they were read.
+async fn find_evicted(
+    running: &Running,
+    log: (PartitionId, &str),
+    from: i64,
+) -> Result<(String, Vec<Judged>), Error> {
+    let filter = running.with_state(|state, _| state.group.filter().to_owned());
+    // A filter that does not fit the schema must not keep the disks from being freed.
+    let fits = !filter.is_empty() && running.reader.filter(&filter, log.1).boxed().await.is_ok();
+    let found = find(
+        running,
+        log,
+        from,
+        if fits { &filter } else { "" },
+        i64::MAX,
+    )
+    .await?;
+    Ok((filter, found))
 }
 
 fn hold(group: &str, deletion: &Deletion, offset: i64) -> Hold {

@@ -77,12 +77,15 @@ impl Running {
             });
         }
         let logs = Logs::from([(id, log)]);
-        let described = self
+        let mut described = self
             .call(|group, _| {
                 observe(group, &logs);
                 group.describe_record(id, record.offset)
             })
             .await?;
+        if described.state() == RecordState::Done {
+            described.set_state(self.done_or_filtered(id, record).boxed().await);
+        }
         // The caller may go on to list or retry it.
         if described.state() == RecordState::DeadLetter {
             self.wait_for_dead_letters().await;

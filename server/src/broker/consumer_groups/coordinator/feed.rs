@@ -14,10 +14,13 @@ use futures::{
 use kelda_proto::{batch::queue_fields, v1::DeadLetterReason};
 use tokio::{task::yield_now, time::sleep};
 
-use super::running::{Running, State};
+use super::{
+    filter::judged,
+    running::{Running, State},
+};
 use crate::{
     broker::{Error, More, PageRecord, PartitionReader, consumer_groups::key_hash},
-    machine::consumer_group::{ConsumerGroup, Dead, Found, PartitionId, TAKE_BYTES_MAX},
+    machine::consumer_group::{ConsumerGroup, Dead, Found, Judged, PartitionId, TAKE_BYTES_MAX},
 };
 
 /// Partitions that are read at a time, beside those that failed the last time.
@@ -200,25 +203,33 @@ impl Watch {
     }
 }
 
-/// Some records from an offset on.
+/// Some records from an offset on. A filter looks for no more matches than are `wanted`.
 pub(super) async fn find(
     running: &Running,
-    id: PartitionId,
-    topic: &str,
+    (id, topic): (PartitionId, &str),
     from: i64,
-) -> Result<Vec<Found>, Error> {
+    filter: &str,
+    wanted: i64,
+) -> Result<Vec<Judged>, Error> {
+    if !filter.is_empty() {
+        let records_max = wanted.clamp(1, READ_RECORDS_MAX as i64).unsigned_abs();
+        let scanning = running
+            .reader
+            .scan_log(topic, id, filter, from..i64::MAX, records_max);
+        return Ok(judged(scanning.await?, from));
+    }
     let page = running.reader.page(topic, id, from).await?;
-    Ok(page
-        .records_from(from)
-        .take(READ_RECORDS_MAX)
-        .map(found)
-        .collect())
+    let records = page.records_from(from).take(READ_RECORDS_MAX);
+    Ok(vec![Judged::Matched(records.map(found).collect())])
 }
 
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
     // Pages from the cache never wait, and Raft runs on the same thread. A write that has just begun goes first.
     yield_now().await;
-    let found = find(running, id, &topic, from).await;
+    let (filter, wanted) = tell(running, |group| {
+        (group.filter().to_owned(), group.window_left(id))
+    });
+    let found = find(running, (id, &topic), from, &filter, wanted).await;
     let has_succeeded = tell(running, |group| {
         if let Some(damaged) = found.as_ref().err().and_then(Error::damaged) {
             group.note_damage(id, damaged);
@@ -227,7 +238,7 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
         }
         let failure = match found {
             Ok(found) => {
-                group.admit(id, from, &found);
+                group.admit_judged(id, from, &filter, &found);
                 None
             }
             Err(error) => unless_deleted(group, id, &error),
@@ -251,7 +262,7 @@ async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, bool) {
     read(running, id, topic, from).await
 }
 
-fn found(record: PageRecord<'_>) -> Found {
+pub(super) fn found(record: PageRecord<'_>) -> Found {
     let fields = queue_fields(record.encoded);
     Found {
         key: fields.key.map(key_hash),

@@ -12,6 +12,7 @@ mod describe;
 pub(super) mod dispatch;
 mod driver;
 mod feed;
+mod filter;
 mod operations;
 mod polls;
 mod running;

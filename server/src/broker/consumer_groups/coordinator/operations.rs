@@ -41,6 +41,7 @@ impl Running {
     }
 
     pub(super) async fn open(&self, terms: &GroupTerms, mode: GroupMode) -> Result<(), Error> {
+        self.check_terms(terms).boxed().await?;
         let start = terms.start.unwrap_or_default();
         let partitions = self.with_state(|state, catalog| {
             let needs_starts = from_position(&start) != Start::Earliest;
@@ -78,6 +79,7 @@ impl Running {
         // An operator may have changed them since the member joined.
         if join.resumes && self.with_state(|state, _| state.group.has_topics()) {
             (terms.topics, terms.config) = (None, None);
+            terms.filter.clear();
         }
         self.open(&terms, GroupMode::Log).await?;
 
@@ -88,6 +90,7 @@ impl Running {
         &self,
         change: &UpdateGroupRequest,
     ) -> Result<UpdateGroupResponse, Error> {
+        self.check_update(change).boxed().await?;
         let group = self
             .call(|group, catalog| group.update(change, catalog).map(|()| group.summary()))
             .await?;

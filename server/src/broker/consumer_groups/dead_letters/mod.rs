@@ -58,7 +58,11 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
             whole: false,
         };
         let mut scan = store.scan(start..store.log.end, &wanted).await?;
-        let dead_letters: Vec<_> = scan.letters.into_iter().map(|it| it.message).collect();
+        let dead_letters: Vec<_> = scan
+            .letters
+            .into_iter()
+            .map(|it| self.with_schema_version(it.message))
+            .collect();
         self.count_read(&store.topic.name, &dead_letters)?;
         Ok(ListDeadLettersResponse {
             dead_letters,
@@ -86,7 +90,7 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
             .get(request.offset)
             .await?
             .ok_or_else(|| missing(&store.log))?;
-        let dead_letter = Some(letter.message);
+        let dead_letter = Some(self.with_schema_version(letter.message));
         self.count_read(&store.topic.name, dead_letter.as_slice())?;
         Ok(PeekDeadLetterResponse { dead_letter })
     }
@@ -123,13 +127,20 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
                         == (&record.topic, record.partition, record.offset)
                 });
                 if found.is_some() {
-                    return found;
+                    return found.map(|it| self.with_schema_version(it));
                 }
                 rest = scan.rest;
             }
             None
         };
         timeout(SEARCH_TIMEOUT, searching.boxed()).await.ok()?
+    }
+
+    fn with_schema_version(&self, mut letter: DeadLetter) -> DeadLetter {
+        if self.proof.visibility().has_topic(&letter.source_topic) {
+            letter.schema_version = self.reader.schema_version(&letter.source_topic);
+        }
+        letter
     }
 
     /// Counts an answer for quotas and metrics.

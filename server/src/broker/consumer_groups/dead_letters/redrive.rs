@@ -151,11 +151,9 @@ impl ConsumerGroupCaller<may::ManageGroup> {
             .into_iter()
             .map(|((_, partition), batch)| batch.send(&self, partition));
         let (mut sent, mut ranges) = (Sent::default(), Vec::new());
-        for produced in join_all(sending).await {
-            match produced {
-                Ok(produced) => ranges.extend(produced),
-                Err(error) => sent.failures.push(error),
-            }
+        for (produced, failure) in join_all(sending).await {
+            ranges.extend(produced);
+            sent.failures.extend(failure);
         }
         sent.count = ranges.len();
         ranges.push(below(log_start));
@@ -241,10 +239,12 @@ impl Step<'_> {
                 (source, Some(PartitionNumber(message.source_partition)))
             }
         };
-        let is_early = message.reason() == DeadLetterReason::Retention
-            && message.due_time_ms > message.dead_time_ms;
+        let is_early = matches!(
+            message.reason(),
+            DeadLetterReason::Retention | DeadLetterReason::FilterFailed
+        ) && message.due_time_ms > message.dead_time_ms;
         let (mut record, limits) = (message.record.unwrap_or_default(), &handle.config);
-        // Retention may have taken it before its time.
+        // Retention or the filter may have taken it before its time.
         if is_early {
             record.deliver_at_ms = Some(message.due_time_ms);
         }
@@ -305,21 +305,53 @@ impl Step<'_> {
 }
 
 impl Batch {
-    /// Returns its ranges when it is committed.
+    /// Returns the ranges that are committed, and why the others are not.
     async fn send(
-        self,
+        mut self,
         caller: &ConsumerGroupCaller<may::ManageGroup>,
         partition: Option<PartitionNumber>,
-    ) -> Result<Vec<OffsetRange>, Error> {
-        let content = Content::Records(self.records);
-        caller
+    ) -> (Vec<OffsetRange>, Option<Error>) {
+        let content = Content::Records(self.records.clone());
+        if let Err(error) = caller
             .throttle
-            .admit(&self.topic.name, Cost::Produce(&content))?;
-        caller
-            .gateway
-            .dead_letters
+            .admit(&self.topic.name, Cost::Produce(&content))
+        {
+            return (Vec::new(), Some(error));
+        }
+        let writer = &caller.gateway.dead_letters;
+        let mut invalid = match writer
             .append(&self.proof, &self.topic, partition, content)
-            .await?;
-        Ok(self.ranges)
+            .await
+        {
+            Ok(()) => return (self.ranges, None),
+            Err(Error::InvalidRecords(invalid)) => invalid,
+            Err(error) => return (Vec::new(), Some(error)),
+        };
+        for violation in &mut invalid.listed {
+            if let Some(range) = self.ranges.get(violation.record_index as usize) {
+                violation.cause = format!(
+                    "the dead letter at offset {} stays: {}",
+                    range.end_offset - 1,
+                    violation.cause
+                );
+            }
+        }
+        // Those before the first bad one are not held up. Later ones must not pass it.
+        let valid = invalid
+            .listed
+            .first()
+            .map_or(0, |it| it.record_index as usize);
+        self.records.truncate(valid);
+        self.ranges.truncate(valid);
+        let content = Content::Records(self.records);
+        if valid > 0
+            && writer
+                .append(&self.proof, &self.topic, partition, content)
+                .await
+                .is_err()
+        {
+            self.ranges.clear();
+        }
+        (self.ranges, Some(Error::InvalidRecords(invalid)))
     }
 }

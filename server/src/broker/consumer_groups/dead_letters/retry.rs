@@ -1,10 +1,13 @@
 //! Puts dead letters back into their queue, in the steps of a redrive. The coordinator takes and marks them in one commit.
 
+use std::time::{Duration, Instant};
+
 use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{GroupRetry, RetriedLetter},
     v1::{
-        OffsetRange, RedriveDeadLettersRequest, RetryDeadLettersRequest, RetryDeadLettersResponse,
+        DeadLetterReason, OffsetRange, RedriveDeadLettersRequest, RetryDeadLettersRequest,
+        RetryDeadLettersResponse,
     },
 };
 use prost::Message as _;
@@ -14,6 +17,9 @@ use crate::{
     broker::{ConsumerGroupCaller, Error, consumer_groups::key_hash, may},
     machine::{catalog::Catalog, consumer_group::Refusal},
 };
+
+/// After so long a round applies the filter to no further dead letter.
+const FILTER_TIME: Duration = Duration::from_millis(500);
 
 impl ConsumerGroupCaller<may::ManageGroup> {
     /// One step of a redrive to this consumer group alone. Checks the fields of the request.
@@ -51,7 +57,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
             return Ok(0);
         }
         let catalog = self.gateway.catalog.view();
-        let retry = GroupRetry {
+        let mut retry = GroupRetry {
             topic_id: store.topic.id.0,
             letters: letters
                 .iter()
@@ -62,8 +68,37 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         if retry.letters.is_empty() {
             return Err(self.refused(Refusal::SourceGone));
         }
+        self.filter_again(letters, &mut retry.letters)
+            .boxed()
+            .await?;
         store.redriven = self.call(&retry).await?;
         Ok(retry.letters.len())
+    }
+
+    /// Members must not get records that no filter has matched. It may leave all but the first of `retried` to the next round.
+    async fn filter_again(
+        &self,
+        letters: &[Letter],
+        retried: &mut Vec<RetriedLetter>,
+    ) -> Result<(), Error> {
+        let has_failed = |it: &Letter| it.message.reason() == DeadLetterReason::FilterFailed;
+        if !letters.iter().any(has_failed) {
+            return Ok(());
+        }
+        let (filter, started) = (self.summary().await?.filter, Instant::now());
+        for (index, letter) in letters[..retried.len()].iter().enumerate() {
+            if has_failed(letter) && !filter.is_empty() {
+                match self.reader.judge_letter(&filter, &letter.message).await? {
+                    Ok(matches) => retried[index].is_unmatched = !matches,
+                    Err(cause) => retried[index].filter_failure = cause,
+                }
+            }
+            if started.elapsed() >= FILTER_TIME {
+                retried.truncate(index + 1);
+                break;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -87,5 +122,6 @@ fn retried(letter: &Letter, catalog: &Catalog) -> Option<RetriedLetter> {
         predates_restore: topic
             .restore
             .is_some_and(|it| message.dead_time_ms < it.start_time_ms),
+        ..RetriedLetter::default()
     })
 }

@@ -125,6 +125,7 @@ impl DeadLetterWriter {
             acks: Acks::Quorum,
             session: None,
             expected_offset: None,
+            json_values: false,
         };
         self.producer
             .begin_produce(proof, call, &self.client)
