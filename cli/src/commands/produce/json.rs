@@ -27,7 +27,7 @@ pub(super) enum Error {
     )]
     NoObject,
     #[error(
-        "is not a record as kelda consume -o json writes it: {detail} at column {column}; to store each line as a value, use --input-format text"
+        "is not a record as kelda consume -o json writes it: {detail} at column {column}; to store each line as a value, use --input-format text; to copy from a typed topic to an untyped one, use consume --raw"
     )]
     Malformed { detail: String, column: usize },
     #[error("has no \"value\": for a tombstone, write \"value\": null")]

@@ -161,6 +161,14 @@ impl<'a> Parsed<'a> {
             let offset = label.map_or(text.content.trim_end().len(), |it| it.offset());
             text.error(offset, explain(&error))
         })?;
+        // prost-reflect panics if these types differ from the true ones.
+        let declared = file.file_descriptor_proto();
+        let mut messages = declared.message_type.iter();
+        if declared.package() == "google.protobuf"
+            && messages.any(|it| it.name().ends_with("Options"))
+        {
+            return Err(text.error(0, "the options of google.protobuf are built in: import \"google/protobuf/descriptor.proto\""));
+        }
         Ok(Self::of(text, file))
     }
 

@@ -156,7 +156,9 @@ fn stray(text: &[u8]) -> String {
             "the character '{it}' (U+{:04X}) may stand only in a comment or a string",
             u32::from(it)
         ),
-        _ => "this is not the text of a .proto file: give a compiled one with --descriptor-set"
-            .to_owned(),
+        _ => format!(
+            "the byte {:#04x} is not text: remove it, or give a compiled file with --descriptor-set",
+            text[0]
+        ),
     }
 }

@@ -108,7 +108,11 @@ fn a_mistake_is_named_with_its_line_and_column() {
         ("\n /* open", "2:2: the comment has no */"),
         ("import 'a\n';", "1:8: the string does not end"),
         ("syntax = “proto3”;", "1:10: the character '“' (U+201C)"),
-        ("\n\x07a.proto", "2:1: this is not the text"),
+        ("\n\x07a.proto", "2:1: the byte 0x07 is not text"),
+        (
+            "package google.protobuf; message FileOptions { optional int32 a = 1; } option a = 1;",
+            "1:1: the options of google.protobuf are built in",
+        ),
         ("/**/ edition='2024';", "1:6: edition 2024 is not supported"),
         (&RULES.replace("max_len", "max"), "15:67: option field"),
         (
