@@ -1,1 +1,29 @@
-//! Checks and evaluates CEL at a bounded cost, for filters and rules.
+//! Checks and evaluates CEL at a bounded cost, for filters and rules. `docs/cel.md` states the subset.
+//!
+//! `parse` guards the parser of the `cel` crate, `check` turns its tree into typed nodes, and `evaluate` runs them. Values stay
+//! in the bytes of their record, where `data` reads them on demand. All work and all memory are paid for with [`Fuel`].
+//! Nothing here reads a clock or keeps a cache, so an input always gets the same answer at the same cost.
+//!
+//! Start reading at [`Filter`] or [`Compiler`].
+
+mod check;
+mod compiler;
+mod context;
+mod data;
+mod error;
+mod evaluate;
+mod filter;
+mod fuel;
+mod functions;
+mod parse;
+mod pattern;
+mod rule;
+
+pub use compiler::{Compiler, Extension, Parameter};
+pub use data::protobuf::Input;
+pub use error::{CompileError, EvalError};
+pub use filter::{Filter, Record};
+pub use fuel::{Fuel, OutOfFuel, RECORD_FUEL_MAX};
+pub use parse::EXPRESSION_BYTES_MAX;
+pub use pattern::{Pattern, PatternError};
+pub use rule::{Rule, This, Verdict};

@@ -1,0 +1,208 @@
+//! The types of operators.
+
+use std::cmp::Ordering;
+
+use cel::common::ast::operators as name;
+
+use super::names::enum_value;
+use super::{Checked, Checker, Type, Typed, common_type};
+use crate::data::protobuf::{Field, Kind};
+use crate::data::{Constant, Value};
+use crate::error::{CompileError, Place};
+use crate::evaluate::{Node, Operation, Reader};
+use crate::functions::operators::{self as run, ordered};
+use crate::functions::{
+    BOOL, DOUBLE, DURATION, INT, LIST, NUMBER, ORDERED, Run, TEXT, TIMESTAMP, UINT,
+};
+
+impl Checker<'_> {
+    pub(super) fn operator(
+        &self,
+        place: Place,
+        operator: &str,
+        mut operands: Vec<Typed>,
+    ) -> Checked {
+        let conditions = match operator {
+            name::LOGICAL_AND | name::LOGICAL_OR => operands.len(),
+            name::LOGICAL_NOT | name::CONDITIONAL => 1,
+            _ => 0,
+        };
+        if let Some(wrong) = operands
+            .iter()
+            .take(conditions)
+            .find(|operand| !operand.ty.may_be(BOOL))
+        {
+            return Err(wrong
+                .node
+                .place
+                .error(format!("expected a bool, found {}", wrong.ty)));
+        }
+        let found = match (operator, &mut operands[..]) {
+            (name::LOGICAL_AND, _) => Some((Operation::Logic(false), Type::Bool)),
+            (name::LOGICAL_OR, _) => Some((Operation::Logic(true), Type::Bool)),
+            (name::LOGICAL_NOT, _) => Some((Operation::Call(run::not), Type::Bool)),
+            (name::CONDITIONAL, [_, branches @ ..]) => {
+                Some((Operation::Conditional, common_type(branches.iter())?))
+            }
+            (name::NEGATE, [only]) if only.ty.may_be(INT | DOUBLE) => {
+                Some((Operation::Call(run::negate), only.ty.clone()))
+            }
+            (_, [left, right]) => {
+                if matches!(operator, name::EQUALS | name::NOT_EQUALS | name::IN) {
+                    name_enum_values(left, &right.ty)?;
+                    name_enum_values(right, &left.ty)?;
+                }
+                self.binary(operator, left, right)
+                    .map(|(run, ty)| (Operation::Call(run), ty))
+            }
+            _ => None,
+        };
+        let (mut operation, ty) = found.ok_or_else(|| undefined(place, operator, &operands))?;
+        if operator == name::IN
+            && let Some(constants) = constants(&operands[1].node)
+        {
+            operation = Operation::OneOf(constants);
+            operands.pop();
+        }
+        Ok(Typed::new(place, operation, operands, ty))
+    }
+
+    fn binary(&self, operator: &str, left: &Typed, right: &Typed) -> Option<(Run, Type)> {
+        let null_test = (left.ty == Type::Null && self.may_be_null(&right.node))
+            || (right.ty == Type::Null && self.may_be_null(&left.node));
+        let (left, right) = (&left.ty, &right.ty);
+        let both = |types| left.may_be(types) && right.may_be(types);
+        let equality = (null_test || left.compares_with(right)).then_some(Type::Bool);
+        let order = (both(ORDERED) && left.compares_with(right)).then_some(Type::Bool);
+        let is_json = matches!(self.environment.subject.0, Reader::Json);
+        Some(match operator {
+            name::EQUALS => (run::equal, equality?),
+            name::NOT_EQUALS => (run::unequal, equality?),
+            name::LESS => (|context, of| ordered(context, of, Ordering::is_lt), order?),
+            name::LESS_EQUALS => (|context, of| ordered(context, of, Ordering::is_le), order?),
+            name::GREATER => (|context, of| ordered(context, of, Ordering::is_gt), order?),
+            name::GREATER_EQUALS => (|context, of| ordered(context, of, Ordering::is_ge), order?),
+            name::ADD => (run::add, sum(left, right)?),
+            name::SUBSTRACT => (run::subtract, difference(left, right)?),
+            name::MULTIPLY => (run::multiply, number(left, right)?),
+            name::DIVIDE if is_json && number(left, right)? == Type::Dyn => {
+                (run::divide_json, Type::Double)
+            }
+            name::DIVIDE => (run::divide, number(left, right)?),
+            name::MODULO if both(INT | UINT) => (run::remainder, number(left, right)?),
+            name::IN => match right {
+                Type::List(item) | Type::Map(item, _) if left.compares_with(item) => {
+                    (run::is_in, Type::Bool)
+                }
+                Type::Dyn => (run::is_in, equality?),
+                _ => return None,
+            },
+            name::INDEX => match left {
+                Type::List(item) if right.may_be(INT | UINT) => (run::index, Type::clone(item)),
+                Type::Map(key, item) if right.compares_with(key) => (run::index, Type::clone(item)),
+                Type::Dyn if right.may_be(ORDERED) => (run::index, Type::Dyn),
+                _ => return None,
+            },
+            _ => return None,
+        })
+    }
+
+    /// An unset field has its default, so `value.customer != null` would match every record. Rules written for other
+    /// implementations may contain such a test, and keep its meaning.
+    fn may_be_null(&self, node: &Node) -> bool {
+        match &node.operation {
+            _ if !self.environment.is_filter => true,
+            Operation::Subject(_) => true,
+            Operation::Select(field) => {
+                matches!(**field, Field::Single { slot, .. } if matches!(slot.kind, Kind::Wrapper(_)))
+            }
+            _ => false,
+        }
+    }
+}
+
+fn number(left: &Type, right: &Type) -> Option<Type> {
+    Some(match (left, right) {
+        _ if !left.may_be(NUMBER) || !right.may_be(NUMBER) => return None,
+        (Type::Dyn, _) | (_, Type::Dyn) => Type::Dyn,
+        (Type::Double, _) | (_, Type::Double) => Type::Double,
+        (Type::Uint, Type::Uint) => Type::Uint,
+        _ => Type::Int,
+    })
+}
+
+fn sum(left: &Type, right: &Type) -> Option<Type> {
+    match (left, right) {
+        (Type::Timestamp, Type::Duration | Type::Dyn)
+        | (Type::Duration | Type::Dyn, Type::Timestamp) => Some(Type::Timestamp),
+        (Type::Raw, other) | (other, Type::Raw) if other.may_be(TEXT) => Some(Type::Raw),
+        _ if left.may_be(right.types() & (TEXT | LIST | DURATION)) => left.join(right),
+        _ => number(left, right),
+    }
+}
+
+fn difference(left: &Type, right: &Type) -> Option<Type> {
+    match (left, right) {
+        (Type::Timestamp, Type::Duration) => Some(Type::Timestamp),
+        (Type::Timestamp, Type::Timestamp) => Some(Type::Duration),
+        _ if left.may_be(right.types() & (TIMESTAMP | DURATION)) => left.join(right),
+        _ => number(left, right),
+    }
+}
+
+/// Where a string, or a list of strings, is compared with an enum, replaces each name with its number.
+fn name_enum_values(operand: &mut Typed, other: &Type) -> Result<(), CompileError> {
+    let other = if let Type::List(item) = other {
+        item
+    } else {
+        other
+    };
+    let Type::Enum(descriptor) = other else {
+        return Ok(());
+    };
+    let (nodes, ty) = match operand.node.operation {
+        Operation::List => (&mut operand.node.operands[..], Type::List(Type::Int.into())),
+        _ => (std::slice::from_mut(&mut operand.node), Type::Int),
+    };
+    let mut replaced = 0;
+    for node in nodes.iter_mut() {
+        if let Some(Value::String(name)) = node.constant() {
+            node.operation = Operation::Constant(enum_value(node.place, descriptor, name)?);
+            replaced += 1;
+        }
+    }
+    if replaced == nodes.len() {
+        operand.ty = ty;
+    }
+    Ok(())
+}
+
+fn constants(list: &Node) -> Option<Vec<Constant>> {
+    let items = list.operands.iter().map(|item| match &item.operation {
+        Operation::Constant(constant) => Some(constant.clone()),
+        _ => None,
+    });
+    matches!(list.operation, Operation::List).then(|| items.collect())?
+}
+
+fn undefined(place: Place, operator: &str, operands: &[Typed]) -> CompileError {
+    let has = |ty: Type| operands.iter().any(|operand| operand.ty == ty);
+    let hint = if has(Type::Null) {
+        "; test whether a field is set with has()"
+    } else if has(Type::Timestamp) && (has(Type::String) || has(Type::Int)) {
+        "; write timestamp('2026-01-31T12:00:00Z') or duration('1h')"
+    } else if has(Type::Raw) && has(Type::Int) {
+        "; convert the text with int()"
+    } else {
+        ""
+    };
+    let types: Vec<_> = operands
+        .iter()
+        .map(|operand| operand.ty.to_string())
+        .collect();
+    let symbol = operator.replace(['_', '@'], "");
+    place.error(format!(
+        "'{symbol}' is not defined for {}{hint}",
+        types.join(" and ")
+    ))
+}

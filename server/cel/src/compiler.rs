@@ -1,0 +1,80 @@
+//! The limits that all expressions and patterns of one schema, or of one filter, share.
+
+use std::collections::BTreeMap;
+
+use crate::{CompileError, Fuel, Pattern, PatternError, Rule, This};
+
+/// The budget of a schema, in bytes. Steps that take time and leave little behind are charged as if they took memory.
+const SCHEMA_BUDGET: u64 = 32 << 20;
+const FILTER_BUDGET: u64 = 4 << 20;
+
+/// Compiles the rules and patterns of one schema, and bounds their time and memory together.
+#[derive(Debug)]
+pub struct Compiler {
+    pub(crate) extensions: &'static [Extension],
+    pub(crate) budget: Fuel,
+    /// For making patterns faster. Its end refuses nothing.
+    table_budget: Fuel,
+    /// Both budgets at the start.
+    granted: u64,
+    patterns: BTreeMap<String, Pattern>,
+}
+
+/// A further method of strings. Entries with the same name are overloads.
+#[derive(Clone, Copy, Debug)]
+pub struct Extension {
+    /// The name of the method.
+    pub name: &'static str,
+    /// The parameters after the receiver, at most three.
+    pub parameters: &'static [Parameter],
+    /// Gets a bool as 0 or 1. It MUST run in linear time.
+    pub test: fn(&str, &[i64]) -> bool,
+}
+
+/// The type of a parameter of an [`Extension`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Parameter {
+    Int,
+    Bool,
+}
+
+impl Compiler {
+    /// A compiler whose rules may call `extensions`.
+    pub fn new(extensions: &'static [Extension]) -> Self {
+        Self::with_budget(extensions, SCHEMA_BUDGET)
+    }
+
+    pub(crate) fn for_filter() -> Self {
+        Self::with_budget(&[], FILTER_BUDGET)
+    }
+
+    fn with_budget(extensions: &'static [Extension], budget: u64) -> Self {
+        Self {
+            extensions,
+            budget: Fuel::new(budget),
+            table_budget: Fuel::new(budget / 4),
+            granted: budget + budget / 4,
+            patterns: BTreeMap::new(),
+        }
+    }
+
+    /// A generous estimate of the memory of all rules and patterns so far.
+    pub fn memory_bytes(&self) -> usize {
+        (self.granted - self.budget.left() - self.table_budget.left()) as usize
+    }
+
+    /// Compiles a regular expression in the syntax of RE2. Equal texts share one pattern.
+    pub fn pattern(&mut self, text: &str) -> Result<Pattern, PatternError> {
+        if let Some(pattern) = self.patterns.get(text) {
+            return Ok(pattern.clone());
+        }
+        let pattern = Pattern::compile(text, &mut self.budget, &mut self.table_budget)?;
+        self.patterns.insert(text.to_owned(), pattern.clone());
+        Ok(pattern)
+    }
+
+    /// Compiles an expression over `this` and `now` that gives a bool or a string.
+    pub fn rule(&mut self, text: &str, this: This<'_>) -> Result<Rule, CompileError> {
+        Rule::compile(self, text, this)
+    }
+}

@@ -1,0 +1,10 @@
+//! The language through the public API. `tests/oracles/cel` adds CEL's own conformance cases.
+
+mod errors;
+mod expressions;
+mod fixtures;
+mod limits;
+mod patterns;
+mod records;
+mod rules;
+mod typed;

@@ -1,0 +1,104 @@
+use kelda_proto::v1::{Header, LogRecord};
+
+use crate::fixtures::{ORDER, check, record};
+
+#[test]
+fn keys_and_headers_serve_as_strings_and_as_bytes() {
+    let headers = [
+        ("x", &b"y"[..]),
+        ("n", b"12"),
+        ("x", b"z"),
+        ("binary", b"a\xff"),
+        ("empty", b""),
+    ];
+    let headers = headers.map(|(key, value)| Header {
+        key: key.into(),
+        value: value.into(),
+    });
+    let record = LogRecord {
+        key: Some("abc".into()),
+        headers: headers.into(),
+        timestamp_ms: Some(7000),
+        ..record("")
+    };
+    check(
+        None,
+        &record,
+        r"key == 'abc' && key == b'abc' && key != null && key in ['abc'] && key.upperAscii() == 'ABC' && key + 'd' == 'abcd'
+        headers['x'] == 'y' && int(headers.n) == 12 && headers.empty == '' && has(headers.empty) && size(headers) == 4
+        headers.binary != 'a' && headers.binary.startsWith('a') && headers.binary.matches('^a') && headers.binary.endsWith(b'\xff')
+        headers.exists(name, headers[name] == '12') && !('X' in headers)
+        partition == 3 && offset == 42 && timestamp == timestamp(7)
+        headers.binary.trim() == '' => fails: UTF-8",
+    );
+}
+
+#[test]
+fn absent_parts_do_not_fail_a_filter() {
+    for schema in [None, Some(&*ORDER)] {
+        check(
+            schema,
+            &LogRecord::default(),
+            r"key == null && value == null && headers['x'] == null && key != '' && headers['x'] != 'y'
+        !key.startsWith('') && !key.matches('') && !(key in [''])
+        timestamp == timestamp('1970-01-01T00:00:01.5Z')
+        int(headers['n']) > 3 || key > 'a' || size(key) == 0 || 'a'.contains(key) => false
+        value.total > 100 => false
+        !(value.total > 100) => false
+        !has(value.total) => false
+        value.items.all(i, true) => false
+        value.total > 100 || value == null
+        value.total > 100 || 1 / 0 > 0 => fails: division
+        1 / 0 > 0 || value.total > 100 => fails: division",
+        );
+    }
+}
+
+#[test]
+fn json_is_read_exactly() {
+    let json = r#" {"id": 9007199254740993, "big": 18446744073709551615, "n": 1, "n": 5, "price": 1.5e0, "none": null,
+        "a\u002db": "x\n\ud83d\ude00", "items": [ {"ok": true}, {"ok": false} ], "at": "1970-01-01T00:00:05Z" } "#;
+    check(
+        None,
+        &record(format!("\u{feff}{json}\r\n")),
+        r"value.id == 9007199254740993 && value.id != 9007199254740992 && value.big > 18446744073709551614u
+        value.n == 5 && value.n / 2 == 2.5 && value.n % 2 == 1 && value.price * 2 == 3 && size(value) == 8
+        value['a-b'] == 'x\n😀' && value.none == null && has(value.none) && !has(value.other) && !has(value.none.x)
+        value.items[0].ok && value.items.exists_one(i, i.ok) && value.items == [{'ok': true}, {'ok': false}]
+        timestamp(value.at) == timestamp(5) && value.contains('1.5e0') && type(value) == map
+        value.other > 1 => fails: column 7: no such key 'other'
+        value.at > 1 => fails: column 10: this operation is not defined for string and int
+        value.none.startsWith('a') => fails: null_type
+        value.n => fails: int",
+    );
+    check(
+        None,
+        &record(r#"{"": 1, "\u0061": 2, "ab": 3}"#),
+        "value[''] == 1 && value.a == 2",
+    );
+    check(None, &record("12"), r"value == 12");
+}
+
+#[test]
+fn other_values_can_be_searched_but_have_no_fields() {
+    for value in [
+        &b"a text"[..],
+        b"a\xff",
+        b"[a] text",
+        br#"{"a": 1"#,
+        br#"{"a": 1} x"#,
+    ] {
+        check(
+            None,
+            &record(value),
+            r"value != null && value.contains('a') && value.matches('a') && size(bytes(value)) > 1
+        value.a == 1 => fails
+        has(value.a) => fails: not JSON",
+        );
+    }
+    check(
+        None,
+        &record("[1, oops]"),
+        r"value[0] == 1 => fails: not JSON",
+    );
+}
