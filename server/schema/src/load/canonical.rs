@@ -13,6 +13,7 @@ use crate::wire::{self, Field, Value};
 pub(super) const FILE_IMPORT: u32 = 3;
 pub(super) const FILE_PUBLIC_IMPORT: u32 = 10;
 const UNINTERPRETED_OPTION: u32 = 999;
+const FIRST_CUSTOM_OPTION: u32 = 1000;
 
 /// Totals of the files copied so far.
 #[derive(Default)]
@@ -50,8 +51,7 @@ impl Budget {
         let (mut out, mut options_bytes) = (Vec::new(), 0);
         for (part, Field { number, value }) in self.kept(parent, bytes)? {
             match (part, value) {
-                (Part::Syntax, Value::Bytes(b"" | b"proto2"))
-                | (Part::Options, Value::Bytes(b"")) => {}
+                (Part::Syntax, Value::Bytes(b"" | b"proto2")) => {}
                 (Part::Syntax, Value::Bytes(b"proto3"))
                 | (Part::Scalar | Part::ReservedName, _) => wire::put(&mut out, number, value),
                 (Part::Syntax, Value::Bytes(b"editions")) => {
@@ -72,12 +72,11 @@ impl Budget {
                         OPTIONS_BYTES_MAX,
                         "bytes of options on one declaration",
                     )?;
-                    for option in wire::fields(options) {
-                        let cause = "it has uninterpreted options; compile it with buf or protoc";
-                        require(option?.number != UNINTERPRETED_OPTION, file, cause)?;
-                    }
                     self.count_options(options, 0)?;
-                    wire::put(&mut out, number, value);
+                    let kept = kept_options(file, parent, options)?;
+                    if !kept.is_empty() {
+                        wire::put(&mut out, number, Value::Bytes(&kept));
+                    }
                 }
                 (_, Value::Bytes(child)) => wire::put(
                     &mut out,
@@ -158,6 +157,20 @@ impl Part {
             _ => return None,
         })
     }
+}
+
+/// The standard options of a file only steer code generators, and buf sets others for each language.
+fn kept_options(file: &str, parent: Part, options: &[u8]) -> Result<Vec<u8>, SchemaError> {
+    let mut kept = Vec::new();
+    for option in wire::fields(options) {
+        let Field { number, value } = option?;
+        let cause = "it has uninterpreted options; compile it with buf or protoc";
+        require(number != UNINTERPRETED_OPTION, file, cause)?;
+        if parent != Part::File || number >= FIRST_CUSTOM_OPTION {
+            wire::put(&mut kept, number, value);
+        }
+    }
+    Ok(kept)
 }
 
 /// Whether the copies of a file differ from it only in parts that are dropped.

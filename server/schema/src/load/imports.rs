@@ -29,7 +29,7 @@ struct Selection<'a> {
     set: Vec<u8>,
 }
 
-/// The canonical descriptor set for a root in `root_file`.
+/// The checked descriptor set for a root in `root_file`.
 pub(super) fn select<'a>(index: &'a Index<'a>, root_file: &'a str) -> Result<Vec<u8>, SchemaError> {
     let mut selection = Selection {
         index,

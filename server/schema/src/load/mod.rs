@@ -2,12 +2,13 @@
 //!
 //! `prost-reflect` trusts its input: some descriptors make it panic, recurse without end or take quadratic memory. So it comes last:
 //! `index` finds the files in the bytes, `imports` selects those that the root needs, `canonical` counts and copies their bytes, and
-//! `declarations` checks what a compiler would have checked.
+//! `declarations` checks what a compiler would have checked. `stored` writes the result.
 
 mod canonical;
 mod declarations;
 mod imports;
 mod index;
+mod stored;
 
 use std::collections::HashSet;
 
@@ -35,10 +36,6 @@ pub(crate) fn schema(input: &[u8], message_name: &str) -> Result<Schema, SchemaE
 
     let pool = DescriptorPool::decode(descriptor_set.as_slice())
         .map_err(|error| SchemaError::invalid(error.file().unwrap_or(name), &error.to_string()))?;
-    for file in pool.files() {
-        // The library has encoded the options anew, which can deepen them, and panics later if it cannot decode them.
-        canonical::Budget::default().file(file.name(), &file.encode_to_vec())?;
-    }
     pool.all_messages()
         .try_for_each(|message| check_members(&message))?;
     let message = pool
@@ -46,7 +43,7 @@ pub(crate) fn schema(input: &[u8], message_name: &str) -> Result<Schema, SchemaE
         .filter(|message| !message.is_map_entry());
     let schema = Schema {
         message: message.ok_or_else(|| index.not_found())?,
-        descriptor_set: descriptor_set.into_boxed_slice().into(),
+        descriptor_set: stored::encode(&pool)?.into_boxed_slice().into(),
     };
     for message in schema.messages() {
         let options = message.descriptor_proto().options.as_ref();

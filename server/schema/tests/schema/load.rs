@@ -3,7 +3,7 @@ use kelda_schema::{Schema, SchemaError};
 use prost::Message;
 use prost_types::FileDescriptorSet;
 
-use crate::{ROOT, compile, nested, schema, schema_of, source};
+use crate::{ROOT, RULES, compile, nested, schema, schema_of, source};
 
 fn files(schema: &Schema) -> Vec<String> {
     assert_eq!(
@@ -52,6 +52,45 @@ fn comments_services_repeated_and_unrelated_files_make_no_difference() {
     let options = plain.message().get_field(1).unwrap().options();
     assert_eq!(options.encode_to_vec(), nested(5000, &[&[8, 7]]));
     assert_ne!(plain, schema(3, &text.replace('7', "8")));
+}
+
+#[test]
+fn the_ways_to_encode_one_file_make_no_difference() {
+    let text = "import 'rules.proto'; option go_package = 'shop'; message Order {
+        optional Order next_one = 1 [deprecated = true, (rules.field) = {min: 7, in: ['b', 'a']}]; }";
+    // No JSON name, a relative type name, and options in pieces and out of order.
+    let list = nested(5000, &[&nested(2, &[b"b"]), &nested(2, &[b"a"])]);
+    let options = nested(8, &[&list, &[0x18, 1], &nested(5000, &[&[8, 7]])]);
+    let field = [
+        options,
+        nested(1, &[b"next_one"]),
+        vec![0x18, 1, 0x20, 1],
+        nested(6, &[b"Order"]),
+    ];
+    let file = [
+        nested(12, &[b"proto2"]),
+        nested(1, &[b"order.proto"]),
+        nested(2, &[b"shop"]),
+        nested(3, &[b"rules.proto"]),
+        nested(
+            4,
+            &[&nested(1, &[b"Order"]), &nested(2, &[&field.concat()])],
+        ),
+    ];
+    let set = [
+        compile(&[("rules.proto", RULES)]),
+        nested(1, &[&file.concat()]),
+    ];
+    assert_eq!(Schema::load(&set.concat(), ROOT).unwrap(), schema(2, text));
+    assert_ne!(
+        schema(2, &text.replace("'b', 'a'", "'a', 'b'")),
+        schema(2, text)
+    );
+
+    // The library writes a map in another order each time.
+    let entries = String::from_iter((0..20).map(|key| format!("weights {{key: '{key}'}}")));
+    let text = text.replace("min: 7", &entries);
+    assert_eq!(schema(2, &text), schema(2, &text));
 }
 
 #[test]

@@ -20,6 +20,7 @@ const RULES: &str = r#"syntax = "proto2"; package rules; import "google/protobuf
     extend Rule { optional bool strict = 100; }
     extend google.protobuf.FieldOptions { optional Rule field = 5000; }
     extend google.protobuf.MessageOptions { repeated Rule checks = 5000; }
+    extend google.protobuf.FileOptions { optional string team = 5000; }
     extend google.protobuf.OneofOptions { optional bool needed = 5000; }"#;
 
 struct Sources(Vec<(String, String)>);

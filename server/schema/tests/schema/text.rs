@@ -9,7 +9,7 @@ package shop;
 import "rules.proto";
 import "item.proto";
 import "google/protobuf/timestamp.proto";
-option go_package = "shop";
+option (rules.team) = "shop";
 
 message Order {
   option (rules.checks) = {min: 1, weights: [{key: "a", value: 0.5}, {key: "b", value: 2.0}]};
