@@ -163,7 +163,6 @@ impl Run<'_> {
             return Ok(restored);
         }
         let planned = plan::topics(self, existing)?;
-        plan::check_support(self, &planned).await?;
         restored.access_skipped = self.plan_access(existing).await?;
         if self.options.topic.is_none() {
             let names = self.manifest.topics.iter().map(|it| it.name.clone());
@@ -247,7 +246,7 @@ impl Run<'_> {
         };
         let topic = self.client.backups().begin_restore(request).await;
         let topic = topic.and_then(|topic| {
-            // During an upgrade, an older node may answer this call although a newer one answered the check.
+            // A node that knows no schemas would ignore them.
             if is_unfinished(&topic) && topic.schema.is_none() && saved.source.0.schema.is_some() {
                 return Err(kelda_client::Error::Unsupported { feature: "schema" });
             }

@@ -1,6 +1,5 @@
 //! Chooses the backup and its topics, and refuses a restore before it has changed anything.
 
-use kelda_client::Code;
 use kelda_proto::{batch::crc32c, v1};
 
 use super::{RestoreOptions, Run, is_unfinished};
@@ -72,38 +71,6 @@ pub(super) async fn backup(
         );
         store.lacks(format!("backup{id} with topic {topic}"))
     })
-}
-
-/// Refuses a cluster of a version without schemas and filters, which would ignore them.
-pub(super) async fn check_support(run: &Run<'_>, topics: &[&Topic]) -> Result<(), Error> {
-    let chosen = run.options.topic.as_ref();
-    let mut groups = run.manifest.groups.iter();
-    let feature = if topics.iter().any(|it| it.source.0.schema.is_some()) {
-        "schema"
-    } else if groups.any(|it| it.has_filter && chosen.is_none_or(|topic| it.uses(topic))) {
-        "filter"
-    } else {
-        return Ok(());
-    };
-    let name = run
-        .options
-        .new_name
-        .as_ref()
-        .or(topics.first().map(|it| &it.name));
-    let request = v1::ListSchemaVersionsRequest {
-        topic: name.cloned().unwrap_or_default(),
-        topic_id: None,
-    };
-    match run.client.schemas().list(request).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            Err(Error::cannot("restore the backup")(
-                kelda_client::Error::Unsupported { feature },
-            ))
-        }
-        // A node that has the call may well say that the topic does not exist.
-        Err(error) if error.reason().is_none() => Err(Error::cannot("ask for schemas")(error)),
-        _ => Ok(()),
-    }
 }
 
 /// The topics to restore.

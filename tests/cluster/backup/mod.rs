@@ -10,5 +10,6 @@ mod prune;
 mod recover;
 mod runbooks;
 mod s3;
+mod schemas;
 mod seaweed;
 mod unavailable;
