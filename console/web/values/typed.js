@@ -1,10 +1,11 @@
 // Lets the broker convert the values of typed topics to ProtoJSON.
 
-import { call, may, RpcError, sleep, toBase64 } from "../kit.js";
+import { call, may, sleep, toBase64 } from "../kit.js";
 
 const CALL_VALUES_MAX = 2000;
 const CALL_LENGTH_MAX = 1 << 20;
 const GATHER_MS = 50;
+const NO_SCHEMA = ["not_found", "permission_denied", "invalid_argument"];
 
 /** @typedef {(records: Decoded[], signal: AbortSignal) => Promise<void>} Decoder */
 
@@ -21,7 +22,7 @@ export function decoder(topic = "") {
     for (const [source, group] of Map.groupBy(withValue, sourceOf)) {
       if (!source || untyped.has(source) || !may("describe", "topic", source)) continue;
       await decode(source, group, signal).catch((error) => {
-        if (!(error instanceof RpcError) || error.retryable) throw error;
+        if (!NO_SCHEMA.includes(error.code)) throw error;
         untyped.add(source);
       });
     }

@@ -56,10 +56,10 @@ scenario("a schema shows its versions, mode and counts", async ({ page, open, su
 
 scenario("typed records are produced from a template and shown as JSON", async (tab) => {
   const { page, open, submit, audit } = tab;
-  await create("typed");
-  await produce("typed", 0, ["older"]);
-  setSchema("typed");
-  await open("#/records/typed?from=oldest");
+  await create("filled");
+  await produce("filled", 0, ["older"]);
+  setSchema("filled");
+  await open("#/records/filled?from=oldest");
   await press(page, "Produce");
   const value = page.locator("dialog").getByLabel("Value", { exact: true });
   assert.deepEqual(JSON.parse(await value.inputValue()), { note: "", total: "0" });
@@ -77,14 +77,14 @@ scenario("typed records are produced from a template and shown as JSON", async (
   await press(page, "0");
   await sees(page, "This value does not fit the schema");
   await audit();
-  await open("#/records/typed?partition=0&offset=5");
+  await open("#/records/filled?partition=0&offset=5");
   await copies(page, "Copy value", order(7));
   await press(page, "Hex");
   assert.deepEqual([...(await downloaded(page, "Download"))], [16, 7]);
-  await open("#/records/typed?q=740993");
+  await open("#/records/filled?q=740993");
   await shows(page, "Offset", [2, 1]);
   const input = await downloaded(page, "Download these rows");
-  cluster.cli(["produce", "typed", "-i", "json"], { input });
+  cluster.cli(["produce", "filled", "-i", "json"], { input });
   await press(page, "Refresh");
   await shows(page, "Offset", [8, 7, 2, 1]);
 });

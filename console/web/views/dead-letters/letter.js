@@ -27,7 +27,7 @@ export const REASONS = {
   lease_expired: "The worker did not settle it in time. Extend the lease, or raise it.",
   member_lost: "The worker died or fell silent while it had this record.",
   retention: "Retention was about to delete it while it waited.",
-  filter_failed: "The filter failed on it. Correct the filter, then retry it.",
+  filter_failed: "The filter failed on it. Correct the filter, then redrive it.",
 };
 
 /** @param {v1.DeadLetterJson} letter */

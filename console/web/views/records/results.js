@@ -105,7 +105,7 @@ export function pagedResults({ source, label, columns, signal }, start) {
       h(
         "span.grow.muted",
         { role: "status" },
-        isDone ? `Page ${earlier.length + 1} · ` : "Reading… ",
+        isDone ? `Page ${earlier.length + 1} · ` : h("span.reading", "Reading… "),
         found,
       ),
       button("Previous", () => turn(earlier.pop()), { small: true, disabled: !earlier.length }),

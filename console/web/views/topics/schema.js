@@ -54,7 +54,12 @@ export function schemaPage(view, topic) {
 /** @param {string} topic */
 function noSchema(topic) {
   const command = kelda("schema", "update", operand(topic, "--proto", "FILE", "--message", "NAME"));
-  return card({}, empty("No schema", "This topic takes any bytes."), codeBlock(command));
+  const takesOne = !/^__(audit|groups)$|\.dlq$/.test(topic);
+  return card(
+    {},
+    empty("No schema", "Its values are not checked."),
+    takesOne && codeBlock(command),
+  );
 }
 
 /** @param {v1.SchemaSummaryJson} schema */
@@ -75,7 +80,7 @@ function figures(schema, counts = {}) {
     last &&
       notice(
         "warn",
-        `The last invalid record came ${format.ago(counts.lastViolationTimeMs)}`,
+        `The last invalid record: ${format.ago(counts.lastViolationTimeMs)}`,
         h("p.mono.wrap", visible([last.field, last.cause, last.rule].filter(Boolean).join(" · "))),
       ),
   ];
