@@ -342,6 +342,17 @@ WEB = (
     ),
 )
 
+SCHEMAS = (
+    Case(
+        "typed",
+        "Records of 200 bytes and ten fields, in packed batches of about 64 KiB. The five rules are a UUID, an email "
+        "address, a length and two bounds. The filter compares one field and matches 1 % of the records. The rate of "
+        "one core counts all of the broker's CPU time. The other client has one record in flight.",
+        grids=(BY_COLON,),
+        also="^scanned|^Python|^another",
+    ),
+)
+
 FAULTS = (
     Case(
         "chaos",
@@ -387,5 +398,6 @@ CHAPTERS = {
     "Replication": REPLICATION,
     "Clients": CLIENTS,
     "HTTP and the console": WEB,
+    "Typed topics and filters": SCHEMAS,
     "Faults": FAULTS,
 }

@@ -3,6 +3,7 @@
 use std::{
     io::Write,
     net::SocketAddr,
+    path::Path,
     process::{Command, Output, Stdio},
     time::Duration,
 };
@@ -180,6 +181,21 @@ impl<'a> Client<'a> {
     pub(crate) fn create_retained(&self, topic: &str, bytes: &str) -> Result<()> {
         self.run(&["topic", "create", topic, "--retention-bytes", bytes])
             .map(drop)
+    }
+
+    /// Creates a topic of one partition whose values are this message of a `.proto` file.
+    pub(crate) fn create_typed(&self, topic: &str, proto: &Path, message: &str) -> Result<()> {
+        let proto = proto.to_string_lossy();
+        self.run(&[
+            "topic",
+            "create",
+            topic,
+            "--proto",
+            &proto,
+            "--message",
+            message,
+        ])
+        .map(drop)
     }
 
     /// Deletes a topic.

@@ -39,7 +39,7 @@ struct Arguments {
     /// The binary to measure [default: `kelda` beside this program]
     #[arg(long)]
     kelda: Option<PathBuf>,
-    /// An earlier binary, with which `regression` and `http` compare --kelda
+    /// An earlier binary, with which `regression`, `http` and `typed` compare --kelda
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// Where data is written: a directory on the disk that is to be measured
@@ -146,8 +146,9 @@ impl Arguments {
             .iter()
             .filter(|_| case == Case::Groups)
             .map(|part| format!(" --part {}", part.name()));
+        let compares = matches!(case, Case::Http | Case::Regression | Case::Typed);
         // Its path would mean nothing on another machine.
-        let earlier = if matches!(case, Case::Http | Case::Regression) && self.earlier.is_some() {
+        let earlier = if compares && self.earlier.is_some() {
             " --earlier BINARY"
         } else {
             ""

@@ -27,6 +27,7 @@ mod start;
 mod storm;
 mod telemetry;
 mod topics;
+mod typed;
 mod unary;
 mod volumes;
 mod writers;
@@ -110,6 +111,8 @@ pub(crate) enum Case {
     Telemetry,
     /// Tokens, grants and TLS beside a node without them.
     Security,
+    /// Typed topics beside untyped ones, and a filter in the broker: see --earlier.
+    Typed,
     /// Consumer groups and queues: see --part.
     Groups,
     /// CPU and memory of a unit with ten times the partitions, consumer groups, members and backlog.
@@ -145,6 +148,7 @@ impl Case {
             Self::Overload => "overload",
             Self::Telemetry => "telemetry",
             Self::Security => "security",
+            Self::Typed => "typed",
             Self::Busy => "busy",
             Self::Door => "door",
             Self::Http => "http",
@@ -199,6 +203,7 @@ impl Case {
             Self::Overload => overload::measure(plan),
             Self::Telemetry => telemetry::measure(plan),
             Self::Security => security::measure(plan),
+            Self::Typed => typed::measure(plan),
             Self::Busy => batches::measure_busy(plan),
             Self::Door => door::measure(plan),
             Self::Http => door::http::measure(plan),
