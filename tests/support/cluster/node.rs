@@ -181,6 +181,17 @@ impl Node {
         kib >> 10
     }
 
+    /// Lets the kernel enforce a limit on its process from now on.
+    #[cfg(target_os = "linux")]
+    pub fn limit(&self, resource: rustix::process::Resource, limit: u64) {
+        let pid = self.child.as_ref().map(Pid::from_child).expect("it runs");
+        let limit = rustix::process::Rlimit {
+            current: Some(limit),
+            maximum: Some(limit),
+        };
+        rustix::process::prlimit(Some(pid), resource, limit).expect("it is ours");
+    }
+
     /// The names of its threads.
     pub fn threads(&self) -> Vec<String> {
         let child = self.child.as_ref().expect("it runs");
