@@ -61,7 +61,7 @@ async fn the_records_of_a_compressed_batch_share_a_limit() {
     });
     node.create("t", &format!("repeated M list = 1; {fields}"))
         .await;
-    let record = raw(b"\x0a\0".repeat(40));
+    let record = raw(b"\x0a\0".repeat(30));
     let mut request = request("t", vec![record.clone()]);
     produce(&node.channel, request.clone()).await.unwrap();
     let packed = batch::pack(&vec![record; BATCH_RECORDS_MAX], v1::Compression::Zstd);

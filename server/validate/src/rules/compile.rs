@@ -125,13 +125,13 @@ impl Builder<'_> {
             (self.item(field, rules)?, None)
         };
         item.nested.take_if(|_| ignore == Some(Ignore::Always));
+        // The oneof of an `optional` field has no other member, and needs no slot.
+        let shared = field.containing_oneof().filter(|it| it.fields().len() > 1);
+        let oneof = shared.and(field.field_descriptor_proto().oneof_index);
         Ok(Field {
             number: field.number(),
             name: field.name().to_owned(),
-            oneof: field
-                .field_descriptor_proto()
-                .oneof_index
-                .map(|it| it as usize),
+            oneof: oneof.map(|it| it as usize),
             has_presence: field.supports_presence(),
             is_required,
             skips_unset: field.supports_presence() || ignore == Some(Ignore::IfZero),
