@@ -3,3 +3,5 @@
 mod filters;
 mod fixtures;
 mod registry;
+#[cfg(target_os = "linux")]
+mod limits;

@@ -18,7 +18,7 @@ use crate::types::{PartitionNumber, lock::Locked as _};
 /// Name, help, and how its value is read.
 type Metric<From, Value> = (&'static str, &'static str, fn(&From) -> Value);
 
-const COUNTERS: [Metric<GroupCounts, i64>; 8] = [
+const COUNTERS: [Metric<GroupCounts, i64>; 9] = [
     (
         "kelda.group.rebalances",
         "Number of changes of members or topics that moved partitions.",
@@ -58,6 +58,11 @@ const COUNTERS: [Metric<GroupCounts, i64>; 8] = [
         "kelda.group.damaged_records",
         "Number of damaged records that a consumer group has skipped.",
         |it| it.damaged,
+    ),
+    (
+        "kelda.group.filtered_records",
+        "Number of records that did not match the filter of a consumer group.",
+        |it| it.filtered,
     ),
 ];
 /// The values of the label `cause`, in the order of [`by_cause`].

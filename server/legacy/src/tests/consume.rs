@@ -93,7 +93,7 @@ fn fetched_batches_have_the_old_compressions() {
         log_start_offset: 2,
         end_offset: 3,
         topic_id: 7,
-        gap: None,
+        ..Default::default()
     };
     let expected = old::FetchResponse {
         records: records().1,
@@ -127,6 +127,7 @@ fn streamed_batches_have_the_old_compressions_and_keep_their_length() {
         end_offset: 3,
         end_age_ms: 4,
         throttled_ms: 5,
+        schema_version: 6,
     }));
     let expected = old::consume_response::Event::Records(old::consume_response::Records {
         partition: 1,
