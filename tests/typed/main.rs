@@ -2,6 +2,6 @@
 
 mod filters;
 mod fixtures;
-mod registry;
 #[cfg(target_os = "linux")]
 mod limits;
+mod registry;
