@@ -139,6 +139,12 @@ class StoredResults(unittest.TestCase):
                 self.assertEqual(text.count(": met |"), verdicts.count(True))
                 self.assertEqual(text.count(": **missed** |"), verdicts.count(False))
 
+    def test_a_case_without_a_file_is_refused(self) -> None:
+        results = load(RESULTS)
+        del results["security"]
+        with self.assertRaisesRegex(ReportError, "security"):
+            page.render(results)
+
     def test_a_file_without_a_case_is_refused(self) -> None:
         results = load(RESULTS)
         with self.assertRaisesRegex(ReportError, "old-latency"):
