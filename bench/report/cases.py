@@ -190,8 +190,8 @@ MANY = (
         "One node with ten times the partitions, consumer groups, members or backlog, and ten times the work. Each "
         "figure is the cost of one unit, so a ratio of 1 is linear growth. Memory is the node's growth, which "
         "includes caches of a fixed size.",
-        "in mode `LOG`, each rebalance considers all members and partitions, although only those that it changes "
-        "are touched.",
+        "in mode `LOG`, each rebalance considers all members and partitions. No bound is known for the CPU time "
+        "of a partition.",
         grids=(r"^(?P<row>each of .+?): (?P<column>.+) \[", BY_COLON),
     ),
     Case(
