@@ -7,6 +7,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 
 use crate::data::{Span, Value, utf8};
 use crate::error::Cause;
+use crate::evaluate::Evaluated;
 use crate::{Fuel, Pattern};
 
 const BYTES_READ_PER_UNIT: usize = 16;
@@ -16,10 +17,13 @@ pub(crate) const VALUE_BYTES: usize = 32;
 const _: () = assert!(size_of::<Value<'_>>() <= VALUE_BYTES);
 
 pub(crate) struct Context<'a> {
+    /// Rules keep to standard CEL, since other implementations check them too.
+    pub is_filter: bool,
     fuel: Cell<u64>,
     /// The empty end of the arena.
     tail: Cell<&'a Arena>,
     values: RefCell<Vec<Value<'a>>>,
+    memos: RefCell<Vec<Option<Evaluated<'a>>>>,
 }
 
 /// A chain of buffers that can grow while they are borrowed.
@@ -29,9 +33,18 @@ pub(crate) struct Arena(OnceCell<Box<(Box<[u8]>, Arena)>>);
 impl<'a> Context<'a> {
     pub(crate) fn new(arena: &'a Arena, fuel: u64) -> Self {
         Self {
+            is_filter: false,
             fuel: Cell::new(fuel),
             tail: Cell::new(arena),
             values: RefCell::default(),
+            memos: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn for_filter(arena: &'a Arena, fuel: u64) -> Self {
+        Self {
+            is_filter: true,
+            ..Self::new(arena, fuel)
         }
     }
 
@@ -105,6 +118,21 @@ impl<'a> Context<'a> {
     /// The value at an index within a [`Span`].
     pub(crate) fn value(&self, index: usize) -> Value<'a> {
         self.values.borrow()[index]
+    }
+
+    pub(crate) fn recall(&self, memo: usize) -> Option<Evaluated<'a>> {
+        *self.memos.borrow().get(memo)?
+    }
+
+    /// The length of the expression bounds the memory of its memos.
+    pub(crate) fn remember(&self, memo: usize, result: Evaluated<'a>) -> Result<(), Cause> {
+        let mut memos = self.memos.borrow_mut();
+        if memo >= memos.len() {
+            self.burn(memo - memos.len())?;
+            memos.resize(memo + 1, None);
+        }
+        memos[memo] = Some(result);
+        Ok(())
     }
 
     #[inline]

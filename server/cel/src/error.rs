@@ -52,6 +52,8 @@ pub(crate) enum Cause {
     Operands(&'static str, &'static str),
     #[error("the result is out of range")]
     Range,
+    #[error("the time is out of range; timestamp() takes seconds since 1970")]
+    Seconds,
     #[error("the index is out of range")]
     Index,
     #[error("division by zero")]

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::data::protobuf::{Field, Input, Kind};
 use crate::data::{Constant, List, Map, Value, compare, json};
 use crate::error::{Cause, EvalError, Place};
-use crate::functions::{ARGUMENTS_MAX, Run};
+use crate::functions::{ARGUMENTS_MAX, Run, operators};
 use crate::{Extension, Pattern};
 
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub(crate) struct Node {
     pub operation: Operation,
     pub operands: Vec<Node>,
     pub place: Place,
+    /// Where the context keeps its result, if that is needed again.
+    pub memo: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -27,6 +29,10 @@ pub(crate) enum Operation {
     Subject(Reader),
     Select(Box<Field>),
     Has(Box<Field>),
+    /// `a[b]`, and `a.b` on a map.
+    Index,
+    /// The operand, or this value if that reads a missing key or index.
+    IfMissing(Value<'static>),
     Call(Run),
     Extension(&'static Extension),
     Matches(Pattern),
@@ -47,6 +53,8 @@ pub(crate) enum Operation {
 pub(crate) enum Reader {
     Raw,
     Json,
+    /// The content of a JSON string, and any other value raw.
+    Text,
     Item(Kind),
     Field(Arc<Field>),
 }
@@ -59,6 +67,8 @@ pub(crate) enum Macro {
     /// `map` and `filter`.
     Collect,
 }
+
+pub(crate) type Evaluated<'a> = Result<Value<'a>, Failure<'a>>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Failure<'a> {
@@ -98,6 +108,14 @@ impl Failure<'_> {
             (Cause::NoSuchKey, Some(Value::String(key))) => {
                 format!("no such key '{key}'; test for it with has() or in")
             }
+            (
+                Cause::Operand("null_type")
+                | Cause::Operands("null_type", _)
+                | Cause::Operands(_, "null_type"),
+                _,
+            ) => {
+                format!("{}; test for it with != null", self.cause)
+            }
             (cause, _) => cause.to_string(),
         };
         EvalError::new(self.node.place, &message, self.cause == Cause::OutOfFuel)
@@ -112,9 +130,29 @@ impl<'a> Evaluator<'_, 'a> {
         }
     }
 
-    pub(crate) fn value(&self, node: &'a Node) -> Result<Value<'a>, Failure<'a>> {
+    #[inline]
+    pub(crate) fn value(&self, node: &'a Node) -> Evaluated<'a> {
+        self.context.burn(1).map_err(|cause| node.fail(cause))?;
+        match node.memo {
+            None => self.compute(node),
+            Some(memo) => self.compute_once(node, memo),
+        }
+    }
+
+    #[inline(never)]
+    fn compute_once(&self, node: &'a Node, memo: usize) -> Evaluated<'a> {
+        if let Some(result) = self.context.recall(memo) {
+            return result;
+        }
+        let result = self.compute(node);
+        self.context
+            .remember(memo, result)
+            .map_err(|cause| node.fail(cause))?;
+        result
+    }
+
+    fn compute(&self, node: &'a Node) -> Evaluated<'a> {
         let (context, operands) = (self.context, &node.operands);
-        context.burn(1).map_err(|cause| node.fail(cause))?;
         let outcome = match &node.operation {
             Operation::Constant(constant) => return Ok(constant.value()),
             Operation::Variable(index) => return Ok(self.variables[*index]),
@@ -127,6 +165,13 @@ impl<'a> Evaluator<'_, 'a> {
             Operation::Has(field) => match self.value(&operands[0])? {
                 Value::Message(message) => field.is_set(context, message).map(Value::Bool),
                 other => Err(Cause::mismatch(&[other])),
+            },
+            Operation::Index => operators::index(context, &self.arguments(operands)?[..2]),
+            Operation::IfMissing(default) => match self.value(&operands[0]) {
+                Err(failure) if matches!(failure.cause, Cause::NoSuchKey | Cause::Index) => {
+                    Ok(*default)
+                }
+                result => return result,
             },
             Operation::Call(run) => match &operands[..] {
                 [left, right] => run(context, &[self.value(left)?, self.value(right)?]),
@@ -180,6 +225,7 @@ impl<'a> Evaluator<'_, 'a> {
         match reader {
             Reader::Raw => Ok(Value::Raw(input.bytes())),
             Reader::Json => json::document(self.context, input.bytes()),
+            Reader::Text => json::text(self.context, input.bytes()),
             Reader::Item(kind) => kind.decode(self.context, input),
             Reader::Field(field) => field.get(self.context, input.bytes()),
         }
@@ -207,7 +253,7 @@ impl<'a> Evaluator<'_, 'a> {
             .map_err(|cause| node.fail(cause))
     }
 
-    fn iterate(&self, node: &'a Node, kind: Macro) -> Result<Value<'a>, Failure<'a>> {
+    fn iterate(&self, node: &'a Node, kind: Macro) -> Evaluated<'a> {
         let range = match self.value(&node.operands[0])? {
             Value::List(list) => Ok(list),
             Value::Map(map) => map.keys(self.context),
@@ -224,6 +270,8 @@ impl<'a> Evaluator<'_, 'a> {
                 (Macro::All | Macro::Exists, _) => {
                     return Ok(!decide(&mut outcome, truth, kind == Macro::Exists));
                 }
+                // As in SQL, an unknown condition passes over its item, and does not hide the others.
+                (_, Err(failure)) if failure.cause == Cause::Absent => outcome,
                 (Macro::Collect, Ok(true)) => inner.push(&mut items, &node.operands[2]).and(truth),
                 _ => truth.map(|truth| {
                     hits += usize::from(truth);

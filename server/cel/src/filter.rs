@@ -64,7 +64,7 @@ impl Filter {
     /// Whether the record matches. Adds the cost, at most [`RECORD_FUEL_MAX`], to `fuel_used`, also on an error.
     pub fn matches(&self, record: &Record<'_>, fuel_used: &mut u64) -> Result<bool, EvalError> {
         let arena = Arena::default();
-        let context = Context::new(&arena, RECORD_FUEL_MAX);
+        let context = Context::for_filter(&arena, RECORD_FUEL_MAX);
         let outcome = self.run(&context, record);
         *fuel_used = fuel_used.saturating_add(RECORD_FUEL_MAX - context.fuel_left());
         match outcome {

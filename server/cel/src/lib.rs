@@ -2,7 +2,7 @@
 //!
 //! `parse` guards the parser of the `cel` crate, `check` turns its tree into typed nodes, and `evaluate` runs them. Values stay
 //! in the bytes of their record, where `data` reads them on demand. All work and all memory are paid for with [`Fuel`].
-//! Nothing here reads a clock or keeps a cache, so an input always gets the same answer at the same cost.
+//! Nothing here reads a clock or keeps anything between records, so an input always gets the same answer at the same cost.
 //!
 //! Start reading at [`Filter`] or [`Compiler`].
 
@@ -15,6 +15,7 @@ mod evaluate;
 mod filter;
 mod fuel;
 mod functions;
+mod hints;
 mod parse;
 mod pattern;
 mod rule;

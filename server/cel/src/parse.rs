@@ -6,8 +6,8 @@ use cel::common::ast::{IdedExpr, SourceInfo};
 use cel::parser::pratt_parser::{Lexer, TokenKind};
 use cel::parser::{ParseError, PrattParser};
 
-use crate::Fuel;
 use crate::error::{CompileError, Place};
+use crate::{Fuel, hints};
 
 /// The longest expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 16 * 1024;
@@ -177,14 +177,21 @@ impl<'a> Source<'a> {
         let start = lines.map(str::len).sum::<usize>() + column;
         let rest = self.text.get(start..).unwrap_or_default().trim_start();
         let token = rest.get(..Lexer::new(rest).lex().end).unwrap_or_default();
+        // The parser takes `not` for a variable, and stops after it.
+        let before = self.text.get(..start).unwrap_or_default().trim_end();
+        let previous = before
+            .rsplit([' ', '('])
+            .next()
+            .filter(|word| word.eq_ignore_ascii_case("not"));
+        let hint = hints::word(previous.unwrap_or(token)).unwrap_or_default();
         self.at(start).error(match token {
             "" => "the expression ends too early".to_owned(),
-            "and" | "AND" => format!("unexpected '{token}'; write '&&'"),
-            "or" | "OR" => format!("unexpected '{token}'; write '||'"),
+            _ if error.msg.contains("has()") => "write has(a.field), 'name' in a, or a != null".to_owned(),
+            _ if error.msg.contains("invalid int") => "the number does not fit an int; a uint ends with 'u'".to_owned(),
             _ if error.msg.contains("unescape") => {
                 r"the string has an invalid escape; write a backslash as \\, or use a raw string: r'\d'".to_owned()
             }
-            _ if error.msg.starts_with("Syntax error") => format!("unexpected '{token}'"),
+            _ if error.msg.starts_with("Syntax error") || error.msg == "unexpected token" || !hint.is_empty() => format!("unexpected '{token}'{hint}"),
             _ => error.msg,
         })
     }

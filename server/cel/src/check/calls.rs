@@ -10,17 +10,7 @@ use crate::evaluate::{Operation, Reader};
 use crate::functions::{
     ARGUMENTS_MAX, BOOL, DATE, FUNCTIONS, INT, METHODS, OPTIONAL, STRING, Types, format, time,
 };
-use crate::{Extension, Parameter};
-
-/// On a topic without a schema, these see `value` as it was sent, so that they can search any text.
-const ON_RAW_VALUE: [&str; 6] = [
-    "bytes",
-    "string",
-    "contains",
-    "startsWith",
-    "endsWith",
-    "matches",
-];
+use crate::{Extension, Parameter, hints};
 
 impl Checker<'_> {
     pub(super) fn call(&mut self, place: Place, call: &CallExpr) -> Checked {
@@ -70,7 +60,8 @@ impl Checker<'_> {
             }
             _ => format!(
                 "the function '{name}' is not supported{}",
-                suggestion(name, known.chain(MACROS))
+                hints::word(name)
+                    .map_or_else(|| suggestion(name, known.chain(MACROS)), str::to_owned)
             ),
         }))
     }
@@ -84,9 +75,17 @@ impl Checker<'_> {
     ) -> Checked {
         if let Some(first) = arguments.first_mut()
             && matches!(first.node.operation, Operation::Subject(Reader::Json))
-            && ON_RAW_VALUE.contains(&name)
+            && takes_text(name)
         {
             first.node.operation = Operation::Subject(Reader::Raw);
+        }
+        // Records are shown with the name, so `string(value.status) == "PAID"` looks right, and would match nothing.
+        if let ("string", [only], true) = (name, &arguments[..], self.environment.is_filter)
+            && matches!(only.ty, Type::Enum(_))
+        {
+            return Err(place.error(
+                "an enum is a number; compare it with 'NAME' directly, or write string(int(x))",
+            ));
         }
         if name == "matches" && accepts(&[STRING, STRING], &arguments) {
             let argument = arguments.remove(1);
@@ -121,6 +120,14 @@ impl Checker<'_> {
     }
 }
 
+/// On a topic without a schema, these functions see `value` as it was sent, so that they work on any text.
+fn takes_text(name: &str) -> bool {
+    matches!(name, "bytes" | "string" | "matches")
+        || METHODS
+            .iter()
+            .any(|method| method.0 == name && method.1[0] == STRING)
+}
+
 fn built_in(place: Place, name: &str, is_method: bool, arguments: Vec<Typed>) -> Checked {
     let table = if is_method { METHODS } else { FUNCTIONS };
     let needs_message =
@@ -153,6 +160,11 @@ fn built_in(place: Place, name: &str, is_method: bool, arguments: Vec<Typed>) ->
                 time::parse_timestamp(text).map_err(refuse)?,
                 ty,
             ));
+        }
+        ("timestamp", None) if checked.ty == Type::Int => {
+            if let Some(seconds) = checked.node.constant() {
+                time::from_seconds(seconds).map_err(refuse)?;
+            }
         }
         ("duration", Some(text)) => {
             return Ok(Typed::plain(

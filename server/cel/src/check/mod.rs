@@ -7,6 +7,7 @@ mod descriptors;
 mod macros;
 mod names;
 mod operators;
+mod reuse;
 mod types;
 
 use cel::common::ast::{EntryExpr, Expr, IdedExpr, LiteralValue, MapExpr};
@@ -77,10 +78,12 @@ pub(crate) fn compile(
     } else {
         "a bool or a string"
     };
-    Ok(checker
+    let mut root = checker
         .check(&tree)?
         .must_be(environment.result, expected)?
-        .node)
+        .node;
+    reuse::mark(&mut root);
+    Ok(root)
 }
 
 impl Checker<'_> {
@@ -154,6 +157,7 @@ impl Typed {
                 operation,
                 operands,
                 place,
+                memo: None,
             },
             ty,
         }
@@ -165,6 +169,13 @@ impl Typed {
 
     fn plain(place: Place, value: Value<'static>, ty: Type) -> Self {
         Self::constant(place, Constant::Plain(value), ty)
+    }
+
+    /// Makes it the only operand of another operation.
+    fn wrap(&mut self, operation: Operation, ty: Type) {
+        let outer = Self::new(self.node.place, operation, Vec::new(), ty);
+        let inner = std::mem::replace(self, outer);
+        self.node.operands = vec![inner.node];
     }
 
     fn must_be(self, types: Types, expected: &str) -> Checked {

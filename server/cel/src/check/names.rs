@@ -7,7 +7,8 @@ use super::{Checked, Checker, Type, Typed, descriptors};
 use crate::data::{Constant, Value};
 use crate::error::{CompileError, Place};
 use crate::evaluate::Operation;
-use crate::functions::{Run, operators};
+use crate::functions::operators;
+use crate::hints;
 
 const TYPE_NAMES: [&str; 12] = [
     "bool",
@@ -41,6 +42,9 @@ impl Checker<'_> {
                 Type::Message(message) if message.get_field_by_name(name).is_some() => {
                     format!("did you mean '{subject}.{name}'?")
                 }
+                _ if name.len() > 1 && !name.contains(char::is_lowercase) => {
+                    "put text and the names of enum values in quotes".to_owned()
+                }
                 _ => format!("the variables are {}", known.join(", ")),
             };
             place.error(format!("unknown name '{name}'; {hint}"))
@@ -56,28 +60,45 @@ impl Checker<'_> {
             return Ok(constant);
         }
         let operand = self.check(&select.operand)?;
+        let mut member = self.member(place, operand, select)?;
+        // So `has(value.a.b)` needs no guard for `value.a`.
+        if select.test && self.environment.is_filter {
+            member.wrap(Operation::IfMissing(Value::Bool(false)), Type::Bool);
+        }
+        Ok(member)
+    }
+
+    fn member(&mut self, place: Place, operand: Typed, select: &SelectExpr) -> Checked {
         let ty = match operand.ty.clone() {
             Type::Message(message) => return self.field(place, operand, &message, select),
             Type::Map(key, value) if key.compares_with(&Type::String) => Type::clone(&value),
             Type::Dyn => Type::Dyn,
-            other => return Err(place.error(format!("{other} has no field '{}'", select.field))),
-        };
-        let (run, ty): (Run, _) = if select.test {
-            (operators::has, Type::Bool)
-        } else {
-            (operators::index, ty)
+            other => {
+                let hint = hints::word(&select.field).unwrap_or_default();
+                return Err(place.error(format!("{other} has no field '{}'{hint}", select.field)));
+            }
         };
         let key = Typed::constant(
             place,
             Constant::String(select.field.as_str().into()),
             Type::String,
         );
-        Ok(Typed::new(
-            place,
-            Operation::Call(run),
-            vec![operand, key],
-            ty,
-        ))
+        let operands = vec![operand, key];
+        Ok(if !select.test {
+            Typed::new(place, Operation::Index, operands, ty)
+        } else if self.environment.is_filter && ty == Type::Dyn {
+            // Many writers of JSON give an unset field as null.
+            let member = Typed::new(place, Operation::Index, operands, ty);
+            let operands = vec![member, Typed::plain(place, Value::Null, Type::Null)];
+            Typed::new(
+                place,
+                Operation::Call(operators::unequal),
+                operands,
+                Type::Bool,
+            )
+        } else {
+            Typed::new(place, Operation::Call(operators::has), operands, Type::Bool)
+        })
     }
 
     fn field(
@@ -98,6 +119,9 @@ impl Checker<'_> {
                 .filter(|_| self.environment.is_filter)
         };
         let Some(descriptor) = message.get_field_by_name(name).or_else(by_json_name) else {
+            if message.oneofs().any(|oneof| oneof.name() == name) {
+                return Err(place.error(format!("'{name}' is a oneof; name one of its fields")));
+            }
             let hint = suggestion(
                 name,
                 message

@@ -12,8 +12,19 @@ use crate::error::{CompileError, Place};
 use crate::evaluate::{Node, Operation, Reader};
 use crate::functions::operators::{self as run, ordered};
 use crate::functions::{
-    BOOL, DOUBLE, DURATION, INT, LIST, NUMBER, ORDERED, Run, TEXT, TIMESTAMP, UINT,
+    BOOL, DOUBLE, DURATION, INT, LIST, NUMBER, ORDERED, Run, TEXT, TIMESTAMP, UINT, time,
 };
+use crate::hints;
+
+const COMPARISONS: [&str; 7] = [
+    name::EQUALS,
+    name::NOT_EQUALS,
+    name::IN,
+    name::LESS,
+    name::LESS_EQUALS,
+    name::GREATER,
+    name::GREATER_EQUALS,
+];
 
 impl Checker<'_> {
     pub(super) fn operator(
@@ -47,10 +58,14 @@ impl Checker<'_> {
             (name::NEGATE, [only]) if only.ty.may_be(INT | DOUBLE) => {
                 Some((Operation::Call(run::negate), only.ty.clone()))
             }
+            (name::INDEX, [left, right]) => {
+                item(&left.ty, &right.ty).map(|ty| (Operation::Index, ty))
+            }
             (_, [left, right]) => {
-                if matches!(operator, name::EQUALS | name::NOT_EQUALS | name::IN) {
+                if COMPARISONS.contains(&operator) {
                     name_enum_values(left, &right.ty)?;
                     name_enum_values(right, &left.ty)?;
+                    self.adapt_json(operator, left, right);
                 }
                 self.binary(operator, left, right)
                     .map(|(run, ty)| (Operation::Call(run), ty))
@@ -67,12 +82,27 @@ impl Checker<'_> {
         Ok(Typed::new(place, operation, operands, ty))
     }
 
+    /// Values of different types are unequal, so these comparisons would pass over records in silence.
+    fn adapt_json(&self, operator: &str, left: &mut Typed, right: &mut Typed) {
+        if !self.environment.is_filter {
+            return;
+        }
+        if operator != name::IN {
+            read_as(left, &right.ty);
+            read_as(right, &left.ty);
+        } else if let Type::List(item) = &right.ty {
+            read_as(left, item);
+        }
+    }
+
     fn binary(&self, operator: &str, left: &Typed, right: &Typed) -> Option<(Run, Type)> {
         let null_test = (left.ty == Type::Null && self.may_be_null(&right.node))
             || (right.ty == Type::Null && self.may_be_null(&left.node));
+        let empty_test = (is_empty_list(&left.node) && right.ty.may_be(LIST))
+            || (is_empty_list(&right.node) && left.ty.may_be(LIST));
         let (left, right) = (&left.ty, &right.ty);
         let both = |types| left.may_be(types) && right.may_be(types);
-        let equality = (null_test || left.compares_with(right)).then_some(Type::Bool);
+        let equality = (null_test || empty_test || left.compares_with(right)).then_some(Type::Bool);
         let order = (both(ORDERED) && left.compares_with(right)).then_some(Type::Bool);
         let is_json = matches!(self.environment.subject.0, Reader::Json);
         Some(match operator {
@@ -97,12 +127,6 @@ impl Checker<'_> {
                 Type::Dyn => (run::is_in, equality?),
                 _ => return None,
             },
-            name::INDEX => match left {
-                Type::List(item) if right.may_be(INT | UINT) => (run::index, Type::clone(item)),
-                Type::Map(key, item) if right.compares_with(key) => (run::index, Type::clone(item)),
-                Type::Dyn if right.may_be(ORDERED) => (run::index, Type::Dyn),
-                _ => return None,
-            },
             _ => return None,
         })
     }
@@ -118,6 +142,38 @@ impl Checker<'_> {
             }
             _ => false,
         }
+    }
+}
+
+/// Prepares an operand of unknown type for its comparison with `other`.
+fn read_as(operand: &mut Typed, other: &Type) {
+    match (&operand.node.operation, other) {
+        _ if operand.ty != Type::Dyn => {}
+        (Operation::Subject(Reader::Json), Type::String | Type::Raw) => {
+            operand.node.operation = Operation::Subject(Reader::Text)
+        }
+        (Operation::Subject(Reader::Json), Type::Bytes) => {
+            operand.node.operation = Operation::Subject(Reader::Raw)
+        }
+        (Operation::Index, Type::Null) => {
+            operand.wrap(Operation::IfMissing(Value::Null), Type::Dyn)
+        }
+        (_, Type::Timestamp) => operand.wrap(Operation::Call(time::timestamp), Type::Timestamp),
+        (_, Type::Duration) => operand.wrap(Operation::Call(time::duration), Type::Duration),
+        _ => {}
+    }
+}
+
+fn is_empty_list(node: &Node) -> bool {
+    matches!(node.operation, Operation::List) && node.operands.is_empty()
+}
+
+fn item(collection: &Type, index: &Type) -> Option<Type> {
+    match collection {
+        Type::List(item) if index.may_be(INT | UINT) => Some(Type::clone(item)),
+        Type::Map(key, item) if index.compares_with(key) => Some(Type::clone(item)),
+        Type::Dyn if index.may_be(ORDERED) => Some(Type::Dyn),
+        _ => None,
     }
 }
 
@@ -186,21 +242,10 @@ fn constants(list: &Node) -> Option<Vec<Constant>> {
 }
 
 fn undefined(place: Place, operator: &str, operands: &[Typed]) -> CompileError {
-    let has = |ty: Type| operands.iter().any(|operand| operand.ty == ty);
-    let hint = if has(Type::Null) {
-        "; test whether a field is set with has()"
-    } else if has(Type::Timestamp) && (has(Type::String) || has(Type::Int)) {
-        "; write timestamp('2026-01-31T12:00:00Z') or duration('1h')"
-    } else if has(Type::Raw) && has(Type::Int) {
-        "; convert the text with int()"
-    } else {
-        ""
-    };
-    let types: Vec<_> = operands
-        .iter()
-        .map(|operand| operand.ty.to_string())
-        .collect();
     let symbol = operator.replace(['_', '@'], "");
+    let types: Vec<_> = operands.iter().map(|operand| &operand.ty).collect();
+    let hint = hints::operator(&symbol, &types);
+    let types: Vec<_> = types.iter().map(ToString::to_string).collect();
     place.error(format!(
         "'{symbol}' is not defined for {}{hint}",
         types.join(" and ")

@@ -6,7 +6,7 @@ use serde::de::{self, Deserializer as _, MapAccess, SeqAccess};
 use serde_json::value::RawValue;
 
 use super::collections::Visit;
-use super::{List, Map, Value};
+use super::{List, Map, Value, double};
 use crate::context::Context;
 use crate::error::Cause;
 
@@ -34,6 +34,14 @@ pub(crate) fn document<'a>(context: &Context<'a>, bytes: &'a [u8]) -> Result<Val
     }
 }
 
+/// The value of a record, to be compared with a string.
+pub(crate) fn text<'a>(context: &Context<'a>, bytes: &'a [u8]) -> Result<Value<'a>, Cause> {
+    Ok(match document(context, bytes)? {
+        string @ Value::String(_) => string,
+        _ => Value::Raw(bytes),
+    })
+}
+
 /// Converts text that the parser has accepted. Integers keep all 64 bits.
 pub(super) fn value<'a>(context: &Context<'a>, text: &'a str) -> Result<Value<'a>, Cause> {
     Ok(match text.as_bytes() {
@@ -50,15 +58,12 @@ pub(super) fn value<'a>(context: &Context<'a>, text: &'a str) -> Result<Value<'a
         b"false" => Value::Bool(false),
         b"null" => Value::Null,
         _ => {
-            // Rounding a long number can need arithmetic on all of its digits.
             context.burn(text.len())?;
             let integer = text
                 .parse()
                 .map(Value::Int)
                 .or_else(|_| text.parse().map(Value::Uint));
-            integer
-                .or_else(|_| text.parse().map(Value::Double))
-                .map_err(|_| Cause::Json)?
+            integer.or_else(|_| double(context, text)?.ok_or(Cause::Json))?
         }
     })
 }

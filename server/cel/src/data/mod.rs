@@ -141,6 +141,22 @@ impl Constant {
     }
 }
 
+/// Parses text whose length is paid for.
+pub(crate) fn double<'a>(context: &Context<'a>, text: &str) -> Result<Option<Value<'a>>, Cause> {
+    const FAST_DIGITS_MAX: usize = 19;
+    const EXPONENT_BIAS: u64 = 1023;
+
+    let Ok(number) = text.parse::<f64>() else {
+        return Ok(None);
+    };
+    // Rounding more digits can need long arithmetic, which grows with the exponent.
+    if text.len() > FAST_DIGITS_MAX && text.bytes().any(|digit| matches!(digit, b'1'..=b'9')) {
+        let exponent = (number.abs().to_bits() >> 52).abs_diff(EXPONENT_BIAS);
+        context.burn(exponent as usize / 4)?;
+    }
+    Ok(Some(Value::Double(number)))
+}
+
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Cause> {
     std::str::from_utf8(bytes).map_err(|_| Cause::Text("UTF-8"))
 }

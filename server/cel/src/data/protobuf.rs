@@ -329,6 +329,11 @@ impl Scalar {
             Self::Sint64 => Value::Int(wire::zigzag64(bits)),
             Self::Uint32 => Value::Uint((bits as u32).into()),
             Self::Uint64 => Value::Uint(bits),
+            Self::Float if context.is_filter => {
+                context.burn(4)?;
+                let number = f32::from_bits(bits as u32);
+                Value::Double(as_in_json(number).unwrap_or(number.into()))
+            }
             Self::Float => Value::Double(f32::from_bits(bits as u32).into()),
             Self::Double => Value::Double(f64::from_bits(bits)),
             Self::Bytes => Value::Bytes(input.bytes()),
@@ -338,6 +343,14 @@ impl Scalar {
             }
         })
     }
+}
+
+/// The double with the digits that a user sees. Merely widened, a float of 0.1 is greater than 0.1.
+#[inline(never)]
+fn as_in_json(number: f32) -> Option<f64> {
+    let mut digits = [b' '; 32];
+    serde_json::to_writer(&mut digits[..], &number).ok()?;
+    utf8(digits.trim_ascii_end()).ok()?.parse().ok()
 }
 
 /// Reads a `Timestamp` or a `Duration`.

@@ -1,10 +1,8 @@
 //! Conversions between scalar types.
 
-use std::str::FromStr;
-
 use super::{Outcome, time};
 use crate::context::Context;
-use crate::data::{SECOND_NS, Value, utf8};
+use crate::data::{self, SECOND_NS, Value, utf8};
 use crate::error::Cause;
 
 /// The cost of printing a number or a time.
@@ -42,10 +40,10 @@ pub(super) fn uint<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
 }
 
 pub(super) fn double<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
-    of[0]
-        .number()
-        .map_or_else(|| parse(context, of[0], "a number"), Ok)
-        .map(Value::Double)
+    match of[0].number() {
+        Some(number) => Ok(Value::Double(number)),
+        None => data::double(context, digits(context, of[0])?)?.ok_or(Cause::Text("a number")),
+    }
 }
 
 pub(super) fn string<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
@@ -72,18 +70,16 @@ fn integer<'a>(context: &Context<'a>, value: Value<'a>) -> Result<i128, Cause> {
     match value {
         Value::Double(number) if number.is_nan() => Err(Cause::Range),
         Value::Double(number) => Ok(number as i128),
-        _ => value
-            .integer()
-            .map_or_else(|| parse(context, value, "an integer"), Ok),
+        Value::Int(number) => Ok(number.into()),
+        Value::Uint(number) => Ok(number.into()),
+        _ => digits(context, value)?
+            .parse()
+            .map_err(|_| Cause::Text("an integer")),
     }
 }
 
-fn parse<'a, T: FromStr>(
-    context: &Context<'a>,
-    value: Value<'a>,
-    expected: &'static str,
-) -> Result<T, Cause> {
+fn digits<'a>(context: &Context<'a>, value: Value<'a>) -> Result<&'a str, Cause> {
     let text = value.text(context)?;
     context.burn(text.len())?;
-    text.parse().map_err(|_| Cause::Text(expected))
+    Ok(text)
 }

@@ -60,7 +60,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     ("dyn", &[ANY], ANY, |_, of| Ok(of[0])),
     ("int", &[NUMBER | STRING | TIMESTAMP], INT, convert::int),
     ("string", &[ORDERED], STRING, convert::string),
-    ("timestamp", &[TIMESTAMP | STRING | INT], TIMESTAMP, time::timestamp),
+    ("timestamp", &[TIMESTAMP | STRING | NUMBER], TIMESTAMP, time::timestamp),
     ("type", &[ANY], TYPE, |_, of| Ok(Value::Type(of[0].type_name()))),
     ("uint", &[NUMBER | STRING], UINT, convert::uint),
 ];

@@ -92,8 +92,13 @@ pub(crate) fn divide_json<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcom
     divide(context, &[of[0].number().map_or(of[0], Double), of[1]])
 }
 
+/// JSON may write 4 as 4.0, and a `Struct` has only doubles.
 pub(crate) fn remainder<'a>(_: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
-    match (of[0].integer(), of[1].integer()) {
+    let exact = |value: Value<'_>| {
+        let is_exact = |number: &i128| number.abs() < 1 << f64::MANTISSA_DIGITS;
+        value.integer().or_else(|| value.whole().filter(is_exact))
+    };
+    match (exact(of[0]), exact(of[1])) {
         (Some(_), Some(0)) => Err(Cause::DivisionByZero),
         (Some(left), Some(right)) => narrow(of, left % right).ok_or(Cause::Range),
         _ => Err(Cause::mismatch(of)),
@@ -118,6 +123,8 @@ pub(crate) fn index<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> 
             found.ok_or(Cause::Index)
         }
         (Value::Raw(_), _) => Err(Cause::Json),
+        (Value::Null, Some(_)) => Err(Cause::Index),
+        _ if matches!(of[1], Value::String(_)) => has(context, of).and(Err(Cause::NoSuchKey)),
         _ => Err(Cause::mismatch(of)),
     }
 }

@@ -16,10 +16,10 @@ const CALENDAR_FUEL: usize = 16;
 
 type Part = fn(&NaiveDateTime) -> u32;
 
-pub(super) fn timestamp<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
+pub(crate) fn timestamp<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
     match of[0] {
         Value::Timestamp(_) => Ok(of[0]),
-        Value::Int(seconds) => checked_timestamp(i128::from(seconds) * SECOND_NS),
+        Value::Int(_) | Value::Uint(_) | Value::Double(_) => from_seconds(of[0]),
         other => {
             context.burn(CALENDAR_FUEL)?;
             parse_timestamp(other.text(context)?)
@@ -27,13 +27,25 @@ pub(super) fn timestamp<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<
     }
 }
 
-pub(super) fn duration<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
+pub(crate) fn duration<'a>(context: &Context<'a>, of: &[Value<'a>]) -> Outcome<'a> {
     if let Value::Duration(_) = of[0] {
         return Ok(of[0]);
     }
     let text = of[0].text(context)?;
     context.burn(2 * text.len())?;
     parse_duration(text)
+}
+
+/// A double has no digits below the microseconds of today's times.
+pub(crate) fn from_seconds(seconds: Value<'_>) -> Outcome<'static> {
+    let ns = match seconds {
+        Value::Double(seconds) => Value::Double((seconds * 1e6).round())
+            .whole()
+            .map(|us| us * 1000),
+        _ => seconds.integer().map(|seconds| seconds * SECOND_NS),
+    };
+    ns.and_then(|ns| checked_timestamp(ns).ok())
+        .ok_or(Cause::Seconds)
 }
 
 pub(crate) fn parse_timestamp(text: &str) -> Outcome<'static> {

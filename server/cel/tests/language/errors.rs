@@ -20,6 +20,16 @@ fn a_mistake_is_refused_with_its_place_and_a_hint() {
         value.items.name == '' => refused: list(shop.v1.Item) has no field
         value.stock[1] == 1 => refused: '[]' is not defined
         value.status == 'PAID' => refused: column 17: shop.v1.Status has no value 'PAID'; did you mean 'STATUS_PAID'?
+        value.status == STATUS_PAID => refused: in quotes
+        string(value.status) == 'STATUS_PAID' => refused: an enum is a number
+        timestamp > timestamp(1769860800000) => refused: column 23: the time is out of range; timestamp() takes seconds
+        has(value.payment) => refused: is a oneof
+        value.token == 'a' => refused: b'text'
+        1 < value.total < 9 => refused: a < b && b < c
+        headers.content-type == 'a' => refused: headers['a-b']
+        'a' in key => refused: contains(
+        key.length > 1 => refused: size(x)
+        key.toLowerCase() == 'a' => refused: lowerAscii()
         value.first != null => refused: has()
         headers['n'] > 1 => refused: int()
         timestamp > '2026-01-01' => refused: write timestamp(
@@ -42,6 +52,10 @@ fn syntax_errors_name_their_place() {
         &record(""),
         r"key = 'a' => refused: column 5: unexpected '='; compare with '=='
         true and false => refused: column 6: unexpected 'and'; write '&&'
+        (true OR false) => refused: write '||'
+        not key.contains('a') => refused: write !(
+        has(headers['a']) => refused: 'name' in a
+        offset == 18446744073709551615 => refused: 'u'
         key == => refused: column 7: the expression ends too early
         (true => refused: column 6: the expression ends too early
         true) => refused: column 5

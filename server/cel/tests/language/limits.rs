@@ -124,6 +124,28 @@ fn fuel_counts_the_bytes_that_are_read() {
 }
 
 #[test]
+fn numbers_that_are_slow_to_round_cost_more() {
+    let filter = Filter::compile("double(value) > 0", None).unwrap();
+    let slow = "3.00000000000000046908e-308";
+    for value in [slow.to_owned(), format!("{slow:?}")] {
+        assert!(run(&filter, &record(value)).1 > 250);
+    }
+    assert!(run(&filter, &record("3.00000000000000046908")).1 < 50);
+}
+
+#[test]
+fn a_field_is_not_read_again_for_each_item_or_mention() {
+    let items = [r#"{"count": 1}"#].repeat(3000).join(",");
+    let json = format!(r#"{{"total": 5, "items": [{items}]}}"#);
+    let table = "value.items.all(i, i.count < value.total && i.count + 2999 == size(value.items))";
+    check(Some(&ORDER), &record(order(&json)), table);
+    check(None, &record(&json), table);
+    let cost = |text: &str| run(&Filter::compile(text, None).unwrap(), &record(&json)).1;
+    let guarded = "has(value.total) && (value.total == 4 || value['total'] == 5)";
+    assert!(cost(guarded) < cost("value.total == 5") + 50);
+}
+
+#[test]
 fn deep_json_and_many_strings_need_no_stack() {
     let deep = "[".repeat(20_000) + &"]".repeat(20_000);
     let table = "size(value) == 1\nvalue == value => fails: nested\n'%s'.format([value]) == '' => fails: nested";

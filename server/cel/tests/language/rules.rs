@@ -39,6 +39,17 @@ fn this_is_a_message_a_field_or_an_item() {
 }
 
 #[test]
+fn a_rule_keeps_the_standard_meaning_where_a_filter_does_not() {
+    let message = Input::Bytes(&order(r#"{"ratio": 0.1, "extra": {"a": null}}"#));
+    let text =
+        "this.ratio > 0.1 && has(this.extra.a) && string(this.status) == '0' && dyn(5) != now";
+    assert_eq!(
+        verdict(text, This::Message(ORDER.message()), message),
+        Verdict::Pass
+    );
+}
+
+#[test]
 fn a_rule_gives_a_bool_or_a_message() {
     let this = This::Message(ORDER.message());
     for (text, expected) in [

@@ -22,8 +22,21 @@ fn every_type_of_field_is_read() {
         value.at == timestamp && value.wait == duration('-1.5s') && value.tip == 2.5 && value.parent.tip == 0
         value.extra.a == [1, 'b', true, null, {'c': 2}]
         value.legacy.tries == 0 && has(value.legacy.tries) && value.legacy.box.width == 4
+        value.status < 'STATUS_SENT' && value.items != [] && [] == value.parent.items && !has(value.items[2].name)
         value.stock.b == 0 => fails: no such key 'b'",
     );
+}
+
+#[test]
+fn a_float_is_the_number_that_its_json_shows() {
+    for (json, filter) in [
+        ("0.1", "value.ratio == 0.1 && value.ratio <= 0.1"),
+        ("-1.2345678e-30", "value.ratio in [-1.2345678e-30]"),
+        (r#""-Infinity""#, "value.ratio.isInf(-1)"),
+    ] {
+        let value = order(&format!(r#"{{"ratio": {json}}}"#));
+        check(Some(&ORDER), &record(value), filter);
+    }
 }
 
 #[test]
