@@ -45,7 +45,7 @@ struct Scanning {
     id: PartitionId,
     scan: Scan,
     found: Scanned,
-    /// The sum of [`sent_bytes`].
+    /// The sum of [`sent_bytes`], and of the causes of failures.
     bytes: u64,
     is_over: bool,
 }
@@ -223,7 +223,7 @@ impl Scanning {
     /// Returns whether the record fits.
     fn add(&mut self, record: PageRecord<'_>, failure: String) -> bool {
         let count = self.found.records.len() as u64;
-        self.bytes += sent_bytes(record.encoded);
+        self.bytes += sent_bytes(record.encoded) + failure.len() as u64;
         // Only the next match ends a full scan, so that a member without credit has no unmatched records as lag.
         if count > 0
             && (self.bytes > self.scan.bytes_max || count >= self.scan.records_max.min(RECORDS_MAX))
