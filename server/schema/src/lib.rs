@@ -50,7 +50,7 @@ impl Schema {
     /// The canonical descriptor set, which loads to the same bytes again.
     ///
     /// It has the root's file, the files that extend its messages, and before each file its imports. Custom options are kept.
-    /// Comments, services and the standard options of files, such as `go_package`, are left out.
+    /// Comments, services, unused rules of protovalidate and the standard options of files, such as `go_package`, are left out.
     pub fn descriptor_set(&self) -> &Bytes {
         &self.descriptor_set
     }

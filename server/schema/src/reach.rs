@@ -128,3 +128,16 @@ pub(crate) fn join(scope: &str, name: &str) -> String {
         [scope, name].join(".")
     }
 }
+
+/// The JSON name that a field has without the option `json_name`.
+pub(crate) fn camel_case(name: &str) -> impl Iterator<Item = char> {
+    name.split('_').enumerate().flat_map(|(index, word)| {
+        word.char_indices().map(move |(at, it)| {
+            if index > 0 && at == 0 {
+                it.to_ascii_uppercase()
+            } else {
+                it
+            }
+        })
+    })
+}

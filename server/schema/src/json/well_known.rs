@@ -6,6 +6,7 @@ use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 use prost_types::Timestamp;
 
 use super::{JsonError, Result};
+use crate::reach::camel_case;
 
 /// The years 1 to 9999.
 const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
@@ -105,18 +106,6 @@ pub(super) fn duration(seconds: i64, nanos: i32) -> Result<String> {
     let fraction = format!(".{nanos:09}");
     let fraction = fraction.trim_end_matches("000").trim_end_matches('.');
     Ok(format!("{sign}{seconds}{fraction}s"))
-}
-
-pub(super) fn camel_case(name: &str) -> impl Iterator<Item = char> {
-    name.split('_').enumerate().flat_map(|(index, word)| {
-        word.char_indices().map(move |(at, it)| {
-            if index > 0 && at == 0 {
-                it.to_ascii_uppercase()
-            } else {
-                it
-            }
-        })
-    })
 }
 
 /// A path of a field mask, from its JSON form.

@@ -1,6 +1,6 @@
 //! Rules of protobuf that compilers check, and that `prost-reflect` and Kelda's readers of values rely on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 use prost_reflect::DescriptorPool;
@@ -84,6 +84,9 @@ impl Checker<'_> {
                 *oneof_sizes.get_mut(index as usize).ok_or_else(unknown)? += 1;
             }
         }
+        if self.file.syntax() == "proto3" {
+            check_spellings(&name, message)?;
+        }
         for (oneof, size) in message.oneof_decl.iter().zip(oneof_sizes) {
             require(
                 size > 0,
@@ -141,7 +144,8 @@ impl Checker<'_> {
         is_extension: bool,
     ) -> Result<(), SchemaError> {
         let name = self.name(scope, field.name())?;
-        short_name(field.type_name())?;
+        let type_name = field.type_name();
+        short_name(type_name.strip_prefix('.').unwrap_or(type_name))?;
         short_name(field.json_name())?;
         at_most(
             field.default_value().len(),
@@ -201,6 +205,20 @@ impl Checker<'_> {
         )?;
         Ok(full_name)
     }
+}
+
+/// The library keeps this rule of early compilers, and its error names neither the message nor a way out.
+fn check_spellings(place: &str, message: &DescriptorProto) -> Result<(), SchemaError> {
+    let mut seen = HashMap::new();
+    for name in message.field.iter().map(FieldDescriptorProto::name) {
+        if let Some(other) = seen.insert(name.replace('_', "").to_ascii_lowercase(), name) {
+            let cause = format!(
+                "the fields {other} and {name} must differ in more than case and underscores; rename one, and keep its JSON name with json_name"
+            );
+            return Err(SchemaError::invalid(place, &cause));
+        }
+    }
+    Ok(())
 }
 
 /// With overlapping ranges, the library would make an error for every pair of a field and a range.

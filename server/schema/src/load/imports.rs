@@ -10,8 +10,8 @@ use prost_reflect::DescriptorPool;
 use prost_types::FileDescriptorProto;
 
 use super::canonical::{self, Budget, FILE_IMPORT, FILE_PUBLIC_IMPORT};
-use super::declarations;
 use super::index::{Index, SET_FILE};
+use super::{RULES_PACKAGE, declarations};
 use crate::SchemaError;
 use crate::error::{at_most, excerpt, require};
 use crate::limits::{FILES_MAX, IMPORT_DEPTH_MAX, IMPORTS_MAX};
@@ -70,7 +70,7 @@ impl Selection<'_> {
             // Extensions of protovalidate's messages are rules, and a file that uses a rule imports it.
             for message in extendable
                 .iter()
-                .filter(|_| file.package() != "buf.validate")
+                .filter(|_| file.package() != RULES_PACKAGE)
             {
                 let files = self
                     .index

@@ -2,13 +2,15 @@
 //!
 //! `prost-reflect` trusts its input: some descriptors make it panic, recurse without end or take quadratic memory. So it comes last:
 //! `index` finds the files in the bytes, `imports` selects those that the root needs, `canonical` counts and copies their bytes, and
-//! `declarations` checks what a compiler would have checked. `stored` writes the result.
+//! `declarations` checks what a compiler would have checked. `stored` writes the result, with protovalidate's file `pruned`.
 
 mod canonical;
 mod declarations;
 mod imports;
 mod index;
+mod pruned;
 mod stored;
+mod used;
 
 use std::collections::HashSet;
 
@@ -17,9 +19,24 @@ use prost_reflect::{DescriptorPool, MessageDescriptor};
 use crate::error::{at_most, require};
 use crate::limits::{INPUT_BYTES_MAX, NAME_BYTES_MAX};
 use crate::reach::{Member, split};
+use crate::wire::{self, Value};
 use crate::{Schema, SchemaError};
 
+const RULES_FILE: &str = "buf/validate/validate.proto";
+const RULES_PACKAGE: &str = "buf.validate";
+
 pub(crate) fn schema(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
+    let schema = resolve(input, message_name)?;
+    if schema.descriptor_set == input {
+        return Ok(schema);
+    }
+    // Other nodes see only the stored form. Loading it here proves that they can, and drops the imports that it no longer needs.
+    let stored = schema.descriptor_set.clone();
+    drop(schema);
+    resolve(&stored, message_name)
+}
+
+fn resolve(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
     at_most(input.len(), INPUT_BYTES_MAX, "bytes in its descriptor set")?;
     let name = message_name.trim();
     let name = name.strip_prefix('.').unwrap_or(name);
@@ -38,12 +55,21 @@ pub(crate) fn schema(input: &[u8], message_name: &str) -> Result<Schema, SchemaE
         .map_err(|error| SchemaError::invalid(error.file().unwrap_or(name), &error.to_string()))?;
     pool.all_messages()
         .try_for_each(|message| check_members(&message))?;
+    // Only the bytes as they were given still show rules that replace each other.
+    let files = wire::fields(&descriptor_set)
+        .flatten()
+        .filter_map(|file| match file.value {
+            Value::Bytes(bytes) => Some(bytes),
+            _ => None,
+        });
+    used::Used::read(&pool, files)?;
     let message = pool
         .get_message_by_name(name)
-        .filter(|message| !message.is_map_entry());
+        .filter(|message| !message.is_map_entry())
+        .ok_or_else(|| index.not_found())?;
     let schema = Schema {
-        message: message.ok_or_else(|| index.not_found())?,
-        descriptor_set: stored::encode(&pool)?.into_boxed_slice().into(),
+        descriptor_set: stored::encode(&message)?.into_boxed_slice().into(),
+        message,
     };
     for message in schema.messages() {
         let options = message.descriptor_proto().options.as_ref();

@@ -3,24 +3,38 @@
 //! Compilers and generated code encode one `.proto` file in different ways, and none of them may count as a new version. The pool has
 //! filled in JSON names and full type names, and has merged and sorted the options, apart from the entries of maps.
 
-use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
+use prost::Message;
+use prost_reflect::{Kind, MessageDescriptor};
 
 use super::canonical::{self, Budget};
 use super::index::SET_FILE;
+use super::used::Used;
+use super::{RULES_FILE, pruned};
 use crate::SchemaError;
 use crate::wire::{self, Field, Value};
 
-pub(super) fn encode(pool: &DescriptorPool) -> Result<Vec<u8>, SchemaError> {
+pub(super) fn encode(root: &MessageDescriptor) -> Result<Vec<u8>, SchemaError> {
+    let pool = root.parent_pool();
     // Without descriptor.proto no custom option is declared, and so no map.
     let file_type = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
-    let (mut set, mut budget) = (Vec::new(), Budget::default());
+    let (mut files, mut budget) = (Vec::new(), Budget::default());
     for file in pool.files() {
         // Encoding can enlarge and deepen options. The library panics later if it cannot decode them again.
         let mut bytes = budget.file(file.name(), &file.encode_to_vec())?;
         if let Some(file_type) = &file_type {
             bytes = with_sorted_maps(file_type, &bytes)?;
         }
-        wire::put(&mut set, SET_FILE, Value::Bytes(&bytes));
+        files.push(bytes);
+    }
+    let mut set = Vec::new();
+    for (file, bytes) in pool.files().zip(&files) {
+        let bytes = if file.name() == RULES_FILE && pruned::applies(&file, root) {
+            let used = Used::read(pool, files.iter().map(Vec::as_slice))?;
+            &pruned::file(&file, &used).encode_to_vec()
+        } else {
+            bytes
+        };
+        wire::put(&mut set, SET_FILE, Value::Bytes(bytes));
     }
     canonical::fits(set.len())?;
     Ok(set)

@@ -12,7 +12,7 @@ use prost_types::FieldDescriptorProto;
 use super::options::{Options, quoted, scalar};
 use super::{Statement, range};
 use crate::Schema;
-use crate::reach::{Member, Reach, join, split, type_name};
+use crate::reach::{Member, Reach, camel_case, join, split, type_name};
 use crate::wire::NUMBER_MAX;
 
 /// Writes one file.
@@ -227,7 +227,7 @@ impl Outline<'_> {
             kind => (format!("{} {name}", self.type_in(scope, kind)), None),
         };
         let mut options = self.options.assignments(options);
-        if !member.is_extension && member.json_name != camel_case(name) {
+        if !member.is_extension && member.json_name.chars().ne(camel_case(name)) {
             options.insert(
                 0,
                 format!("json_name = {}", quoted(member.json_name.as_bytes())),
@@ -332,15 +332,4 @@ fn bracketed(options: &[String]) -> String {
     } else {
         format!(" [{}]", options.join(", "))
     }
-}
-
-/// The JSON name that a field has without the option `json_name`.
-fn camel_case(name: &str) -> String {
-    let mut words = name.split('_');
-    let mut out = words.next().unwrap_or_default().to_owned();
-    for mut letters in words.map(str::chars) {
-        out.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        out.extend(letters);
-    }
-    out
 }

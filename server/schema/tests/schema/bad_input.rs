@@ -150,6 +150,26 @@ fn broken_types_are_refused_with_the_cause() {
     }
 }
 
+#[test]
+fn names_that_differ_only_in_underscores_are_refused_in_proto3_with_a_way_out() {
+    let fields = [
+        named(2, "user_name", &[&[0x18, 1, 0x28, 9]]),
+        named(2, "username", &[&[0x18, 2, 0x28, 9]]),
+    ]
+    .concat();
+    Schema::load(&set(&[], &fields), ROOT).unwrap();
+    let error = Schema::load(&set(&nested(12, &[b"proto3"]), &fields), ROOT).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .starts_with("shop.Order: the fields user_name and username")
+    );
+    order(
+        3,
+        "string user_name = 1; string login = 2 [json_name = 'username'];",
+    );
+}
+
 fn named(number: u32, name: &str, rest: &[&[u8]]) -> Vec<u8> {
     nested(number, &[&nested(1, &[name.as_bytes()]), &rest.concat()])
 }
@@ -205,6 +225,12 @@ fn sizes_have_exact_limits() {
     });
     assert_limit(limits::NAME_BYTES_MAX, |size| {
         set(&named(4, &"a".repeat(size - "shop.".len()), &[]), &[])
+    });
+    // The stored form has the full name of a field's type, after a dot.
+    assert_limit(limits::NAME_BYTES_MAX, |size| {
+        let name = "a".repeat(size - "shop.".len());
+        let field = named(2, "f", &[&[0x18, 1], &nested(6, &[name.as_bytes()])]);
+        set(&named(4, &name, &[]), &field)
     });
     assert_limit(limits::DEFAULT_BYTES_MAX, |size| {
         compiled(&format!(

@@ -21,6 +21,8 @@ use crate::{
 struct Decoder<'a> {
     pool: &'a DescriptorPool,
     budget: Budget,
+    /// Apart from `budget`, since running out of it is no error.
+    alias_budget: Budget,
     bytes_max: usize,
     out: Vec<u8>,
 }
@@ -45,6 +47,7 @@ pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<
     let mut decoder = Decoder {
         pool: schema.message().parent_pool(),
         budget: Budget::new(value.len()),
+        alias_budget: Budget::new(value.len()),
         bytes_max: bytes_max.min(TEXT_BYTES_MAX),
         out: Vec::with_capacity(2 * value.len()),
     };
@@ -154,7 +157,10 @@ impl Decoder<'_> {
         // The first of several names is the usual one, but any is correct.
         let proto = names.enum_descriptor_proto();
         if proto.options.as_ref().is_some_and(|it| it.allow_alias())
-            && self.budget.spend(proto.value.len(), "aliases").is_ok()
+            && self
+                .alias_budget
+                .spend(proto.value.len(), "aliases")
+                .is_ok()
             && let Some(first) = proto.value.iter().find(|it| it.number() == number)
         {
             self.write(first.name());

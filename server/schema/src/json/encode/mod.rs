@@ -11,14 +11,12 @@ use std::{
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 
 use super::{
-    Budget, JsonError, Result, VALUE_BYTES_MAX,
-    cursor::Cursor,
-    member::Member,
-    scalar,
-    well_known::{camel_case, is_null},
+    Budget, JsonError, Result, VALUE_BYTES_MAX, cursor::Cursor, member::Member, scalar,
+    well_known::is_null,
 };
 use crate::{
     Schema,
+    reach::camel_case,
     wire::{self, Value, WireType},
 };
 

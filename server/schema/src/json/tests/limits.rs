@@ -79,3 +79,16 @@ fn the_template_of_types_that_multiply_is_small() {
     assert!((1000..20_000).contains(&text.len()), "{}", text.len());
     assert!(encode(&schema, text.as_bytes()).is_ok());
 }
+
+#[test]
+fn many_values_of_an_enum_with_aliases_leave_steps_for_other_fields() {
+    let values = String::from_iter((0..63).map(|it| format!("V{it} = {it};")));
+    let source = format!(
+        "enum E {{ option allow_alias = true; {values} ALIAS = 0; }}
+        message M {{ repeated E e = 1; repeated M m = 2; reserved 3; }}"
+    );
+    let mut value = b"\x12\x02\x18\0".repeat(100);
+    put(&mut value, 1, Value::Bytes(&[1; 2000]));
+    let text = shown(&compile(&source, "M"), &value);
+    assert!(text.ends_with("{},{}]}"), "{text}");
+}
