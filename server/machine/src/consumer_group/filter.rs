@@ -100,15 +100,8 @@ impl ConsumerGroup {
                     self.skip_to(id, from + count, RecordState::Filtered);
                 }
                 Judged::Failed(found, cause) => {
-                    let at = (id, from);
                     self.admit(id, from, &[*found]);
-                    // It may have been cancelled, or be back from the dead letters.
-                    if !self.reads_next(at)
-                        && self.queue.state(at).is_some()
-                        && self.queue.record(at).needs_log()
-                    {
-                        self.fail_filter(at, cause);
-                    }
+                    self.fail_if_read((id, from), cause);
                 }
             }
             from += run.count();
@@ -135,7 +128,11 @@ impl ConsumerGroup {
             match run {
                 Judged::Matched(found) => self.evict_unread(deletion, from, found),
                 Judged::Unmatched(_) => self.skip_to(id, end, RecordState::Filtered),
-                Judged::Failed(found, _) => self.evict_unread(deletion, from, &[*found]),
+                Judged::Failed(found, cause) => {
+                    self.evict_unread(deletion, from, &[*found]);
+                    // A retry delivers a dead letter of any other reason without the filter.
+                    self.fail_if_read((id, from), cause);
+                }
             }
             from += run.count();
         }
@@ -147,6 +144,16 @@ impl ConsumerGroup {
                 .partitions
                 .get(&id)
                 .is_some_and(|it| it.next() == Some(offset))
+    }
+
+    /// The record may have found no room, be cancelled or lost, or be back from the dead letters.
+    fn fail_if_read(&mut self, at: At, cause: &str) {
+        if !self.reads_next(at)
+            && self.queue.state(at).is_some()
+            && self.queue.record(at).needs_log()
+        {
+            self.fail_filter(at, cause);
+        }
     }
 
     pub(super) fn fail_filter(&mut self, at: At, cause: &str) {

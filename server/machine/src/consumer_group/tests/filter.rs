@@ -218,3 +218,21 @@ fn a_retried_failure_is_delivered_passed_over_or_dead_again() {
         assert_eq!(rig.group.has_dead(), !failure.is_empty());
     }
 }
+
+#[test]
+fn retention_keeps_the_failure_of_a_scheduled_record_in_its_dead_letter() {
+    let mut rig = queue_with_backlog();
+    let mut deletion = deletion(0, 2);
+    deletion.oversize_end_offset = 2;
+    let found = rig.scheduled(HOUR_MS);
+    let runs = [
+        Judged::Failed(found, "cause".to_owned()),
+        Judged::Matched(vec![found]),
+    ];
+    rig.group.evict_judged(&mut deletion, 0, FILTER, &runs);
+    rig.commit();
+    assert_eq!(
+        Vec::from_iter(rig.write_dead_letters().iter().map(|it| it.death.reason)),
+        [DeadLetterReason::FilterFailed, DeadLetterReason::Retention]
+    );
+}

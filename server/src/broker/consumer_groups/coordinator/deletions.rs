@@ -13,7 +13,11 @@ use tokio::{
 };
 
 use super::{
-    Coordinator, Tenure, context::CoordinatorContext, dispatch::Serve, feed::find, running::Running,
+    Coordinator, Tenure,
+    context::CoordinatorContext,
+    dispatch::Serve,
+    feed::{find, find_all},
+    running::Running,
 };
 use crate::{
     broker::{
@@ -244,16 +248,17 @@ async fn find_evicted(
     from: i64,
 ) -> Result<(String, Vec<Judged>), Error> {
     let filter = running.with_state(|state, _| state.group.filter().to_owned());
-    // A filter that does not fit the schema must not keep the disks from being freed.
-    let fits = !filter.is_empty() && running.reader.filter(&filter, log.1).boxed().await.is_ok();
-    let found = find(
-        running,
-        log,
-        from,
-        if fits { &filter } else { "" },
-        i64::MAX,
-    )
-    .await?;
+    // A filter that does not fit the schema must not keep the disks from being freed, so it fails on each record.
+    if !filter.is_empty()
+        && let Err(error) = running.reader.filter(&filter, log.1).boxed().await
+    {
+        let (found, cause) = (find_all(running, log, from).await?, error.to_string());
+        let failed = found
+            .into_iter()
+            .map(|it| Judged::Failed(it, cause.clone()));
+        return Ok((filter, failed.collect()));
+    }
+    let found = find(running, log, from, &filter, i64::MAX).await?;
     Ok((filter, found))
 }
 

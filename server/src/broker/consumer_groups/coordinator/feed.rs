@@ -218,9 +218,20 @@ pub(super) async fn find(
             .scan_log(topic, id, filter, from..i64::MAX, records_max);
         return Ok(judged(scanning.await?, from));
     }
+    Ok(vec![Judged::Matched(
+        find_all(running, (id, topic), from).await?,
+    )])
+}
+
+/// As [`find`], without a filter.
+pub(super) async fn find_all(
+    running: &Running,
+    (id, topic): (PartitionId, &str),
+    from: i64,
+) -> Result<Vec<Found>, Error> {
     let page = running.reader.page(topic, id, from).await?;
     let records = page.records_from(from).take(READ_RECORDS_MAX);
-    Ok(vec![Judged::Matched(records.map(found).collect())])
+    Ok(records.map(found).collect())
 }
 
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
