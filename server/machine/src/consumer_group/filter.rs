@@ -173,9 +173,15 @@ impl ConsumerGroup {
                 return;
             }
             let partition = &self.partitions[&id];
+            // The member never commits skipped damage if no match follows it.
+            let from = if start <= partition.stored.damaged_end_offset {
+                start.min(unmatched.sent_end_offset)
+            } else {
+                start
+            };
             let is_next = partition
                 .next()
-                .is_some_and(|next| (start..end).contains(&next))
+                .is_some_and(|next| (from..end).contains(&next))
                 || (unmatched.is_at_start && partition.stored.offset.is_none());
             let count = end - start.max(partition.stored.filtered_end_offset);
             if count > 0 {

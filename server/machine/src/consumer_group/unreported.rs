@@ -104,6 +104,7 @@ impl Unreported {
                 partition: id.number.0,
                 epoch,
                 is_at_start: partition.first_sent.is_none_or(|it| it >= first.end_offset),
+                sent_end_offset: partition.sent_end,
                 ranges: std::mem::replace(&mut partition.ranges, vec![last]),
             })
         });

@@ -55,6 +55,7 @@ fn report(
             end_offset,
         }],
         is_at_start: true,
+        sent_end_offset: 0,
     };
     let submit = GroupSubmit {
         unmatched: vec![unmatched],
@@ -235,4 +236,37 @@ fn retention_keeps_the_failure_of_a_scheduled_record_in_its_dead_letter() {
         Vec::from_iter(rig.write_dead_letters().iter().map(|it| it.death.reason)),
         [DeadLetterReason::FilterFailed, DeadLetterReason::Retention]
     );
+}
+
+#[test]
+fn a_log_commits_past_skipped_damage_once_the_matches_before_it_are_committed() {
+    let (mut rig, id) = (filtered(GroupMode::Log), partition(0));
+    let change = UpdateGroupRequest {
+        skip_damaged: Some(true),
+        ..Default::default()
+    };
+    rig.group.update(&change, &rig.catalog).unwrap();
+    let owner = rig.connect("a", 1);
+    rig.commit();
+    let epoch = rig.group.partitions[&id].stored.epoch;
+    let mut unreported = Unreported::default();
+    unreported.scanned((id, epoch), 0..4, &[0, 1]);
+    rig.group.note_damage(id, 4..6);
+    unreported.scanned((id, epoch), 6..9, &[]);
+    for (committed, expected) in [(1, 1), (2, 9)] {
+        unreported.committing((id, epoch), committed);
+        let message = Some(commit(GroupOffset {
+            epoch,
+            ..offset("t", 0, committed)
+        }));
+        let submit = GroupSubmit {
+            requests: vec![SubscribeRequest { message }],
+            unmatched: unreported.take(),
+            ..Default::default()
+        };
+        rig.group.submit(Some(&owner), &submit).unwrap();
+        assert_eq!(rig.group.committed(id), Some(expected));
+    }
+    let counts = rig.group.counts();
+    assert_eq!((counts.filtered, counts.damaged), (5, 2));
 }
