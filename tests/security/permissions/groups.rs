@@ -209,3 +209,36 @@ async fn a_shared_consumer_group_tells_nothing_of_the_topics_of_others() {
     assert!(told.contains("empty") && !told.contains("secret"), "{told}");
     assert_eq!(lease(&worker, "mail", "orders").await.topic, "orders");
 }
+
+#[tokio::test]
+async fn a_change_of_the_filter_needs_the_right_to_consume_every_topic() {
+    let (node, worker) = start().await;
+    succeed(
+        &node.admin(),
+        "Group/Receive",
+        receive("mail", "orders secret"),
+    )
+    .await;
+    let manager = holder(
+        &node,
+        "manage group mail, consume topic orders, describe topic *",
+    )
+    .await;
+    let reader = holder(
+        &node,
+        "manage group mail, consume topic orders, consume topic secret",
+    )
+    .await;
+    for filter in ["true", ""] {
+        let update = || message!(UpdateGroupRequest, group: "mail", filter: filter.to_owned());
+        assert_eq!(
+            lacks(&worker, "Group/UpdateGroup", update()).await,
+            "manage group mail"
+        );
+        assert_eq!(
+            lacks(&manager, "Group/UpdateGroup", update()).await,
+            "consume topic secret"
+        );
+        succeed(&reader, "Group/UpdateGroup", update()).await;
+    }
+}

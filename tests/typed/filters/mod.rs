@@ -10,6 +10,7 @@ mod member;
 mod nodes;
 mod queues;
 mod reads;
+mod rolling;
 mod settings;
 
 use calls::*;

@@ -77,3 +77,27 @@ async fn every_node_reads_and_coordinates_with_a_filter() {
         assert_eq!(finishes(&log, base + 4).await, base + 4);
     }
 }
+
+#[tokio::test]
+async fn a_node_that_may_lack_the_newest_schema_calls_no_filter_invalid() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    let channel = connect(cluster[0].address()).await;
+    let refusal = async |code: Code| {
+        eventually("the filter is refused", async || {
+            let fetched = fetch(&channel, 0, |it| {
+                it.filter = "value.status == Status.PAID".to_owned()
+            })
+            .await;
+            fetched.err().filter(|it| it.code() == code)
+        })
+        .await
+    };
+    assert_reason(
+        &refusal(Code::InvalidArgument).await,
+        ErrorReason::InvalidFilter,
+    );
+    cluster[1].kill();
+    cluster[2].kill();
+    assert_reason(&refusal(Code::Unavailable).await, ErrorReason::NotReady);
+}

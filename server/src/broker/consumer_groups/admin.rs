@@ -171,7 +171,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         if let Some(filter) = &change.filter {
             // The counts of a filter tell what the records hold.
             self.require_on_all_topics(Operation::Consume).await?;
-            self.reader.admit_filter(filter)?;
+            self.reader.admit_filter(filter).await?;
         }
         if change.skip_damaged.is_some() {
             self.gateway.check_upgraded()?;

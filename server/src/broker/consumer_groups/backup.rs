@@ -78,7 +78,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         gateway.check_upgraded()?;
         // It is not compiled, since the schemas may be restored later.
         if let Some(page) = &request.page {
-            self.reader.admit_filter(&page.filter)?;
+            self.reader.admit_filter(&page.filter).await?;
         }
         // A topic that this node has not heard of would be left out in silence.
         gateway.lookup.catch_up_soon().await?;

@@ -71,7 +71,7 @@ impl ConsumerGroupCaller {
     ) -> Result<Delivery, Error> {
         if let Some(terms) = &take.terms {
             self.require_topics(terms.topics.as_ref()).boxed().await?;
-            self.reader.admit_filter(&terms.filter)?;
+            self.reader.admit_filter(&terms.filter).await?;
         }
         let taken = match self.call_waiting(&take, wait).await {
             Err(error) if is_unreached(&error) => self.call(&take).await,

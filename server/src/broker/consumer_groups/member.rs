@@ -72,7 +72,7 @@ impl ConsumerGroupCaller {
             .boxed()
             .await?;
         if let Some(terms) = &join.terms {
-            self.reader.admit_filter(&terms.filter)?;
+            self.reader.admit_filter(&terms.filter).await?;
         }
         let node = gateway.raft_groups.node();
         description.node_id = node.0;

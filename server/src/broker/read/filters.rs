@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, sync::Mutex};
 
+use futures::FutureExt as _;
 use kelda_cel::{CompileError, EXPRESSION_BYTES_MAX, Filter, Record};
 use kelda_proto::v1::DeadLetter;
 use kelda_schema::Schema;
@@ -55,7 +56,7 @@ impl Filters {
 
 impl Reader {
     /// Fails unless every node knows filters, and this one has a size that may be passed on. An empty one is none.
-    pub(in crate::broker) fn admit_filter(&self, text: &str) -> Result<(), Error> {
+    pub(in crate::broker) async fn admit_filter(&self, text: &str) -> Result<(), Error> {
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(Error::InvalidFilter {
                 line: 1,
@@ -63,7 +64,11 @@ impl Reader {
                 message: format!("a filter may have at most {EXPRESSION_BYTES_MAX} bytes"),
             });
         }
-        if !text.is_empty() && self.catalog().protocol() < protocol::SECOND {
+        let is_behind = || !text.is_empty() && self.catalog().protocol() < protocol::SECOND;
+        if is_behind() {
+            self.path.lookup.catch_up_soon().boxed().await?;
+        }
+        if is_behind() {
             return Err(Error::NotUpgraded {
                 protocol: protocol::SECOND,
             });
@@ -77,12 +82,12 @@ impl Reader {
         text: &str,
         topic: &str,
     ) -> Result<(), Error> {
-        self.admit_filter(text)?;
+        self.admit_filter(text).await?;
         if text.is_empty() || self.filter(text, topic).await.is_ok() {
             return Ok(());
         }
-        // The client may have just changed the schema at another node. If nobody can tell, the error stands.
-        let _ = self.path.lookup.catch_up_soon().await;
+        // The client may have just changed the schema at another node. Clients give up at INVALID_FILTER.
+        self.path.lookup.catch_up_soon().await?;
         self.filter(text, topic).await.map(drop)
     }
 

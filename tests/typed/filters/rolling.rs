@@ -1,0 +1,52 @@
+//! Filters during an upgrade from a release without them.
+
+use kelda_proto::v1::subscribe_request::Message;
+use support::{
+    cluster::{Build, Cluster, channel},
+    releases::LATEST,
+};
+
+use super::*;
+
+/// The outcome of each call that gives a filter.
+async fn codes(channel: &Channel) -> [Code; 5] {
+    let group = Group::new(channel, GROUP);
+    let consume = v1::ConsumeRequest {
+        topic: TOPIC.to_owned(),
+        start: Some(v1::StartPosition::earliest()),
+        filter: LARGE.to_owned(),
+        ..Default::default()
+    };
+    let receive = v1::ReceiveRequest {
+        topics: named(&[TOPIC]),
+        filter: LARGE.to_owned(),
+        ..group.asking(1)
+    };
+    let hello = Message::Hello(filtering(GroupMode::Queue));
+    let errors = [
+        fetch(channel, 0, |_| {}).await.err(),
+        consume_service(channel).consume(consume).await.err(),
+        group.receive(receive).await.err(),
+        Member::open(channel, Some(hello)).await.err(),
+        set_filter(&group, LARGE).await.err(),
+    ];
+    errors.map(|it| it.map_or(Code::Ok, |status| status.code()))
+}
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn filters_are_refused_until_this_build_has_replaced_the_latest_release() {
+    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    for (at, expected) in [(0, Code::Unimplemented), (1, Code::Ok)] {
+        assert!(cluster[at].terminate().await.success());
+        cluster[at].options.build = Build::This;
+        cluster[at].start();
+        cluster.ready().await;
+        let node = channel(cluster[at].address());
+        eventually("the node answers as its cluster allows", async || {
+            (Box::pin(codes(&node)).await == [expected; 5]).then_some(())
+        })
+        .await;
+    }
+}
