@@ -102,7 +102,7 @@ impl Broker {
         let changes = ChangeRunner::new(Handle::current());
         let decompression = Decompression::default();
 
-        let quotas = Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics());
+        let quotas = shared(Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics()));
         let access =
             AccessAdmin::new(catalog(), raft_groups(), readiness(), config.oidc_issuers.clone());
         let reader = Reader::new(
@@ -125,7 +125,7 @@ impl Broker {
         ));
         let consumer_groups = ConsumerGroups::new(
             catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
-            readiness(), metrics(), changes,
+            readiness(), metrics(), quotas(), changes,
         );
         let status = shared(NodeStatus::new(
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
@@ -140,7 +140,7 @@ impl Broker {
             lookup: lookup(),
             readiness: readiness(),
             access: Arc::new(access),
-            quotas: Arc::new(quotas),
+            quotas: quotas(),
             reader,
             producer: producer(),
             restorer: Arc::new(Restorer::new(producer(), router())),

@@ -87,6 +87,22 @@ async fn fetch(
     Ok(consume_service(channel).fetch(request).await?.into_inner())
 }
 
+async fn limit_bytes_out(node: &TestNode, per_second: i64) {
+    let key = v1::QuotaKey {
+        scope: v1::QuotaScope::Topic.into(),
+        name: Some(TOPIC.to_owned()),
+        kind: v1::QuotaKind::BytesOut.into(),
+    };
+    let quota = Some(v1::Quota {
+        key: Some(key),
+        per_second,
+    });
+    node.cluster()
+        .set_quota(v1::SetQuotaRequest { quota })
+        .await
+        .expect("the quota is set");
+}
+
 fn offsets_of(records: &[v1::ConsumedRecord]) -> Vec<i64> {
     records.iter().map(|it| it.offset).collect()
 }

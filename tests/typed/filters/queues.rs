@@ -269,3 +269,36 @@ async fn retention_of_an_unread_backlog_loses_only_matches_and_passes_a_filter_t
     log_starts_at(&node, 7).await;
     assert_eq!(counts(&group.describe().await).skipped, 4);
 }
+
+#[tokio::test]
+async fn unmatched_bytes_count_for_quotas_in_a_queue() {
+    let (node, group) = start(1, 0).await;
+    limit_bytes_out(&node, 1000).await;
+    for _ in 0..12 {
+        produce(
+            &node.channel,
+            TOPIC,
+            0,
+            vec![record(&"x".repeat(1_000_000))],
+        )
+        .await;
+    }
+    let joining = v1::SubscribeHello {
+        filter: "offset == 12".to_owned(),
+        processing_timeout_ms: 4000,
+        ..hello(GroupMode::Queue)
+    };
+    let mut member = Member::join(&node.channel, joining).await;
+    member.credit(1).await;
+    while member.throttled().await.reason() != v1::ThrottleReason::Quota {}
+    member.leave().await;
+    let refused = eventually("a call is refused", async || {
+        group.receive(group.asking(1)).await.err()
+    })
+    .await;
+    assert_reason(&refused, ErrorReason::QuotaExceeded);
+    limit_bytes_out(&node, 1 << 30).await;
+    produce(&node.channel, TOPIC, 0, orders("+")).await;
+    let mut member = Member::join(&node.channel, hello(GroupMode::Queue)).await;
+    assert_eq!(offsets(&member.take(1).await), [12]);
+}

@@ -257,19 +257,7 @@ async fn scanned_bytes_count_for_quotas() {
             vec![record(&format!("{:1000}", r#"{"total":5}"#)); 3],
         )
         .await;
-        let key = v1::QuotaKey {
-            scope: v1::QuotaScope::Topic.into(),
-            name: Some(TOPIC.to_owned()),
-            kind: v1::QuotaKind::BytesOut.into(),
-        };
-        let quota = Some(v1::Quota {
-            key: Some(key),
-            per_second: 1,
-        });
-        node.cluster()
-            .set_quota(v1::SetQuotaRequest { quota })
-            .await
-            .unwrap();
+        limit_bytes_out(&node, 1).await;
         if is_stream {
             let mut stream = consume(&node, |it| it.heartbeat_interval_ms = 100)
                 .await

@@ -122,7 +122,7 @@ impl ConsumerGroup {
                         && *can_lease
                             .entry(id.topic)
                             .or_insert_with(|| self.can_lease_of(id.topic)));
-                (is_low && !self.is_full(*id)).then_some((
+                (is_low && !self.is_full(*id) && !self.unpaid.pauses(&partition.topic)).then_some((
                     *id,
                     &*partition.topic,
                     partition.stored.offset?,

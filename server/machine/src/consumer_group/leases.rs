@@ -47,10 +47,13 @@ impl ConsumerGroup {
         }
         self.note_take(member, !leases.is_empty());
         let gaps = self.take_gaps(member, take)?;
+        let charges: Vec<_> = self.unpaid.due(self.taker(member, take)?.topics).collect();
+        self.unpaid.subtract(&charges);
         Ok(GroupLeases {
             leases,
             gaps,
             throttles: Vec::new(),
+            charges,
         })
     }
 

@@ -8,6 +8,7 @@
 
 mod assign;
 mod budget;
+mod charges;
 mod chunks;
 mod damage;
 mod dead;
@@ -108,6 +109,7 @@ pub struct ConsumerGroup {
     last_leased: BTreeMap<u64, PartitionId>,
     /// Those that no member has heard of.
     gaps: Vec<GroupGap>,
+    unpaid: charges::Unpaid,
     /// A bit for each of the last records that were acked or died, set for the dead.
     deaths: u128,
     /// Why dead letters cannot be written.

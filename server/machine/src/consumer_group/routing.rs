@@ -44,7 +44,7 @@ pub(super) struct Health {
 /// A caller that asks for records.
 pub(super) struct Taker<'a> {
     holder: u64,
-    topics: Option<&'a GroupTopics>,
+    pub(super) topics: Option<&'a GroupTopics>,
     health: Health,
 }
 
@@ -115,7 +115,9 @@ impl Selection {
 impl ConsumerGroup {
     /// Whether [`ConsumerGroup::take`] may have something for some caller.
     pub fn has_offer(&self) -> bool {
-        !self.gaps.is_empty() || (self.paused().is_none() && self.leasable().next().is_some())
+        !self.gaps.is_empty()
+            || self.unpaid.due(None).next().is_some()
+            || (self.paused().is_none() && self.leasable().next().is_some())
     }
 
     /// Whether [`ConsumerGroup::take`] would do something for this caller, or refuse it.
@@ -127,6 +129,7 @@ impl ConsumerGroup {
         self.gaps
             .iter()
             .any(|gap| includes(taker.topics, &gap.topic))
+            || self.unpaid.due(taker.topics).next().is_some()
             || self
                 .offer(&taker)
                 .filter(|_| has_credit)

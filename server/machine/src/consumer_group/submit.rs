@@ -107,6 +107,9 @@ impl ConsumerGroup {
             let id = PartitionId::new(start.topic_id, start.partition);
             self.observe(id, start.offset..start.offset);
         }
+        for unpaid in &submit.unpaid {
+            self.charge(&unpaid.topic, unpaid.size_bytes);
+        }
         for damaged in &submit.damaged {
             self.report_damage(damaged)?;
         }

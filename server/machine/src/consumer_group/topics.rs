@@ -207,6 +207,7 @@ impl ConsumerGroup {
         self.follow_protocol(catalog.protocol());
         let wanted: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         let topics = &topics[..topics.len().min(GROUP_PARTITIONS_MAX)];
+        self.unpaid.retain(topics);
         let have_holds_changed = self.follow_holds(topics);
         if self.keep_topics(topics) || have_holds_changed {
             self.settings.catalog_version = catalog.version();

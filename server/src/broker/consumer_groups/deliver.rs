@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{GroupLease, GroupLeases, GroupSubmit, GroupTake},
+    internal::v1::{GroupLease, GroupLeases, GroupSubmit, GroupTake, ScanCharge},
     v1::{ConsumedRecord, Credit, GroupRecords, ReceiveResponse},
 };
 use prost::Message as _;
@@ -38,7 +38,7 @@ pub struct Delivery {
     pub records: BTreeMap<u64, Bytes>,
     /// Id and topic of the last lease, whether it is in the response or was given back.
     pub last_lease: Option<(u64, String)>,
-    /// The quota for which records were given back.
+    /// The quota for which records or charges were given back.
     pub exceeded: Option<Exceeded>,
 }
 
@@ -93,7 +93,9 @@ impl ConsumerGroupCaller {
             self,
             Release::if_cancelled(self.member.as_ref(), &taken.leases),
         );
-        self.fill(&mut delivery, taken.leases, budget).boxed().await;
+        self.fill(&mut delivery, taken.leases, taken.charges, budget)
+            .boxed()
+            .await;
         cancelled.1.take();
         Ok(delivery)
     }
@@ -106,13 +108,20 @@ impl ConsumerGroupCaller {
         }
         let mut topics: BTreeSet<_> = taken.leases.iter().map(|it| &it.topic).collect();
         topics.extend(taken.gaps.iter().map(|it| &it.topic));
+        topics.extend(taken.charges.iter().map(|it| &it.topic));
         let mut refused = Cancelled(self, Release::if_cancelled(None, &taken.leases));
         self.require_offered(topics).await?;
         refused.1.take();
         Ok(())
     }
 
-    async fn fill(&self, delivery: &mut Delivery, leases: Vec<GroupLease>, budget: &Answer) {
+    async fn fill(
+        &self,
+        delivery: &mut Delivery,
+        leases: Vec<GroupLease>,
+        charges: Vec<ScanCharge>,
+        budget: &Answer,
+    ) {
         let leased = Instant::now();
         // Records go back while their lease runs: otherwise they would lose an attempt that no member has had.
         let left_ms = leases.iter().map(|it| it.left_ms).min().unwrap_or(0);
@@ -131,6 +140,11 @@ impl ConsumerGroupCaller {
             }
         });
         let reads: Vec<_> = reads.buffered(READS_AT_ONCE).collect().await;
+        // Checked before the records count, and paid after: otherwise one of the two could starve the other.
+        let charges = charges
+            .into_iter()
+            .map(|it| (self.throttle.check_scan(&it.topic), it))
+            .collect();
         let (mut unsent, response) = (Release::default(), &mut delivery.response);
         for (read, lease) in reads {
             match read.map(|(records, amount)| {
@@ -156,6 +170,7 @@ impl ConsumerGroupCaller {
         unsent
             .give_back(&mut response.leases, |it| self.give_back(it))
             .await;
+        delivery.exceeded = self.pay(charges).await.or(delivery.exceeded.take());
         // Another member may have the records of a lease that has run out meanwhile.
         response.leases.retain_mut(|records| {
             records.lease_left_ms -= leased.elapsed().as_millis() as i64;
@@ -163,6 +178,27 @@ impl ConsumerGroupCaller {
         });
         let bytes = |it: &GroupRecords| it.encoded_len() + delivery.records[&it.lease_id].len();
         budget.shrink_to(response.leases.iter().map(bytes).sum());
+    }
+
+    /// Counts the charges that the quotas have allowed, and gives the rest back. Returns a quota that has refused one.
+    async fn pay(&self, charges: Vec<(Result<(), Exceeded>, ScanCharge)>) -> Option<Exceeded> {
+        let (mut submit, mut refusal) = (GroupSubmit::default(), None);
+        for (allowed, mut charge) in charges {
+            match allowed {
+                Ok(()) => {
+                    charge.size_bytes = self.throttle.count_scan(&charge.topic, charge.size_bytes)
+                }
+                Err(exceeded) => refusal = Some(exceeded),
+            }
+            submit
+                .unpaid
+                .extend((charge.size_bytes > 0).then_some(charge));
+        }
+        if !submit.unpaid.is_empty() {
+            // If this fails, those bytes were free.
+            let _ = self.call(&submit).boxed().await;
+        }
+        refusal
     }
 
     /// Shows the records of a lease to `take`, in order.

@@ -38,8 +38,9 @@ use wire::Header;
 
 use crate::{
     broker::{
-        Error, Producer, Proof, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup, may,
-        readiness::Readiness, route::Router, to_the_end::ChangeRunner,
+        Error, Producer, Proof, Quotas, Reader, Throttle, TopicAdmin,
+        directory::lookup::TopicLookup, may, readiness::Readiness, route::Router,
+        to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, Groups},
     machine::{consumer_group::Refusal, protocol, topic_config::validate_name},
@@ -95,6 +96,7 @@ impl ConsumerGroups {
         topics: Arc<TopicAdmin>,
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
+        quotas: Arc<Quotas>,
         changes: ChangeRunner,
     ) -> Self {
         let runtime = Handle::current();
@@ -111,6 +113,7 @@ impl ConsumerGroups {
             reader,
             Arc::clone(&dead_letters),
             Arc::clone(&metrics),
+            quotas,
         );
         Self {
             catalog,

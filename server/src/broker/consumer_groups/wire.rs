@@ -128,10 +128,10 @@ impl From<Release> for GroupSubmit {
         };
         let message = Some(v1::subscribe_request::Message::Settle(settle));
         Self {
-            unmatched: Vec::new(),
             requests: vec![v1::SubscribeRequest { message }],
             log_starts: release.log_starts,
             damaged: release.damaged,
+            ..Self::default()
         }
     }
 }

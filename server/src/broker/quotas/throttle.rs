@@ -197,6 +197,22 @@ impl Throttle {
         Ok(())
     }
 
+    /// Fails while a quota of bytes to consumers is used up. Counts nothing.
+    pub(in crate::broker) fn check_scan(&self, topic: &str) -> Result<(), Exceeded> {
+        self.quotas
+            .limiter()
+            .admit(&self.usage(topic, &[(Kind::BytesOut, 0)]))
+    }
+
+    /// Counts at most a portion of these scanned bytes, after [`Throttle::check_scan`]. Returns the rest.
+    pub(in crate::broker) fn count_scan(&self, topic: &str, bytes: u64) -> u64 {
+        let counted = bytes.min(self.lowest_rate(topic, Kind::BytesOut));
+        self.quotas
+            .limiter()
+            .correct(&self.usage(topic, &[(Kind::BytesOut, counted)]), |_| 0);
+        bytes - counted
+    }
+
     pub(super) fn usage<'a>(&'a self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
         // Names that clients make up take no account of a topic, and count only as requests.
         let topic = self.quotas.catalog.has_topic(topic).then_some(topic);

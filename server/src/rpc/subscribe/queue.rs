@@ -67,7 +67,14 @@ impl QueueFeed {
                 credit: Some(credit),
                 last_lease_id,
             };
-            caller.take(take, TAKE_WAIT, &answer).await
+            let mut delivery = caller.take(take, TAKE_WAIT, &answer).await?;
+            // A refused charge comes again at once, and its topic need not be that of the last lease.
+            if delivery.last_lease.is_none()
+                && let Some(exceeded) = delivery.exceeded.take()
+            {
+                throttle.pause(exceeded, &throttled).await;
+            }
+            Ok(delivery)
         });
     }
 

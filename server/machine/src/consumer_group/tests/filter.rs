@@ -270,3 +270,25 @@ fn a_log_commits_past_skipped_damage_once_the_matches_before_it_are_committed() 
     let counts = rig.group.counts();
     assert_eq!((counts.filtered, counts.damaged), (5, 2));
 }
+
+#[test]
+fn a_scan_pauses_until_callers_have_paid_for_it() {
+    let (mut rig, take) = (queue_with_backlog(), asking(1, 1));
+    let scans = |rig: &Rig| rig.group.to_read(partition(0)).next().is_some();
+    rig.group.charge("t", 1000);
+    assert!(scans(&rig) && !rig.group.has_offer());
+    rig.group.charge("t", 8 << 20);
+    assert!(!scans(&rig) && rig.group.has_offer());
+    let submit = GroupSubmit {
+        unpaid: rig.group.take(None, &take, 1).unwrap().charges,
+        ..Default::default()
+    };
+    rig.group.submit(None, &submit).unwrap();
+    assert!(!scans(&rig));
+    for _ in 0..2 {
+        assert!(rig.group.has_offer_for(None, &take));
+        let charges = rig.group.take(None, &take, 1).unwrap().charges;
+        assert_eq!(charges[0].size_bytes, 4 << 20);
+    }
+    assert!(scans(&rig) && !rig.group.has_offer_for(None, &take));
+}

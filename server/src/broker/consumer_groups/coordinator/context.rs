@@ -6,8 +6,8 @@ use tokio::time::timeout;
 
 use crate::{
     broker::{
-        Error, Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router,
-        timing::CATCH_UP_TIMEOUT,
+        Error, Quotas, Reader, consumer_groups::dead_letters::write::DeadLetterWriter,
+        route::Router, timing::CATCH_UP_TIMEOUT,
     },
     consensus::{CatalogGroup, CatalogView, Groups},
     telemetry::Metrics,
@@ -22,6 +22,7 @@ pub(in crate::broker) struct CoordinatorContext {
     pub(super) reader: Reader,
     pub(super) dead_letters: Arc<DeadLetterWriter>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) quotas: Arc<Quotas>,
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
 }
@@ -34,6 +35,7 @@ impl CoordinatorContext {
         reader: Reader,
         dead_letters: Arc<DeadLetterWriter>,
         metrics: Arc<Metrics>,
+        quotas: Arc<Quotas>,
     ) -> Self {
         Self {
             partitions: AtomicUsize::new(0),
@@ -43,6 +45,7 @@ impl CoordinatorContext {
             reader,
             dead_letters,
             metrics,
+            quotas,
         }
     }
 

@@ -258,7 +258,7 @@ async fn find_evicted(
             .map(|it| Judged::Failed(it, cause.clone()));
         return Ok((filter, failed.collect()));
     }
-    let found = find(running, log, from, &filter, i64::MAX).await?;
+    let (found, _) = find(running, log, from, &filter, i64::MAX).await?;
     Ok((filter, found))
 }
 

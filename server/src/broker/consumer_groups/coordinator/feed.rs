@@ -11,7 +11,10 @@ use futures::{
     future::{AbortHandle, Abortable, BoxFuture, abortable},
     stream::FuturesUnordered,
 };
-use kelda_proto::{batch::queue_fields, v1::DeadLetterReason};
+use kelda_proto::{
+    batch::{framed_len, queue_fields},
+    v1::DeadLetterReason,
+};
 use tokio::{task::yield_now, time::sleep};
 
 use super::{
@@ -203,24 +206,29 @@ impl Watch {
     }
 }
 
-/// Some records from an offset on. A filter looks for no more matches than are `wanted`.
+/// Some records from an offset on, and the bytes of the unmatched ones. A filter looks for no more matches than are `wanted`.
 pub(super) async fn find(
     running: &Running,
     (id, topic): (PartitionId, &str),
     from: i64,
     filter: &str,
     wanted: i64,
-) -> Result<Vec<Judged>, Error> {
+) -> Result<(Vec<Judged>, u64), Error> {
     if !filter.is_empty() {
         let records_max = wanted.clamp(1, READ_RECORDS_MAX as i64).unsigned_abs();
         let scanning = running
             .reader
             .scan_log(topic, id, filter, from..i64::MAX, records_max);
-        return Ok(judged(scanning.await?, from));
+        let scanned = scanning.await?;
+        let found_bytes = scanned
+            .records
+            .iter()
+            .map(|it| framed_len(it.encoded.len()) as u64);
+        let unmatched_bytes = scanned.scanned_bytes.saturating_sub(found_bytes.sum());
+        return Ok((judged(scanned, from), unmatched_bytes));
     }
-    Ok(vec![Judged::Matched(
-        find_all(running, (id, topic), from).await?,
-    )])
+    let all = find_all(running, (id, topic), from).await?;
+    Ok((vec![Judged::Matched(all)], 0))
 }
 
 /// As [`find`], without a filter.
@@ -248,7 +256,11 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
             return group.skips_damaged();
         }
         let failure = match found {
-            Ok(found) => {
+            Ok((found, unmatched_bytes)) => {
+                // Without quotas, a scan need not wait for callers.
+                if unmatched_bytes > 0 && running.context.quotas.limiter().is_active() {
+                    group.charge(&topic, unmatched_bytes);
+                }
                 group.admit_judged(id, from, &filter, &found);
                 None
             }
