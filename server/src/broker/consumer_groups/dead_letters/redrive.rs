@@ -319,39 +319,44 @@ impl Batch {
             return (Vec::new(), Some(error));
         }
         let writer = &caller.gateway.dead_letters;
-        let mut invalid = match writer
-            .append(&self.proof, &self.topic, partition, content)
-            .await
-        {
-            Ok(()) => return (self.ranges, None),
-            Err(Error::InvalidRecords(invalid)) => invalid,
-            Err(error) => return (Vec::new(), Some(error)),
-        };
-        for violation in &mut invalid.listed {
-            if let Some(range) = self.ranges.get(violation.record_index as usize) {
-                violation.cause = format!(
-                    "the dead letter at offset {} stays: {}",
-                    range.end_offset - 1,
-                    violation.cause
-                );
-            }
-        }
-        // Those before the first bad one are not held up. Later ones must not pass it.
-        let valid = invalid
-            .listed
-            .first()
-            .map_or(0, |it| it.record_index as usize);
-        self.records.truncate(valid);
-        self.ranges.truncate(valid);
-        let content = Content::Records(self.records);
-        if valid > 0
-            && writer
+        let (mut rest, mut records_max, mut failure) = (0..self.records.len(), usize::MAX, None);
+        while !rest.is_empty() {
+            let count = rest.len().min(records_max);
+            let content = Content::Records(self.records[rest.start..][..count].to_vec());
+            match writer
                 .append(&self.proof, &self.topic, partition, content)
                 .await
-                .is_err()
-        {
-            self.ranges.clear();
+            {
+                Ok(()) => rest.start += count,
+                Err(Error::TooCostly { limit_records }) if count > 1 => {
+                    records_max = limit_records.clamp(1, count - 1);
+                }
+                Err(Error::InvalidRecords(mut invalid)) => {
+                    for violation in &mut invalid.listed {
+                        let index = rest.start + violation.record_index as usize;
+                        if let Some(range) = self.ranges.get(index) {
+                            violation.cause = format!(
+                                "the dead letter at offset {} stays: {}",
+                                range.end_offset - 1,
+                                violation.cause
+                            );
+                        }
+                    }
+                    // Those before the first bad one are not held up. Later ones must not pass it.
+                    let valid = invalid
+                        .listed
+                        .first()
+                        .map_or(0, |it| it.record_index as usize);
+                    rest.end = rest.start + valid.min(count - 1);
+                    failure = Some(Error::InvalidRecords(invalid));
+                }
+                Err(error) => {
+                    failure = failure.or(Some(error));
+                    break;
+                }
+            }
         }
-        (self.ranges, Some(Error::InvalidRecords(invalid)))
+        self.ranges.truncate(rest.start);
+        (self.ranges, failure)
     }
 }
