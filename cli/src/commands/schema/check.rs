@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{
     Source,
-    source::{Descriptors, is_proto},
+    source::{Descriptors, compile, is_proto},
     update_request,
 };
 use crate::{
@@ -122,13 +122,18 @@ impl Check {
     }
 
     fn against_files(&self) -> Result<Verdict, Failure> {
-        let schema = self.source.load(None)?.expect("the parser requires files");
+        let new = self
+            .source
+            .descriptors()?
+            .expect("the parser requires files");
+        let schema = self.source.choose(&new, None)?;
         let (mut incompatibilities, mut changed) = (Vec::new(), None);
         for path in &self.against {
             let descriptors = match is_proto(path) {
-                true => Descriptors::compile(path, &self.against_include)?,
+                true => compile(path, &self.against_include)?,
                 false => Descriptors::read(path)?,
             };
+            descriptors.check_apart(&new, &self.against_include)?;
             let earlier = descriptors.schema(schema.message_name())?;
             changed = Some(earlier != schema);
             let breaches = evolution::check(&earlier, &schema).into_iter();

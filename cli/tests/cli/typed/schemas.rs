@@ -143,6 +143,11 @@ fn a_check_needs_no_broker_and_each_checkout_keeps_its_imports() {
         7,
         "1 breaking change",
     );
+    // As after `git show main:shop/order.proto`: the changed import would be compared with itself.
+    site.write("alone.proto", &site.read("old/shop/order.proto"));
+    let alone = format!("{check} --against alone.proto");
+    site.fails(&alone, 1, "both versions import");
+    site.ok(&format!("{alone} --against-include ."));
     site.fails(&format!("{check} --context s"), 2, "name the topic");
     site.fails("schema check", 2, "--proto");
     // Only the current directory has the import of this one.

@@ -4,6 +4,7 @@
 //! So only its parser is used, and the places stay here.
 
 use std::{
+    collections::{BTreeSet, HashMap},
     fmt::Display,
     path::{Path, PathBuf},
     thread,
@@ -18,7 +19,7 @@ use protox::{
 };
 
 use super::{
-    overridden, read,
+    Descriptors, overridden, ranges, read,
     roots::{Roots, is_plain},
     text::Text,
 };
@@ -38,8 +39,12 @@ struct Compiler {
     pool: DescriptorPool,
     /// The files that wait for an import, the main one first.
     importing: Vec<String>,
-    imports: usize,
+    /// The files that each file passes on with `import public`.
+    exports: HashMap<String, BTreeSet<String>>,
+    imported: Vec<PathBuf>,
     imported_bytes: usize,
+    /// Of all files so far.
+    statements: usize,
 }
 
 struct Parsed<'a> {
@@ -48,28 +53,37 @@ struct Parsed<'a> {
     places: SourceCodeInfo,
 }
 
-pub(super) fn compile(file: &Path, includes: &[PathBuf]) -> Result<Vec<u8>, Failure> {
+pub(in crate::commands::schema) fn compile<'a>(
+    path: &'a Path,
+    includes: &[PathBuf],
+) -> Result<Descriptors<'a>, Failure> {
     if let Some(missing) = includes.iter().find(|it| !it.is_dir()) {
         let message = format!("the import root {} is no directory", missing.display());
         return Err(Failure::usage(message));
     }
     // As for protoc, the name may be relative to an import root.
-    let mut included = includes.iter().map(|it| it.join(file));
-    let included = included.find(|it| !file.exists() && it.exists());
-    let file = included.as_deref().unwrap_or(file);
-    let work = || -> Result<Vec<u8>, Failure> {
-        let parsed = Parsed::new(file, &read(file, FILE_BYTES_MAX)?)?;
+    let mut included = includes.iter().map(|it| it.join(path));
+    let included = included.find(|it| !path.exists() && it.exists());
+    let file = included.as_deref().unwrap_or(path);
+    let work = || -> Result<Descriptors<'a>, Failure> {
+        let parsed = Parsed::new(file, &read(file, FILE_BYTES_MAX)?, 0)?;
         let roots = Roots::new(file, parsed.descriptor.package(), includes);
         let name = roots.main_name.clone();
         let mut compiler = Compiler {
             roots,
             pool: DescriptorPool::new(),
             importing: Vec::new(),
-            imports: 0,
+            exports: HashMap::new(),
+            imported: Vec::new(),
             imported_bytes: 0,
+            statements: parsed.text.statements,
         };
         compiler.add(&name, &parsed)?;
-        Ok(compiler.pool.encode_to_vec())
+        Ok(Descriptors {
+            path,
+            set: compiler.pool.encode_to_vec(),
+            imported: compiler.imported,
+        })
     };
     thread::scope(|scope| {
         let thread = thread::Builder::new().stack_size(STACK_BYTES);
@@ -91,10 +105,12 @@ impl Compiler {
             })?;
         }
         self.importing.pop();
-        let descriptor = FileDescriptorProto {
+        ranges::check(&parsed.descriptor).map_err(|(path, cause)| parsed.error(&path, cause))?;
+        let mut descriptor = FileDescriptorProto {
             name: Some(name.to_owned()),
             ..parsed.descriptor.clone()
         };
+        self.flatten_imports(&mut descriptor);
         let added = self.pool.add_file_descriptor_proto(descriptor);
         added.map_err(|error| parsed.error(error.path().unwrap_or_default(), explain(&error)))?;
         let compiled = self.pool.get_file_by_name(name).expect("it was added");
@@ -107,6 +123,22 @@ impl Compiler {
         }
     }
 
+    /// Makes plain imports of the files that `import public` passes on, in the order that the broker gives them. `prost-reflect`
+    /// follows only one such step, and takes exponential time where they meet.
+    fn flatten_imports(&mut self, file: &mut FileDescriptorProto) {
+        let public = std::mem::take(&mut file.public_dependency).into_iter();
+        let public = BTreeSet::from_iter(public.map(|it| &file.dependency[it as usize]));
+        let direct = BTreeSet::from_iter(&file.dependency);
+        let passed_on = direct.iter().flat_map(|it| &self.exports[*it]);
+        let indirect = BTreeSet::from_iter(passed_on.filter(|it| !direct.contains(*it)).cloned());
+        let exports = public
+            .into_iter()
+            .flat_map(|it| self.exports[it].iter().chain([it]));
+        let exports = BTreeSet::from_iter(exports.cloned());
+        self.exports.insert(file.name().to_owned(), exports);
+        file.dependency.extend(indirect);
+    }
+
     fn import(&mut self, name: &str, refuse: &dyn Fn(&str) -> Failure) -> Result<(), Failure> {
         if self.pool.get_file_by_name(name).is_some() {
             return Ok(());
@@ -114,7 +146,7 @@ impl Compiler {
         self.check_import(name).map_err(|cause| refuse(&cause))?;
         // A copy on the disk may be newer than the parser.
         if let Ok(file) = GoogleFileResolver::new().open_file(name) {
-            let parsed = Parsed::of(Text::new(Path::new(name), b"")?, file);
+            let parsed = Parsed::of(Text::new(Path::new(name), b"", 0)?, file);
             return self.add(name, &parsed);
         }
         let (saved, path) = match self.roots.find(name) {
@@ -126,14 +158,16 @@ impl Compiler {
                 ));
             }
         };
-        self.imports += 1;
+        self.imported.push(path.clone());
         self.imported_bytes += saved.len();
-        if self.imports > IMPORTS_MAX || self.imported_bytes > IMPORTED_BYTES_MAX {
+        if self.imported.len() > IMPORTS_MAX || self.imported_bytes > IMPORTED_BYTES_MAX {
             return Err(refuse(&format!(
                 "exceeds the limit of {IMPORTS_MAX} imported files with {IMPORTED_BYTES_MAX} bytes in all"
             )));
         }
-        self.add(name, &Parsed::new(&path, &saved)?)
+        let parsed = Parsed::new(&path, &saved, self.statements)?;
+        self.statements = parsed.text.statements;
+        self.add(name, &parsed)
     }
 
     fn check_import(&self, name: &str) -> Result<(), String> {
@@ -154,8 +188,8 @@ impl Compiler {
 }
 
 impl<'a> Parsed<'a> {
-    fn new(path: &'a Path, saved: &[u8]) -> Result<Self, Failure> {
-        let text = Text::new(path, saved)?;
+    fn new(path: &'a Path, saved: &[u8], statements_before: usize) -> Result<Self, Failure> {
+        let text = Text::new(path, saved, statements_before)?;
         let file = File::from_source("", &text.content).map_err(|error| {
             let label = error.labels().into_iter().flatten().last();
             let offset = label.map_or(text.content.trim_end().len(), |it| it.offset());

@@ -2,6 +2,7 @@
 
 mod compile;
 mod overridden;
+mod ranges;
 mod roots;
 #[cfg(test)]
 mod tests;
@@ -14,9 +15,14 @@ use std::{
 };
 
 use clap::Args;
+use kelda_proto::{
+    batch::{self, decompress},
+    v1::Compression,
+};
 use kelda_schema::{Schema, SchemaError, limits::INPUT_BYTES_MAX};
 use kelda_validate::Validator;
 
+pub(super) use self::compile::compile;
 use crate::failure::Failure;
 
 /// The options that name a schema in files.
@@ -44,44 +50,55 @@ pub(crate) struct Source {
 pub(super) struct Descriptors<'a> {
     path: &'a Path,
     set: Vec<u8>,
+    /// Where the imports of a `.proto` file were found.
+    imported: Vec<PathBuf>,
 }
 
 impl Source {
     /// Reads the files, if any are named.
-    fn descriptors(&self) -> Result<Option<Descriptors<'_>>, Failure> {
+    pub(super) fn descriptors(&self) -> Result<Option<Descriptors<'_>>, Failure> {
         match (&self.proto, &self.descriptor_set) {
-            (Some(path), _) => Descriptors::compile(path, &self.includes).map(Some),
+            (Some(path), _) => compile(path, &self.includes).map(Some),
             (None, path) => path.as_deref().map(Descriptors::read).transpose(),
         }
     }
 
     /// The schema, if files are named. Without `--message`, its type is `known`.
     pub(crate) fn load(&self, known: Option<&str>) -> Result<Option<Schema>, Failure> {
-        let Some(descriptors) = self.descriptors()? else {
-            return Ok(None);
-        };
+        self.descriptors()?
+            .map(|it| self.choose(&it, known))
+            .transpose()
+    }
+
+    /// Chooses the message type, and compiles its rules.
+    pub(super) fn choose(
+        &self,
+        descriptors: &Descriptors<'_>,
+        known: Option<&str>,
+    ) -> Result<Schema, Failure> {
         let schema = descriptors.schema(self.message.as_deref().or(known).unwrap_or_default())?;
         Validator::new(&schema).map_err(|it| descriptors.error(&it))?;
-        Ok(Some(schema))
+        Ok(schema)
     }
 }
 
 impl<'a> Descriptors<'a> {
-    pub(super) fn compile(path: &'a Path, includes: &[PathBuf]) -> Result<Self, Failure> {
-        compile::compile(path, includes).map(|set| Self { path, set })
-    }
-
     pub(super) fn read(path: &'a Path) -> Result<Self, Failure> {
-        let set = read(path, INPUT_BYTES_MAX)?;
+        let set = unpack(read(path, INPUT_BYTES_MAX)?).map_err(|it| it.context(path.display()))?;
         let mistake = match set.as_slice() {
             [] => "is empty",
-            [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => "is compressed: unpack it",
             [b'{', ..] => "is JSON: let buf build write a file that ends with .binpb",
             [0xff, 0xfe, ..] => {
                 "is UTF-16, as from > in PowerShell: let the compiler write it with -o"
             }
             _ if is_proto(path) => "is a .proto file: give it with --proto",
-            _ => return Ok(Self { path, set }),
+            _ => {
+                return Ok(Self {
+                    path,
+                    set,
+                    imported: Vec::new(),
+                });
+            }
         };
         let message = format!("the descriptor set {} {mistake}", path.display());
         Err(Failure::failed(message))
@@ -96,6 +113,26 @@ impl<'a> Descriptors<'a> {
         })
     }
 
+    /// Refuses an earlier version that has found an import among the files of the `new` one, unless its `includes` ask for that.
+    /// Such a file would be compared with itself.
+    pub(super) fn check_apart(
+        &self,
+        new: &Descriptors<'_>,
+        includes: &[PathBuf],
+    ) -> Result<(), Failure> {
+        let roots = Vec::from_iter(includes.iter().flat_map(|it| it.canonicalize()));
+        let shared = self.imported.iter().filter(|it| new.imported.contains(it));
+        // A built-in file is not on the disk.
+        let mut shared = shared.flat_map(|it| it.canonicalize());
+        match shared.find(|file| !roots.iter().any(|it| file.starts_with(it))) {
+            Some(file) if self.path != new.path => Err(self.error(&format!(
+                "both versions import {}, so its changes would go unnoticed: check out all earlier files, or name the root of shared ones with --against-include",
+                file.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     fn error(&self, cause: &impl ToString) -> Failure {
         Failure::failed(cause.to_string()).context(self.path.display())
     }
@@ -104,6 +141,22 @@ impl<'a> Descriptors<'a> {
 pub(super) fn is_proto(path: &Path) -> bool {
     path.extension()
         .is_some_and(|it| it.eq_ignore_ascii_case("proto"))
+}
+
+/// buf compresses an image whose name ends with .gz or .zst.
+fn unpack(saved: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    let compression = match saved.as_slice() {
+        [0x1f, 0x8b, ..] => Compression::Gzip,
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Compression::Zstd,
+        _ => return Ok(saved),
+    };
+    match decompress(compression, &saved.into(), INPUT_BYTES_MAX) {
+        Ok(set) => Ok(set.into()),
+        Err(batch::Error::DecompressedTooLarge { limit }) => Err(Failure::failed(format!(
+            "it has more than {limit} bytes when it is unpacked"
+        ))),
+        Err(_) => Err(Failure::failed("it is compressed, and cannot be unpacked")),
+    }
 }
 
 /// Reads a whole file, or standard input for `-`.

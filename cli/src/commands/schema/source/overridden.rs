@@ -3,7 +3,7 @@
 //! Rules such as `string.email` and `string.uuid` share a oneof, so the later option replaces the earlier one in silence.
 
 use prost_types::{FileDescriptorProto, UninterpretedOption};
-use protox::prost_reflect::{DynamicMessage, FileDescriptor};
+use protox::prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage as _};
 
 /// From a `FieldDescriptorProto` to its options as they are written: see descriptor.proto.
 const WRITTEN_OPTIONS: [i32; 2] = [8, 999];
@@ -38,8 +38,15 @@ fn is_dropped(option: &UninterpretedOption, compiled: &DynamicMessage) -> bool {
     };
     let mut fields = parts.take_while(|it| !it.is_extension);
     let value = fields.try_fold(rules, |value, part| {
-        let mut set = value.as_message()?.fields();
-        set.find(|it| it.0.name() == part.name_part).map(|it| it.1)
+        let message = value.as_message()?;
+        match message.fields().find(|it| it.0.name() == part.name_part) {
+            Some((_, inner)) => Some(inner),
+            // A field without presence, as in `duration.gt.seconds = 0`, only looks absent.
+            None => {
+                let field = message.descriptor().get_field_by_name(&part.name_part)?;
+                (!field.supports_presence()).then_some(value)
+            }
+        }
     });
     value.is_none()
 }

@@ -12,11 +12,15 @@ pub(super) const DEPTH_MAX: usize = 40;
 /// Most bytes of a declaration's names, together with those of the declarations around it.
 pub(super) const NAME_BYTES_MAX: usize = 1024;
 pub(super) const STRING_BYTES_MAX: usize = 32 * 1024;
+/// Most semicolons and blocks in all files. Each takes kilobytes of memory.
+pub(super) const STATEMENTS_MAX: usize = 100_000;
 
 /// A `.proto` file within the limits: UTF-8 with line feeds, and without comments.
 pub(super) struct Text<'a> {
     path: &'a Path,
     pub(super) content: String,
+    /// With those of the files before it.
+    pub(super) statements: usize,
 }
 
 /// Follows the bytes outside of comments and strings.
@@ -29,9 +33,17 @@ struct Nesting {
 }
 
 impl<'a> Text<'a> {
-    pub(super) fn new(path: &'a Path, saved: &[u8]) -> Result<Self, Failure> {
+    pub(super) fn new(
+        path: &'a Path,
+        saved: &[u8],
+        statements_before: usize,
+    ) -> Result<Self, Failure> {
         let content = String::with_capacity(saved.len());
-        let mut text = Self { path, content };
+        let mut text = Self {
+            path,
+            content,
+            statements: statements_before,
+        };
         if let Err(cause) = text.append(&to_utf8(saved)) {
             return Err(text.error(text.content.len(), cause));
         }
@@ -83,8 +95,21 @@ impl<'a> Text<'a> {
                     self.content.push_str(string);
                     string.len()
                 }
+                // Here the parser takes no name, but it rounds this number to infinity.
+                [b'i', b'n', b'f', b',' | b']' | b'\t'..=b'\r' | b' ', ..]
+                    if expects_float(&self.content) =>
+                {
+                    self.content.push_str("9e999");
+                    3
+                }
+                [b';' | b'{', ..] if self.statements >= STATEMENTS_MAX => {
+                    return Err(format!(
+                        "the files have more than {STATEMENTS_MAX} statements"
+                    ));
+                }
                 [byte @ (b'\t'..=b'\r' | b' '..=b'~'), ..] => {
                     nesting.step(*byte)?;
+                    self.statements += usize::from(matches!(byte, b';' | b'{'));
                     self.content.push(char::from(*byte));
                     1
                 }
@@ -123,6 +148,16 @@ impl Nesting {
         }
         Ok(())
     }
+}
+
+/// Whether the text ends before the number of a rule such as `.double.gt = -1`.
+fn expects_float(text: &str) -> bool {
+    let option = text
+        .trim_end_matches(['-', ' ', '\t', '\n'])
+        .strip_suffix('=');
+    let option = option.unwrap_or_default().trim_end();
+    let rules = option.trim_end_matches(|it: char| it.is_ascii_lowercase() || it == '_');
+    rules.ends_with(".double.") || rules.ends_with(".float.")
 }
 
 fn first_line(text: &[u8]) -> &[u8] {

@@ -7,6 +7,7 @@ use super::{Tree, assert_refused, compiled};
 use crate::commands::schema::source::compile::{
     FILE_BYTES_MAX, IMPORT_DEPTH_MAX, IMPORTED_BYTES_MAX, IMPORTS_MAX,
 };
+use crate::commands::schema::source::text::STATEMENTS_MAX;
 
 /// The name and package of each file.
 fn files(set: &[u8]) -> Vec<String> {
@@ -153,5 +154,40 @@ fn imports_are_limited_in_number_depth_and_size() {
     assert_refused(
         compiled(" ".repeat(FILE_BYTES_MAX + 1)),
         "more than 2097152 bytes",
+    );
+}
+
+#[test]
+fn public_imports_are_passed_on_through_chains_that_meet() {
+    let tree = Tree::new();
+    tree.write("0.proto", "message First {}");
+    for index in 1..50 {
+        tree.write(
+            &format!("{index}.proto"),
+            imports(index).replace("import", "import public"),
+        );
+    }
+    tree.write("open.proto", "import public '49.proto';");
+    tree.write("closed.proto", "import '49.proto';");
+    let through = |name: &str| {
+        tree.write(
+            "a.proto",
+            format!("import '{name}.proto'; message M {{ optional First f = 1; }}"),
+        );
+        tree.compile("a.proto", &[])
+    };
+    kelda_schema::Schema::load(&through("open").unwrap(), "M").unwrap();
+    assert_refused(through("closed"), "'First' is not defined");
+}
+
+#[test]
+fn the_statements_of_all_files_are_limited() {
+    let tree = Tree::new();
+    tree.write("a.proto", imports(2));
+    tree.write("0.proto", "message M {}");
+    tree.write("1.proto", ";".repeat(STATEMENTS_MAX));
+    assert_refused(
+        tree.compile("a.proto", &[]),
+        &format!("1.proto:1:{}: the files have more than", STATEMENTS_MAX - 2),
     );
 }

@@ -32,6 +32,8 @@ message M {
   google.protobuf.Duration f = 6 [(buf.validate.field).duration.lt.seconds = 60];
   string g = 7 [(buf.validate.field).ignore = IGNORE_IF_ZERO_VALUE, (buf.validate.field).string.email = true];
   int64 h = 8 [(buf.validate.field).int64.not_in = 1, (buf.validate.field).int64.not_in = 2];
+  google.protobuf.Duration i = 9 [(buf.validate.field).duration.gt.seconds = 0];
+  float inf = 10 [(buf.validate.field).float.gt = -inf, (buf.validate.field).float.lt=inf];
 }
 "#;
 
@@ -65,6 +67,9 @@ fn rules_hold_in_every_way_to_write_them() {
         (r#"{"f":"60s"}"#, "duration.lt"),
         (r#"{"g":"x"}"#, "string.email"),
         (r#"{"h":1}"#, "int64.not_in"),
+        (r#"{"i":"0s"}"#, "duration.gt"),
+        (r#"{"inf":3e38}"#, ""),
+        (r#"{"inf":"-Infinity"}"#, "float.gt_lt"),
     ] {
         let checked = validator.check(
             &encode(&schema, json.as_bytes()).unwrap(),
@@ -168,6 +173,36 @@ fn text_at_the_limits_compiles_and_text_beyond_them_is_refused() {
         compiled(format!("message A{name} {{ message B{name} {{}} }}")),
         "this name has more than",
     );
+}
+
+#[test]
+fn ranges_may_touch_but_neither_overlap_nor_be_countless() {
+    compiled(
+        "message M { reserved 1 to 4, 5; extensions 6 to max; enum E { A = 0; reserved 1, 2; } }",
+    )
+    .unwrap();
+    for (inner, cause) in [
+        (
+            "message N { reserved 5; extensions 1 to 5; }".to_owned(),
+            "two ranges",
+        ),
+        (
+            "enum E { A = 0; reserved 1 to 5, 5; }".to_owned(),
+            "two ranges",
+        ),
+        (
+            format!(
+                "message N {{ reserved {}; }}",
+                Vec::from_iter((1..=1001).map(|it| it.to_string())).join(",")
+            ),
+            "this type has more than 1000",
+        ),
+    ] {
+        assert_refused(
+            compiled(format!("message M {{\n{inner} }}")),
+            &format!("a.proto:2:1: {cause}"),
+        );
+    }
 }
 
 #[test]
