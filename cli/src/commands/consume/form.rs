@@ -4,12 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kelda_proto::v1::LogRecord;
-use kelda_schema::Schema;
+use kelda_rest::record::Decoded;
 
-use super::{
-    decoder::decode,
-    view::{self, Delivery},
-};
+use super::view::{self, Delivery};
 use crate::{
     output::write_stderr,
     parse::format::{Format, Located},
@@ -30,15 +27,15 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// With a schema, the value is written as ProtoJSON.
+    /// A decoded value is written as ProtoJSON.
     pub(super) fn write(
         &self,
         located: &Located<'_>,
-        schema: Option<&Schema>,
+        decoded: Option<&Decoded>,
         delivery: Option<Delivery>,
         out: &mut Vec<u8>,
     ) {
-        match (self, decode(schema, located.record)) {
+        match (self, decoded) {
             (Self::Text { format, .. }, None) => format.write(located, out),
             (Self::Text { format, .. }, Some(Ok(json))) => {
                 let record = &LogRecord {
@@ -48,12 +45,12 @@ impl Form {
                 format.write(&Located { record, ..*located }, out);
             }
             (Self::Text { format, undecoded }, Some(Err(cause))) => {
-                note(located, &cause, undecoded.fetch_add(1, Ordering::Relaxed));
+                note(located, cause, undecoded.fetch_add(1, Ordering::Relaxed));
                 format.write(located, out);
             }
             (Self::Json { for_terminal }, decoded) => {
                 let start = out.len();
-                view::write(located, decoded.as_ref(), delivery, out);
+                view::write(located, decoded, delivery, out);
                 if *for_terminal {
                     make_printable(out, start, printable_json);
                 }

@@ -39,38 +39,19 @@ impl Handler {
     }
 
     pub(super) async fn handle(self: Arc<Self>, job: Job, context: JobContext) -> Verdict {
-        let version = Version {
-            topic_id: Some(context.topic_id()),
-            number: context.schema_version(),
-        };
         let is_stuck = async {
             context.stopped().await;
             sleep(SCHEMA_WAIT_MAX).await;
         };
-        let schema = tokio::select! {
+        let text = tokio::select! {
             // Both only wait and ask.
             biased;
-            schema = self.decoder.schema(&job.topic, version) => match schema {
-                Ok(schema) => schema,
+            text = self.text(&job, &context) => match text {
+                Ok(text) => text,
                 Err(failure) => return self.stop(failure, "cannot get the schema"),
             },
             () = is_stuck => return Verdict::nack("no broker has told the schema"),
         };
-        let mut text = Vec::new();
-        for delivered in &job.records {
-            let located = Located {
-                topic: &job.topic,
-                partition: job.partition,
-                offset: delivered.offset,
-                record: &delivered.record,
-            };
-            let delivery = Delivery {
-                attempt: delivered.attempt,
-                last_cause: context.last_cause(delivered.offset).and_then(cause_name),
-            };
-            self.form
-                .write(&located, schema.as_ref(), Some(delivery), &mut text);
-        }
         let Some(exec) = &self.exec else {
             return match print(text).await {
                 Ok(()) => Verdict::Ack,
@@ -85,6 +66,31 @@ impl Handler {
 
     pub(super) fn result(&self) -> Result<(), Failure> {
         self.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    async fn text(&self, job: &Job, context: &JobContext) -> Result<Vec<u8>, Failure> {
+        let version = Version {
+            topic_id: Some(context.topic_id()),
+            number: context.schema_version(),
+        };
+        let mut batch = self.decoder.batch(&job.topic, version);
+        let mut text = Vec::new();
+        for delivered in &job.records {
+            let located = Located {
+                topic: &job.topic,
+                partition: job.partition,
+                offset: delivered.offset,
+                record: &delivered.record,
+            };
+            let delivery = Delivery {
+                attempt: delivered.attempt,
+                last_cause: context.last_cause(delivered.offset).and_then(cause_name),
+            };
+            let decoded = batch.decode(&delivered.record).await?;
+            self.form
+                .write(&located, decoded.as_ref(), Some(delivery), &mut text);
+        }
+        Ok(text)
     }
 
     fn stop(&self, error: impl Into<Failure>, doing: &str) -> Verdict {

@@ -54,8 +54,8 @@ use crate::{
 /// deliver_at_ms and ttl_ms are there if the record has them. With --group, it also has attempt, and last_cause: null, nacked,
 /// lease_expired, member_lost, released or redriven.
 ///
-/// On a topic with a schema, values are shown as ProtoJSON: with -o json, value is that object. A value that does not fit the schema
-/// is shown as it is stored, with a note, or in value_base64 with value_error.
+/// Values of a topic with a schema, and its dead letters, are shown as ProtoJSON: with -o json, value is that object. A value that
+/// does not fit the schema is shown as it is stored, with a note, or in value_base64 with value_error.
 ///
 /// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
 /// the consumer group has no lag in its topics. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
@@ -223,7 +223,7 @@ impl Consume {
                         topic_id: None,
                         number: consumer.schema_version(),
                     };
-                    let schema = decoder.schema(topic, version).await?;
+                    let mut batch = decoder.batch(topic, version);
                     for consumed in records
                         .iter()
                         .take(usize::try_from(left).unwrap_or(usize::MAX))
@@ -234,7 +234,8 @@ impl Consume {
                             offset: consumed.offset,
                             record: &consumed.record,
                         };
-                        form.write(&located, schema.as_ref(), None, writer.buffer());
+                        let decoded = batch.decode(&consumed.record).await?;
+                        form.write(&located, decoded.as_ref(), None, writer.buffer());
                         writer.step().await?;
                     }
                     left = left.saturating_sub(records.len() as u64);

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{filter::TopicId, view};
 use crate::{
     commands::consume::{
-        decoder::{Decoder, Version, decode},
+        decoder::{Decoder, Version},
         view::Content,
     },
     failure::Failure,
@@ -56,9 +56,11 @@ impl Peek {
             number: letter.schema_version,
         };
         let decoder = Decoder::new(client, self.raw);
-        let schema = decoder.schema(&letter.source_topic, version).await?;
         let record = letter.record.clone().unwrap_or_default();
-        let decoded = decode(schema.as_ref(), &record);
+        let decoded = decoder
+            .batch(&letter.source_topic, version)
+            .decode(&record)
+            .await?;
         let mut json = view::json(&letter);
         if decoded.is_none() {
             return self

@@ -103,6 +103,22 @@ fn a_bad_message_ends_the_input_at_its_line() {
 }
 
 #[test]
+fn unknown_fields_are_left_out_only_where_the_topic_allows_them() {
+    let (site, broker) = shop();
+    site.ok("schema update orders --allow-unknown-fields");
+    for _ in 0..2 {
+        broker.produce(&["orders", "--raw"], &format!("{BINARY}\x18\x01"));
+    }
+    for flags in ["", " -g g --mode queue --exec cat"] {
+        let read = site.run(&format!("consume orders{flags}"));
+        assert_eq!(read.stdout, format!("{JSON}\n{JSON}\n"));
+        assert_eq!(read.stderr.matches("are left out").count(), 1, "{read:?}");
+    }
+    site.ok("schema update orders --allow-unknown-fields=false");
+    assert!(asked(&site, "consume orders -n 1")["value_error"].is_string());
+}
+
+#[test]
 fn a_topic_that_only_counts_stores_bad_values_and_they_are_marked() {
     let (site, broker) = shop();
     site.ok("schema update orders --validation count");
@@ -223,5 +239,17 @@ fn producers_workers_and_readers_of_dead_letters_need_no_further_grant() {
             asked(&site, &format!("dlq peek g 0 {flags}"))["record"]["value"],
             BINARY
         );
+        assert_eq!(
+            asked(&site, &format!("consume g.dlq {flags}"))["value"],
+            BINARY
+        );
     }
+    shows(&site, "consume g.dlq", JSON);
+    shows(
+        &site,
+        "consume g.dlq -g h --mode queue --attempts-max 1 --exec cat;false",
+        JSON,
+    );
+    eventually("its dead letter", || site.run("dlq peek h 0").code == 0);
+    shows(&site, "consume h.dlq", JSON);
 }
