@@ -16,7 +16,7 @@ export const observer = {
 };
 
 export class RpcError extends Error {
-  /** Shows the place of the error. @type {Child} */
+  /** Shows the place of the error. @type {(() => Child) | undefined} */
   place;
 
   /** @param {ConnectError} body */

@@ -36,7 +36,7 @@ export function errorBox(error) {
   const box = notice(
     failure?.retryable ? "warn" : "bad",
     message,
-    failure?.place,
+    failure?.place?.(),
     failure &&
       h(
         "p",

@@ -1,10 +1,11 @@
 // Lets the broker convert the values of typed topics to ProtoJSON.
 
-import { call, may, sleep, toBase64 } from "../kit.js";
+import { call, may, RpcError, sleep, toBase64 } from "../kit.js";
 
 const CALL_VALUES_MAX = 2000;
 const CALL_LENGTH_MAX = 1 << 20;
 const GATHER_MS = 50;
+const QUOTA_WAIT_MS = 500;
 const NO_SCHEMA = ["not_found", "permission_denied", "invalid_argument"];
 
 /** @typedef {(records: Decoded[], signal: AbortSignal) => Promise<void>} Decoder */
@@ -33,9 +34,15 @@ export function decoder(topic = "") {
 async function decode(topic, rest, signal) {
   while (rest.length) {
     const values = rest.slice(0, CALL_VALUES_MAX).map((it) => it.value ?? "");
-    const answer = await call("SchemaService/DecodeValues", { topic, values }, { signal });
-    for (const { json, error } of answer.values ?? [{}])
-      Object.assign(rest.shift() ?? {}, { json: json && toBase64(json), error });
+    try {
+      const answer = await call("SchemaService/DecodeValues", { topic, values }, { signal });
+      for (const { json, error } of answer.values ?? [{}])
+        Object.assign(rest.shift() ?? {}, { json: json && toBase64(json), error });
+    } catch (error) {
+      // A search that began its round anew would meet the quota at the same place each time.
+      if (!(error instanceof RpcError && error.reason === "QUOTA_EXCEEDED")) throw error;
+      await sleep(QUOTA_WAIT_MS, signal);
+    }
   }
 }
 

@@ -124,6 +124,39 @@ scenario("a filter runs in the broker, and its errors have a place", async (tab)
   assert(!calls.some((it) => it.startsWith("SchemaService")), calls.join());
 });
 
+scenario("a search goes on past a failure of its filter, and names it", async (tab) => {
+  const { page, open, audit } = tab;
+  await create("mixed", 2);
+  const [match, older] = ['{"n":2}', range(0, 200).map(() => "text")];
+  await produce("mixed", 0, [match, "text", match]);
+  await produce("mixed", 1, [...older, match, '{"n":1}', match]);
+  await open("#/records/mixed?filter=value.n>1&partition=0&from=oldest");
+  await shows(page, "Offset", [0, 2]);
+  await sees(page, "The filter failed on 1 record");
+  await sees(page, "searched 3 of 3");
+  await open("#/records/mixed?filter=value.n>1");
+  await eventually(async () =>
+    assert.deepEqual((await column(page, "Offset")).toSorted(), ["0", "2", "200", "202"]),
+  );
+  await sees(page, "The filter failed on 3 records");
+  await audit();
+  await press(page, "Search further");
+  await sees(page, "offset 197 in partition 1");
+});
+
+scenario("a quota delays decoding, and does not restart the read", async (tab) => {
+  const { page, open, calls } = tab;
+  await create("slowed");
+  setSchema("slowed");
+  send("slowed", [1]);
+  const details = [{ type: "google.rpc.ErrorInfo", debug: { reason: "QUOTA_EXCEEDED" } }];
+  const refusal = { status: 429, json: { code: "resource_exhausted", details } };
+  await page.route("**/DecodeValues", (route) => route.fulfill(refusal), { times: 1 });
+  await open("#/records/slowed");
+  await shows(page, "Value", [order(1)]);
+  assert.equal(calls.filter((it) => it === "ConsumeService/Consume").length, 1);
+});
+
 scenario("a consumer group shows its filter, and its dead letters as JSON", async (tab) => {
   const { page, open, audit } = tab;
   const [group, filter] = ["picky", "100 / (value.total - 5) > 0"];

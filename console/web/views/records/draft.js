@@ -36,7 +36,7 @@ function encode(text, encoding) {
     if (encoding === "JSON") JSON.parse(text);
     return toBase64(text);
   } catch (cause) {
-    throw new Error(`The value is not valid ${encoding}. Correct it, or send it as text.`, {
+    throw new Error(`The value is not valid ${encoding}. Correct it, or choose another encoding.`, {
       cause,
     });
   }

@@ -87,7 +87,7 @@ export async function* consume({ topic, topicId, filter, decode }, request, sign
       yield message;
     }
   } catch (error) {
-    if (filter && error instanceof RpcError) error.place = placeOf(error, filter);
+    if (filter && error instanceof RpcError) error.place = () => placeOf(error, filter);
     throw error;
   } finally {
     left.abort();

@@ -2,6 +2,7 @@
 
 import {
   badge,
+  big,
   button,
   empty,
   follow,
@@ -10,6 +11,7 @@ import {
   loading,
   notice,
   patch,
+  RpcError,
   table,
 } from "../../kit.js";
 import { Merge, total } from "./merge.js";
@@ -27,11 +29,15 @@ import { TAIL_ROWS, Tail } from "./tail.js";
 const SEARCHED_MAX = 1_000_000n;
 const PAINT_MS = 250;
 const GAPS_SHOWN = 5;
+/** A search also asks after its filter has failed on so many records. */
+const FAILURES_MAX = 3;
 
 /** The search for one page. It goes on where it was after an error, or after the tab was hidden. */
 class Page {
   /** @type {Gap[]} */
   gaps = [];
+  /** @type {RpcError[]} */
+  failures = [];
   searched = 0n;
   isDone = false;
 
@@ -45,15 +51,40 @@ class Page {
 
   /** @param {AbortSignal} signal @param {() => void} progressed */
   async load(signal, progressed) {
-    const options = { backward: this.merge.options.backward, gaps: this.gaps, signal };
-    while (!this.isDone && this.searched < SEARCHED_MAX) {
+    while (!this.isDone && this.searched < SEARCHED_MAX && this.failures.length < FAILURES_MAX) {
       const wanted = this.merge.wanted();
       if (!wanted.length) break;
-      this.merge.add(await readWindows(this.source, wanted, options));
-      this.searched += total(wanted);
+      await this.#read(wanted, signal);
       progressed();
     }
     this.isDone = true;
+  }
+
+  /**
+   * A record on which the filter fails ends the stream. Its window then shrinks, so that the matches before it are found first.
+   * @param {Range[]} ranges @param {AbortSignal} signal
+   */
+  async #read(ranges, signal) {
+    const { backward } = this.merge.options;
+    try {
+      this.merge.add(await readWindows(this.source, ranges, { backward, gaps: this.gaps, signal }));
+      this.searched += total(ranges);
+    } catch (error) {
+      if (!(error instanceof RpcError && error.reason === "FILTER_FAILED")) throw error;
+      const [partition, at] = [Number(error.metadata.partition), big(error.metadata.offset)];
+      const range = ranges.find((it) => it.partition === partition && it.from <= at && at < it.to);
+      if (!range) throw error;
+      // A stream names its oldest failure, so the newest takes a bisection.
+      const part = backward ? { ...range, from: (at + 1n + range.to) / 2n } : { ...range, to: at };
+      if (part.from < part.to) await this.#read([part], signal);
+      else {
+        this.failures.push(error);
+        this.merge.add([{ partition, from: at, to: at + 1n, rows: [] }]);
+        this.searched += 1n;
+      }
+      const others = ranges.filter((it) => it !== range);
+      if (others.length) await this.#read(others, signal);
+    }
   }
 }
 
@@ -114,7 +145,7 @@ export function pagedResults({ source, label, columns, signal }, start) {
         disabled: isDone && !rest.length,
       }),
     );
-    patch(notes, gapNotice(current.gaps));
+    patch(notes, gapNotice(current.gaps), failureNotice(current.failures));
     if (isDone || searches(source)) list.set(merge.rows);
   }
 
@@ -187,6 +218,15 @@ async function startTail(source, signal) {
   const past = new Page(source, await findRanges(source, {}, signal), true);
   if (!searches(source)) await past.load(signal, () => {});
   return Object.assign(new Tail(source, past.ranges), { rows: past.merge.rows, gaps: past.gaps });
+}
+
+/** @param {RpcError[]} failures */
+function failureNotice(failures) {
+  const title = `The filter failed on ${format.plural(failures.length, "record")}`;
+  const lines = failures
+    .slice(0, FAILURES_MAX)
+    .map(({ message, place }) => [h("p.wrap", message), place?.()]);
+  return failures.length > 0 && notice("warn", title, lines);
 }
 
 /** @param {Gap[]} gaps */
