@@ -9,7 +9,7 @@ use prost::Message;
 use serde::Serialize;
 use tonic::{Status, body::Body};
 
-use crate::IsTyped;
+use crate::TypeOf;
 
 /// Enough to recognise parameters that were sent as a body by mistake.
 const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
@@ -33,7 +33,7 @@ pub(crate) const BINARY_TYPES: [&str; 5] = [
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) backend: Backend,
-    pub(crate) is_typed: IsTyped,
+    pub(crate) type_of: TypeOf,
     pub(crate) head: Parts,
 }
 

@@ -20,7 +20,7 @@ const DEAD_LETTER_SUFFIX: &str = ".dlq";
 const SOURCE_HEADER: &str = "kelda-dlq-topic";
 /// Most records of one call.
 const RUN_RECORDS_MAX: usize = 1000;
-/// The records are read or leased already, so a quota or a busy node should delay them rather than fail them.
+/// The records are read or leased already, so a busy node should delay them rather than fail them.
 const RETRY_DELAYS_MS: [u64; 7] = [20, 80, 200, 500, 1000, 1000, 2000];
 
 /// A record, and the outcome for its value if that has a type.
@@ -102,7 +102,8 @@ impl Decoder {
         }
         let header = record.headers.iter().rfind(|it| it.key == SOURCE_HEADER)?;
         let source = str::from_utf8(&header.value).ok()?;
-        ((self.caller.is_typed)(source) && !self.hidden.contains(source)).then_some((source, value))
+        ((self.caller.type_of)(source).is_some() && !self.hidden.contains(source))
+            .then_some((source, value))
     }
 
     /// `None` if there is no schema for this caller.

@@ -34,9 +34,9 @@ pub const OPENAPI: &str = include_str!("openapi.json");
 /// Response headers that the scripts of an allowed origin may read.
 pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER, value::ERROR_HEADER];
 
-/// Says from memory whether a topic has a schema, so that other topics cost no further call. It checks no permission, so a
+/// Names the message type of a topic from memory, so that untyped topics cost no further call. It checks no permission, so a
 /// response must not reveal its answer.
-pub type IsTyped = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+pub type TypeOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Whether a path belongs to these routes.
 pub fn serves(path: &str) -> bool {
@@ -46,7 +46,7 @@ pub fn serves(path: &str) -> bool {
 /// Answers a request whose `Origin` and `Host` have been checked. Delays and ages count from `now_ms`.
 pub async fn serve(
     backend: Backend,
-    is_typed: IsTyped,
+    type_of: TypeOf,
     request: Request<Body>,
     now_ms: i64,
 ) -> Response<Body> {
@@ -58,7 +58,7 @@ pub async fn serve(
                 operation,
                 Caller {
                     backend,
-                    is_typed,
+                    type_of,
                     head,
                 },
                 body,

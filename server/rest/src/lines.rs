@@ -10,17 +10,24 @@ use tonic::Status;
 const RECORDS_MAX: usize = 10_000;
 /// Each record gets a copy of the key and the headers.
 const COPIED_BYTES_MAX: usize = 4 << 20;
+/// An array is one message of these types.
+const ARRAY_TYPES: [&str; 2] = ["google.protobuf.ListValue", "google.protobuf.Value"];
 
 /// Copies `record` for each value in `body`.
 pub(crate) fn records(
     record: &LogRecord,
-    body: &Bytes,
+    mut body: Bytes,
+    message_name: &str,
     room: &mut Room,
 ) -> Result<Vec<LogRecord>, Status> {
+    if let Some(text) = from_utf16(&body) {
+        room.take(text.len())?;
+        body = text.into();
+    }
     let copy_bytes =
         size_of::<LogRecord>() + size_of_val(record.headers.as_slice()) + record.encoded_len();
     let records_max = RECORDS_MAX.min(COPIED_BYTES_MAX / copy_bytes);
-    let values = Vec::from_iter(values(body).take(records_max + 1));
+    let values = values(&body, message_name, records_max + 1);
     if values.len() > records_max {
         let message = format!("the body has more than {records_max} messages: send fewer at once");
         return Err(refusal(ErrorReason::BatchTooLarge, &message, &[]));
@@ -33,27 +40,77 @@ pub(crate) fn records(
     Ok(values.into_iter().map(with_value).collect())
 }
 
-/// Cuts after each object, not at line ends: an object may be indented, and `curl -d @file` drops the line ends. Anything else stays
-/// in one piece, which the broker judges.
-fn values(body: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(body);
-    std::iter::from_fn(move || {
-        let text = rest.take()?;
-        let json = text
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(text)
-            .trim_ascii();
-        let mut parser = serde_json::Deserializer::from_slice(json).into_iter::<IgnoredAny>();
-        if !json.starts_with(b"{")
-            || !matches!(parser.next(), Some(Ok(_)))
-            || parser.byte_offset() == json.len()
-        {
-            return Some(text);
+/// Windows PowerShell saves files so. No protobuf message begins with one of these marks.
+fn from_utf16(body: &[u8]) -> Option<String> {
+    let (pairs, odd) = body.as_chunks::<2>();
+    let unit = match (pairs.first()?, odd) {
+        ([0xff, 0xfe], []) => u16::from_le_bytes,
+        ([0xfe, 0xff], []) => u16::from_be_bytes,
+        _ => return None,
+    };
+    char::decode_utf16(pairs.iter().copied().map(unit))
+        .map(Result::ok)
+        .collect()
+}
+
+/// The first `count_max` values. A body that is no list of objects stays as it is, and the broker judges it.
+fn values<'a>(body: &'a [u8], message_name: &str, count_max: usize) -> Vec<&'a [u8]> {
+    let json = trimmed(body);
+    let found = match json {
+        [b'[', rest @ ..] if !ARRAY_TYPES.contains(&message_name) => elements(rest, count_max),
+        // A binary message may begin with a line feed and a brace.
+        [b'{', ..] if !body.starts_with(b"\n") || first_object(json).is_some() => {
+            Some(Vec::from_iter(objects(json).take(count_max))).filter(|it| it.len() > 1)
         }
-        let (object, after) = json.split_at(parser.byte_offset());
-        rest = Some(after.trim_ascii_start());
-        Some(object)
+        _ => None,
+    };
+    found.unwrap_or_else(|| vec![body])
+}
+
+/// The objects of an array, from the text after its opening bracket.
+fn elements(mut rest: &[u8], count_max: usize) -> Option<Vec<&[u8]>> {
+    let mut found = Vec::new();
+    while found.len() < count_max {
+        let (object, after) = first_object(rest.trim_ascii_start())?;
+        found.push(object);
+        match after.trim_ascii_start() {
+            [b',', next @ ..] => rest = next,
+            [b']'] => break,
+            _ => return None,
+        }
+    }
+    Some(found)
+}
+
+/// Cuts after each object, not at line ends: an object may be indented, and `curl -d @file` drops the line ends.
+///
+/// After a mistake, it cuts before each line that begins with a brace: a topic that only counts must not store the good lines
+/// as a part of the bad one. To parse again from each line would take quadratic time.
+fn objects(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut is_broken = false;
+    std::iter::from_fn(move || {
+        let text = Some(trimmed(rest)).filter(|it| !it.is_empty())?;
+        let parsed = if is_broken { None } else { first_object(text) };
+        is_broken = parsed.is_none();
+        let (value, after) = parsed.unwrap_or_else(|| {
+            let end = text.windows(2).position(|it| it == b"\n{");
+            text.split_at(end.unwrap_or(text.len()))
+        });
+        rest = after.trim_ascii_start();
+        Some(value.trim_ascii_end())
     })
+}
+
+/// The object at the start, and the text after it.
+fn first_object(json: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut parser = serde_json::Deserializer::from_slice(json).into_iter::<IgnoredAny>();
+    (json.starts_with(b"{") && parser.next()?.is_ok()).then(|| json.split_at(parser.byte_offset()))
+}
+
+fn trimmed(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(text)
+        .trim_ascii()
 }
 
 #[cfg(test)]
@@ -69,11 +126,38 @@ mod tests {
                 "\u{feff}{}\r\n\r\n{\"a\":{}}{}\r\n",
                 &["{}", "{\"a\":{}}", "{}"],
             ),
-            ("{}\n{oops}\n{}", &["{}", "{oops}\n{}"]),
+            ("{}\n{oops}\n{}", &["{}", "{oops}", "{}"]),
+            ("{\"a\":\r\n{}\r\n{}", &["{\"a\":", "{}", "{}"]),
+            ("\n{binary\n{", &["\n{binary\n{"]),
+            (
+                "\u{feff}[\r\n {} ,\r\n {\"a\":[{}]}\r\n]\r\n",
+                &["{}", "{\"a\":[{}]}"],
+            ),
+            ("[{}]", &["{}"]),
+            ("[]", &["[]"]),
+            ("[{},{}", &["[{},{}"]),
+            ("[{}]{}", &["[{}]{}"]),
             ("1 2", &["1 2"]),
         ] {
-            let found = Vec::from_iter(values(body.as_bytes()).map(String::from_utf8_lossy));
+            let found = Vec::from_iter(
+                values(body.as_bytes(), "M", 9)
+                    .into_iter()
+                    .map(String::from_utf8_lossy),
+            );
             assert_eq!(found, expected);
+        }
+        assert_eq!(values(b"[{},{},{}]", "M", 2).len(), 2);
+        assert_eq!(values(b"[{},{}]", "google.protobuf.Value", 9), [b"[{},{}]"]);
+    }
+
+    #[test]
+    fn utf16_is_converted_only_without_loss() {
+        let text = "\u{feff}{\"a\":\"é🌊\"}";
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let body = Vec::from_iter(text.encode_utf16().flat_map(unit));
+            assert_eq!(from_utf16(&body).unwrap(), text);
+            assert_eq!(from_utf16(&body[..17]), None);
+            assert_eq!(from_utf16(&body[..18]), None);
         }
     }
 
@@ -84,7 +168,13 @@ mod tests {
                 key: Some(vec![0_u8; key_bytes].into()),
                 ..LogRecord::default()
             };
-            records(&record, &"{}".repeat(count).into(), &mut Room::default()).is_ok()
+            records(
+                &record,
+                "{}".repeat(count).into(),
+                "M",
+                &mut Room::default(),
+            )
+            .is_ok()
         };
         assert!(fits(10, 10_000) && fits(8000, 500));
         assert!(!fits(10, 10_001) && !fits(8000, 600));

@@ -105,8 +105,8 @@ impl Produce {
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
         let topic = self.request.topic.clone();
         let is_json = self.request.json_values && !self.is_tombstone;
-        let messages = if is_json && (caller.is_typed)(&topic) {
-            Box::pin(self.send_messages(caller, body)).await?
+        let messages = if is_json && let Some(name) = (caller.type_of)(&topic) {
+            Box::pin(self.send_messages(caller, body, name)).await?
         } else {
             self.send_value(caller, body).await?
         };
@@ -133,7 +133,12 @@ impl Produce {
         backend.call(head, PRODUCE, request).await
     }
 
-    async fn send_messages(self, caller: Caller, body: Body) -> Result<Messages, Status> {
+    async fn send_messages(
+        self,
+        caller: Caller,
+        body: Body,
+        message_name: String,
+    ) -> Result<Messages, Status> {
         let Self {
             mut request,
             mut record,
@@ -153,7 +158,7 @@ impl Produce {
         let request = async move {
             let (body, mut room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
             offload(body.len(), move || {
-                match lines::records(&record, &body, &mut room) {
+                match lines::records(&record, body, &message_name, &mut room) {
                     Ok(records) => request.payload = payload::records(records),
                     // This refusal reveals the topic. So the call goes on without records, and the broker checks the permission.
                     Err(status) => drop(noted.set(status)),

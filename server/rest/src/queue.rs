@@ -11,6 +11,7 @@ use kelda_proto::v1::{
 use prost::Message as _;
 use serde::Serialize;
 use serde_json::json;
+use tokio::time::Instant;
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -34,7 +35,7 @@ const RECORDS_MAX: u16 = 1000;
 const WAIT_MS_MAX: i32 = 60_000;
 /// The broker keeps no more of a reason, and each receipt gets a copy.
 const REASON_BYTES_MAX: usize = 256;
-/// JSON can be far larger than its message. After this much, the other values of a response come as they are stored.
+/// JSON can be far larger than its message. After this much, the other records of a response are released.
 const JSON_BYTES_MAX: usize = 16 << 20;
 
 /// A checked request for records.
@@ -51,7 +52,7 @@ pub(crate) struct Verb {
     parameters: &'static [&'static str],
 }
 
-/// The outcomes for the records of those leases that may be typed.
+/// The outcomes for the first records of each lease.
 #[derive(Default)]
 struct Values {
     of_leases: Vec<Vec<Option<Decoded>>>,
@@ -113,11 +114,11 @@ impl Receive {
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
         let mut decoder = Decoder::new(caller.clone());
-        let mut messages = caller.unary(RECEIVE, &self.request, body).await?;
+        let mut messages = caller.clone().unary(RECEIVE, &self.request, body).await?;
         let message = messages.next().await?.ok_or_else(unexpected)?;
         // Before the status is read: until then, the message counts in the budget of answers.
         let bytes = message.len();
-        let leased: ReceiveResponse = offload(bytes, move || decode(message)).await?;
+        let mut leased: ReceiveResponse = offload(bytes, move || decode(message)).await?;
         let mut values = Values::default();
         if !self.is_raw
             && leased
@@ -127,7 +128,16 @@ impl Receive {
         {
             // Otherwise the receives could hold all permits for calls, and each wait for one more.
             messages.next().await?;
-            values = Box::pin(decode_values(&mut decoder, &leased)).await?;
+            let began = Instant::now();
+            let outcome = Box::pin(values.decode(&mut decoder, &leased)).await;
+            Box::pin(release(caller, self.request.group, values.cut(&mut leased))).await;
+            if leased.leases.iter().all(|it| it.records.is_empty()) {
+                outcome?;
+            }
+            let spent_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
+            for lease in &mut leased.leases {
+                lease.lease_left_ms = lease.lease_left_ms.saturating_sub(spent_ms).max(0);
+            }
         }
         let response = offload(bytes + values.json_bytes, move || {
             Ok(received(&leased, &values))
@@ -138,36 +148,62 @@ impl Receive {
     }
 }
 
-async fn decode_values(
-    decoder: &mut Decoder,
-    response: &ReceiveResponse,
-) -> Result<Values, Status> {
-    let mut values = Values::default();
-    for lease in &response.leases {
-        let mut outcomes = Vec::new();
-        while may_be_typed(&lease.topic, lease.schema_version)
-            && let rest @ [next, ..] = &lease.records[outcomes.len()..]
-        {
-            if values.json_bytes > JSON_BYTES_MAX {
-                let value = next.record.as_ref().and_then(|it| it.value.as_ref());
-                outcomes.push(
-                    value.map(|_| Err("the response has too much JSON: lower max".to_owned())),
-                );
-                continue;
+impl Values {
+    /// Decodes records in order, until the response is full or a call fails.
+    async fn decode(
+        &mut self,
+        decoder: &mut Decoder,
+        response: &ReceiveResponse,
+    ) -> Result<(), Status> {
+        self.of_leases = vec![Vec::new(); response.leases.len()];
+        for (lease, outcomes) in response.leases.iter().zip(&mut self.of_leases) {
+            if !may_be_typed(&lease.topic, lease.schema_version) {
+                outcomes.resize(lease.records.len(), None);
             }
-            for (_, outcome) in decoder
-                .first_of(&lease.topic, rest, |it| Ok(it.clone()))
-                .await?
-            {
-                if let Some(Ok(json)) = &outcome {
-                    values.json_bytes += json.get().len();
+            while outcomes.len() < lease.records.len() && self.json_bytes <= JSON_BYTES_MAX {
+                let rest = &lease.records[outcomes.len()..];
+                let shown = decoder.first_of(&lease.topic, rest, |it| Ok(it.clone()));
+                for (_, outcome) in shown.await? {
+                    if let Some(Ok(json)) = &outcome {
+                        self.json_bytes += json.get().len();
+                    }
+                    outcomes.push(outcome);
                 }
-                outcomes.push(outcome);
             }
         }
-        values.of_leases.push(outcomes);
+        Ok(())
     }
-    Ok(values)
+
+    /// Removes the records that `decode` has not reached, which a worker would take for invalid. Returns their releases.
+    fn cut(&self, response: &mut ReceiveResponse) -> Vec<Settlement> {
+        let mut releases = Vec::new();
+        for (lease, outcomes) in response.leases.iter_mut().zip(&self.of_leases) {
+            for record in lease.records.drain(outcomes.len()..) {
+                releases.push(Settlement {
+                    topic: lease.topic.clone(),
+                    partition: lease.partition,
+                    lease_id: lease.lease_id,
+                    ranges: vec![OffsetRange {
+                        start_offset: record.offset,
+                        end_offset: record.offset + 1,
+                    }],
+                    action: SettleAction::Release.into(),
+                    ..Settlement::default()
+                });
+            }
+        }
+        releases
+    }
+}
+
+/// If this fails, the records come again when their leases end.
+async fn release(caller: Caller, group: String, settlements: Vec<Settlement>) {
+    let request = SettleRequest { group, settlements };
+    if !request.settlements.is_empty()
+        && let Ok(messages) = caller.open(SETTLE, &request).await
+    {
+        drop(messages.single().await);
+    }
 }
 
 fn received(response: &ReceiveResponse, values: &Values) -> Response<Body> {

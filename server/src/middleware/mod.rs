@@ -47,6 +47,6 @@ pub use peer_identity::{
 pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
 pub use protocol::Protocol;
 #[cfg(feature = "node")]
-pub use quota::{Exceeded, Limiter, Usage};
+pub use quota::{Exceeded, FromRoute, Limiter, Usage};
 pub use receive::{ReceiveBody, Received};
 pub use shed::ShedConfig;

@@ -85,7 +85,7 @@ impl<S: Grpc> Dispatch<S> {
         services: S,
         pages: axum::Router,
         console: ConsoleFiles,
-        is_typed: kelda_rest::IsTyped,
+        type_of: kelda_rest::TypeOf,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
         let reused = Arc::clone(&shared.grpc);
@@ -96,7 +96,7 @@ impl<S: Grpc> Dispatch<S> {
             grpc,
             &cors(&shared.browsers),
             console,
-            is_typed,
+            type_of,
         ));
         Self {
             shared: Arc::new(shared),

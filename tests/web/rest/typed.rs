@@ -7,14 +7,15 @@ use kelda_server::config::Config;
 use kelda_types::access::{Operation, Permission, Resource};
 use prost::Message as _;
 use serde_json::{Value, json};
-use support::{TestNode, secure::SecureNode};
+use support::{TestNode, secure::SecureNode, wait::eventually};
 
 use super::{lines, node, ok, parse, refused, text, until_metric};
 use crate::client::{Http, json};
 
-/// Gives a topic a schema with one number.
+/// Gives a topic a schema with one number, and parts of the same type.
 fn set_schema(at: SocketAddr, topic: &str, field: &str) -> Http {
-    let source = format!("syntax = 'proto3'; message M {{ int32 {field} = 1; }}");
+    let source =
+        format!("syntax = 'proto3'; message M {{ int32 {field} = 1; repeated M parts = 2; }}");
     let file = protox::file::File::from_source("m.proto", &source).expect("it parses");
     let set = prost_types::FileDescriptorSet {
         file: vec![file.into()],
@@ -111,10 +112,17 @@ async fn json_goes_in_and_out_and_older_records_are_marked() {
         );
         assert_eq!(page.header("kelda-value-error").is_some(), path == "0");
     }
-    for (body, is_duplicate) in [(r#"{"n":7}"#, false), (r#"{ "n": "7" }"#, true)] {
-        let ack = ok(post(at, "application/json", body).header("idempotency-key", "k")).await;
-        assert_eq!(ack["duplicate"], is_duplicate);
+}
+
+#[tokio::test]
+async fn an_idempotency_key_compares_the_json_as_it_was_sent() {
+    let (_node, at) = node(1).await;
+    ok(set_schema(at, "t", "n")).await;
+    let keyed = |body: &str| post(at, "application/json", body).header("idempotency-key", "k");
+    for is_duplicate in [false, true] {
+        assert_eq!(ok(keyed(r#"{"n":7}"#)).await["duplicate"], is_duplicate);
     }
+    refused(keyed(r#"{ "n": "7" }"#), 400, "IDEMPOTENCY_KEY_REUSED").await;
 }
 
 #[tokio::test]
@@ -148,10 +156,54 @@ async fn a_filter_moves_the_position_past_what_it_leaves_out() {
         "INVALID_FILTER",
     )
     .await;
-    let failed = Http::get(at, "/topics/t?filter=1/(value.n-9)==5&format=sse")
+    let failed = Http::get(at, "/topics/t?filter=6/(9-value.n)==2&format=sse")
         .send()
         .await;
     assert!(failed.text().contains("FILTER_FAILED"), "{}", failed.text());
+    // The last match is at offset 5, and the failure at 8.
+    assert!(failed.text().ends_with(":0=8\"}\n\n"), "{}", failed.text());
+}
+
+#[tokio::test]
+async fn decoding_counts_as_a_request_only_if_the_client_calls_it() {
+    let (node, at) = node(1).await;
+    ok(set_schema(at, "t", "n")).await;
+    ok(post(at, "application/json", r#"[{"n":1}, {"n":2}]"#)).await;
+    let key =
+        json!({"scope": "QUOTA_SCOPE_ADDRESS", "name": "127.0.0.1", "kind": "QUOTA_KIND_REQUESTS"});
+    let quota = json!({"quota": {"key": key, "perSecond": 1}});
+    ok(Http::rpc(at, "ClusterService/SetQuota", &quota)).await;
+    eventually("the quota is used up", || async {
+        let call = Http::rpc(at, "SchemaService/DecodeValues", &json!({"topic": "t"}));
+        (call.send().await.status == 429).then_some(())
+    })
+    .await;
+    assert_eq!(values(&lines(at, "").await), json!([{"n": 1}, {"n": 2}]));
+    let refusals = r#"kelda_rpc_duration_seconds_count{rpc_method="kelda.v1.SchemaService/DecodeValues",rpc_response_status_code="RESOURCE_EXHAUSTED"}"#;
+    until_metric(&node, refusals, |it| (1.0..2.0).contains(&it)).await;
+}
+
+#[tokio::test]
+async fn a_receive_releases_the_records_whose_json_has_no_room() {
+    let (_node, at) = node(1).await;
+    ok(set_schema(at, "t", &"n".repeat(400))).await;
+    // Each has 2.9 MB of JSON.
+    let value = "\x12\x02\x08\x01".repeat(7000);
+    for _ in 0..7 {
+        ok(post(at, "application/protobuf", &value)).await;
+    }
+    let mut offsets = Vec::new();
+    while offsets.len() < 7 {
+        let path = "/groups/g/receive?topic=t&max=7&wait=30s&lease=10m";
+        let received = ok(Http::post(at, path, "")).await;
+        let records = received["records"].as_array().unwrap();
+        assert!((1..7).contains(&records.len()), "{}", records.len());
+        for record in records {
+            assert!(record["value"].is_object() && record["attempt"] == 1);
+            offsets.push(record["offset"].as_i64().unwrap());
+        }
+    }
+    assert_eq!(offsets, Vec::from_iter(0..7));
 }
 
 #[tokio::test]

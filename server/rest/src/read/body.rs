@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use kelda_connect::Messages;
-use kelda_proto::v1::{ConsumeResponse, consume_response::Event};
+use kelda_proto::v1::{ConsumeResponse, PartitionPosition, consume_response::Event};
 use prost::Message;
 use tonic::{Status, body::Body};
 
@@ -35,6 +35,8 @@ struct EncodedRecords {
     partition: i32,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     records: Vec<Bytes>,
+    #[prost(int64, tag = "4")]
+    next_offset: i64,
     #[prost(int32, tag = "8")]
     schema_version: i32,
 }
@@ -48,6 +50,8 @@ struct Reading {
     partition: i32,
     may_be_typed: bool,
     records: vec::IntoIter<Bytes>,
+    /// Where the partition goes on after `records`. A filter may have passed further ones.
+    scanned: Option<PartitionPosition>,
     records_left: u64,
     abort: Option<Status>,
 }
@@ -65,6 +69,7 @@ pub(super) fn new(
         partition: 0,
         may_be_typed: false,
         records: vec::IntoIter::default(),
+        scanned: None,
         records_left: records_max,
         abort: None,
     };
@@ -125,6 +130,9 @@ impl Reading {
         if self.writer.pending_bytes() > 0 {
             return Ok(());
         }
+        if self.records_left > 0 {
+            self.writer.scanned(self.scanned.take().as_slice());
+        }
         if self.records_left > 0
             && let Some(messages) = &mut self.messages
             && let Some(message) = messages.next().await?
@@ -140,6 +148,11 @@ impl Reading {
         if let Some(encoded) = decode::<EncodedResponse>(message.clone())?.records {
             self.partition = encoded.partition;
             self.may_be_typed = may_be_typed(self.writer.topic(), encoded.schema_version);
+            self.scanned = Some(PartitionPosition {
+                partition: encoded.partition,
+                next_offset: encoded.next_offset,
+                ..PartitionPosition::default()
+            });
             self.records = encoded.records.into_iter();
             return Ok(());
         }

@@ -136,7 +136,7 @@ impl Writer {
             .event(Some("gap"), &json!({ "gap": gap }), position.as_deref());
     }
 
-    /// Moves past the records that a filter has left out. The next heartbeat or the end writes the position.
+    /// Moves past the records that a filter has left out. The next event writes the position.
     pub(super) fn scanned(&mut self, positions: &[PartitionPosition]) {
         for position in positions.iter().filter(|_| self.is_filtered) {
             let offset = self
@@ -174,7 +174,9 @@ impl Writer {
 
     /// Returns the position for the event that is written next, if that gets one.
     fn move_to(&mut self, partition: i32, offset: i64) -> Option<String> {
-        if self.unmarked >= self.offsets.len() {
+        if self.is_short() {
+            self.unmarked = 0;
+        } else if self.unmarked >= self.offsets.len() {
             self.mark("position");
         }
         self.offsets

@@ -23,6 +23,11 @@ use crate::{telemetry::Metrics, types::quota::Kind};
 
 /// Exempt, beside health and reflection: an operator must be able to look at the cluster, lift a quota and revoke a token.
 const EXEMPT: [&str; 2] = ["/kelda.v1.ClusterService/", "/kelda.v1.AuthService/"];
+const DECODE_VALUES: &str = "/kelda.v1.SchemaService/DecodeValues";
+
+/// Marks the calls of a plain HTTP route. It decodes only records that the quotas and budgets have admitted already.
+#[derive(Clone, Copy, Debug)]
+pub struct FromRoute;
 
 /// Makes [`LimitRate`].
 #[derive(Clone, Debug)]
@@ -60,6 +65,10 @@ impl Shared {
         let path = request.uri().path();
         let method = self.methods.get(path);
         if method.probe || method.streaming || EXEMPT.iter().any(|it| path.starts_with(it)) {
+            return Ok(());
+        }
+        // Otherwise new receives would use up the quota, and starve those that hold leases.
+        if path == DECODE_VALUES && request.extensions().get::<FromRoute>().is_some() {
             return Ok(());
         }
         let client = request.extensions().get::<Arc<Client>>();

@@ -164,7 +164,7 @@ impl Server {
             routes.clone(),
             pages.clone(),
             options.console,
-            Arc::new(move |topic| schemas.is_typed(topic)),
+            Arc::new(move |topic| schemas.message_name(topic)),
         );
         let mut ports = vec![(listener, Either::Left(service))];
         if let Some(listener) = legacy_listener {

@@ -14,7 +14,7 @@ use std::{
 use futures::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
 use kelda_connect::{Backend, Connect, Grpc, Room};
-use kelda_rest::IsTyped;
+use kelda_rest::TypeOf;
 use tonic::body::Body;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
 use tower_http::cors::CorsLayer;
@@ -22,8 +22,11 @@ use tower_http::cors::CorsLayer;
 pub(super) use self::drain::drained;
 pub use self::files::ConsoleFiles;
 use self::files::Files;
-use super::{http::refused, reused::Reused, schemas::HasRoom};
-use crate::{middleware::stacks::ClientStack, telemetry::clock};
+use super::{http::refused, reused::Reused};
+use crate::{
+    middleware::{FromRoute, stacks::ClientStack},
+    telemetry::clock,
+};
 
 /// A browser must neither keep records, nor run them as the script of another origin's page.
 const PRIVATE: [(&str, &str); 3] = [
@@ -43,7 +46,7 @@ pub(super) struct Site {
 
 struct Translators {
     backend: Backend,
-    is_typed: IsTyped,
+    type_of: TypeOf,
     /// Made by the first call: most nodes never need the descriptors in this form.
     connect: OnceLock<Connect>,
 }
@@ -55,7 +58,7 @@ impl Site {
         grpc: Grpc,
         cors: &CorsLayer,
         console: ConsoleFiles,
-        is_typed: IsTyped,
+        type_of: TypeOf,
     ) -> Self {
         let budget = stack.clone();
         let backend = Backend::new(grpc).with_budget(move |request| {
@@ -65,7 +68,7 @@ impl Site {
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
-            is_typed,
+            type_of,
         });
         let calls =
             service_fn(move |request: Request<Body>| Arc::clone(&translators).translate(request));
@@ -103,10 +106,10 @@ impl Translators {
     ) -> Result<Response<Body>, Infallible> {
         let is_get = request.method() == Method::GET;
         let mut response = if kelda_rest::serves(request.uri().path()) {
-            request.extensions_mut().insert(HasRoom);
+            request.extensions_mut().insert(FromRoute);
             Box::pin(kelda_rest::serve(
                 self.backend.clone(),
-                Arc::clone(&self.is_typed),
+                Arc::clone(&self.type_of),
                 request,
                 clock::now_ms(),
             ))
