@@ -57,6 +57,7 @@ pub struct Batch<'a> {
     passes: &'a Passes,
     options: Options,
     fuel_left: u64,
+    is_exhausted: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +102,7 @@ impl Validator {
             passes: &self.0,
             options,
             fuel_left: BATCH_FUEL_MAX,
+            is_exhausted: false,
         }
     }
 
@@ -116,6 +118,11 @@ impl Validator {
 }
 
 impl Batch<'_> {
+    /// Whether a check has failed for lack of the batch's fuel. Its value may be valid.
+    pub fn is_exhausted(&self) -> bool {
+        self.is_exhausted
+    }
+
     /// As [`Validator::check`].
     ///
     /// # Errors
@@ -142,6 +149,7 @@ impl Batch<'_> {
         self.fuel_left -= granted - fuel.left();
         result.map_err(|mut violation| {
             if granted < allowed && violation.rule == COST {
+                self.is_exhausted = true;
                 violation = Violation::new(
                     COST,
                     "the batch takes too many steps to check: send fewer records at once",

@@ -68,7 +68,7 @@ async fn the_records_of_a_compressed_batch_share_a_limit() {
     request.payload = payload::batch(packed.unwrap());
     let result = produce(&node.channel, request).await;
     let message = node
-        .assert_refused("a full batch", result, ErrorReason::InvalidRecord)
+        .assert_refused("a full batch", result, ErrorReason::TooManyRecords)
         .await;
     assert!(message.contains("fewer records"), "{message}");
 }

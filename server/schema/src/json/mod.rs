@@ -18,7 +18,7 @@ use std::fmt;
 use kelda_proto::limits::RECORD_BYTES_MAX;
 
 pub use self::{
-    decode::{decode, decode_within},
+    decode::{decode, decode_known, decode_within},
     encode::encode,
     template::template,
 };

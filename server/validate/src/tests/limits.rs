@@ -81,6 +81,9 @@ fn copies_of_split_messages_are_limited_in_a_value_and_in_a_batch() {
             .message
             .contains("fewer records")
     );
+    assert!(batch.is_exhausted());
+    let mut batch = subject.validator.batch(OPTIONS);
+    assert!(batch.check(&split(5)).is_err() && !batch.is_exhausted());
 }
 
 #[test]

@@ -20,7 +20,7 @@ impl Decoder<'_> {
     pub(super) fn message(&mut self, message: &MessageDescriptor, parts: &[Value<'_>]) -> Result {
         self.budget.descend()?;
         self.check_size()?;
-        let slots = Slots::read(message, parts, &mut self.budget)?;
+        let slots = Slots::read(message, parts, self.unknown, &mut self.budget)?;
         match Form::of(message) {
             Form::Object => {
                 self.out.push(b'{');
@@ -70,7 +70,7 @@ impl Decoder<'_> {
             self.name("@type");
             self.write(url);
             if Form::of(&message) == Form::Object {
-                let slots = Slots::read(&message, &[value], &mut self.budget)?;
+                let slots = Slots::read(&message, &[value], self.unknown, &mut self.budget)?;
                 return self.members(&slots);
             }
             self.name("value");

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use prost_reflect::{DescriptorPool, EnumDescriptor, Kind, MessageDescriptor};
 use serde::Serialize;
 
-use self::slots::{Slots, last};
+use self::slots::{Slots, Unknown, last};
 use super::{
     Budget, JsonError, Result, TEXT_BYTES_MAX, VALUE_BYTES_MAX, member::Member, scalar,
     well_known::is_null,
@@ -24,6 +24,7 @@ struct Decoder<'a> {
     /// Apart from `budget`, since running out of it is no error.
     alias_budget: Budget,
     bytes_max: usize,
+    unknown: Unknown,
     out: Vec<u8>,
 }
 
@@ -41,6 +42,18 @@ pub fn decode(schema: &Schema, value: &[u8]) -> Result<String> {
 /// # Errors
 /// Also if the text has more than `bytes_max`.
 pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
+    convert(schema, value, bytes_max, Unknown::Refused)
+}
+
+/// As [`decode_within`], but leaves unknown fields out: for a topic that allows them.
+///
+/// # Errors
+/// As [`decode_within`], apart from unknown fields.
+pub fn decode_known(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
+    convert(schema, value, bytes_max, Unknown::LeftOut)
+}
+
+fn convert(schema: &Schema, value: &[u8], bytes_max: usize, unknown: Unknown) -> Result<String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(JsonError::too_large());
     }
@@ -49,6 +62,7 @@ pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<
         budget: Budget::new(value.len()),
         alias_budget: Budget::new(value.len()),
         bytes_max: bytes_max.min(TEXT_BYTES_MAX),
+        unknown,
         out: Vec::with_capacity(2 * value.len()),
     };
     decoder.message(schema.message(), &[Value::Bytes(value)])?;
@@ -100,7 +114,8 @@ impl Decoder<'_> {
         let (keys, values) = (Member::fixed(entry, 1).kind, Member::fixed(entry, 2).kind);
         let mut newest = BTreeMap::new();
         for encoded in entries {
-            let key = last(Slots::read(entry, &[*encoded], &mut self.budget)?.values(1));
+            let key =
+                last(Slots::read(entry, &[*encoded], self.unknown, &mut self.budget)?.values(1));
             newest.insert((scalar::integer(&keys, key), scalar::text(key)?), encoded);
         }
         self.out.push(b'{');
@@ -112,7 +127,7 @@ impl Decoder<'_> {
             };
             self.name(&name);
             // Read again, since the slots of all entries would take far more memory than their bytes.
-            let slots = Slots::read(entry, &[*encoded], &mut self.budget)?;
+            let slots = Slots::read(entry, &[*encoded], self.unknown, &mut self.budget)?;
             let outcome = self.single(&values, slots.values(2));
             outcome.map_err(|it| it.within(&format!("[\"{name:.40}\"]")))?;
         }

@@ -12,11 +12,19 @@ use crate::{
 /// The occurrences of each field, in the order of the bytes.
 pub(super) struct Slots<'a>(BTreeMap<u32, (Member, Vec<Value<'a>>)>);
 
+/// What becomes of a field that its message neither declares nor reserves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unknown {
+    Refused,
+    LeftOut,
+}
+
 impl<'a> Slots<'a> {
     /// A message may come in several parts. Joining them would copy the bytes once for each level of nesting.
     pub(super) fn read(
         message: &MessageDescriptor,
         parts: &[Value<'a>],
+        unknown: Unknown,
         budget: &mut Budget,
     ) -> Result<Self> {
         let (mut slots, mut oneofs) = (Self(BTreeMap::new()), BTreeMap::new());
@@ -30,7 +38,7 @@ impl<'a> Slots<'a> {
             }
             let (member, values) = match slots.0.entry(number) {
                 Entry::Occupied(slot) => slot.into_mut(),
-                Entry::Vacant(slot) => match find(message, number, budget)? {
+                Entry::Vacant(slot) => match find(message, number, unknown, budget)? {
                     Some(member) => slot.insert((member, Vec::new())),
                     None => continue,
                 },
@@ -75,15 +83,23 @@ pub(super) fn last<'a>(values: &[Value<'a>]) -> Value<'a> {
     values.last().copied().unwrap_or(Value::Varint(0))
 }
 
-/// `None` for a reserved number.
-fn find(message: &MessageDescriptor, number: u32, budget: &mut Budget) -> Result<Option<Member>> {
+/// `None` for a field that is left out.
+fn find(
+    message: &MessageDescriptor,
+    number: u32,
+    unknown: Unknown,
+    budget: &mut Budget,
+) -> Result<Option<Member>> {
     if let Some(field) = message.get_field(number) {
         return Ok(Some(Member::of_field(field)));
     }
     let candidates = message.extensions().len() + message.reserved_ranges().len();
     budget.spend(candidates, "extensions or reserved fields")?;
     let extension = message.get_extension(number);
-    if extension.is_none() && !message.reserved_ranges().any(|it| it.contains(&number)) {
+    if extension.is_none()
+        && unknown == Unknown::Refused
+        && !message.reserved_ranges().any(|it| it.contains(&number))
+    {
         return Err(JsonError::new(format!(
             "{} has no field {number}",
             message.full_name()

@@ -2,7 +2,7 @@ use prost::Message as _;
 use prost_reflect::DynamicMessage;
 
 use super::{ALL, again, compile, shown};
-use crate::json::{encode, template};
+use crate::json::{decode_known, encode, template};
 
 const CANONICAL: &str = r#"{}
 {"i32":-2147483648,"text":"\"\\\n🌊","child":{},"numbers":[0,-1],"counts":{"a":1},"left":0}
@@ -128,6 +128,14 @@ fn bytes_are_read_as_protobuf_reads_them_and_foreign_ones_are_refused() {
         let value = Vec::from_iter(hex.split(' ').map(|it| u8::from_str_radix(it, 16).unwrap()));
         assert_eq!(shown(&ALL, &value), expected);
     }
+}
+
+#[test]
+fn unknown_fields_can_be_left_out_at_any_depth() {
+    let known = |value: &[u8]| decode_known(&ALL, value, 100);
+    let text = known(b"\xa0\x06\x01\x1a\x05\xa0\x06\x01\x08\x07").unwrap();
+    assert_eq!(text, r#"{"child":{"i32":7}}"#);
+    assert!(known(b"\x0a\x01\x01").is_err());
 }
 
 #[test]
