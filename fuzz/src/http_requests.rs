@@ -61,8 +61,8 @@ pub fn http_requests(input: &[u8]) {
         .build();
     runtime.expect("a runtime starts").block_on(async {
         let response = if kelda_rest::serves(request.uri().path()) {
-            let is_typed = Arc::new(|topic: &str| topic == "typed");
-            kelda_rest::serve(backend(), is_typed, request, 1_769_860_800_000).await
+            let type_of = Arc::new(|topic: &str| (topic == "typed").then(|| "M".to_owned()));
+            kelda_rest::serve(backend(), type_of, request, 1_769_860_800_000).await
         } else {
             CONNECT.serve(request).await
         };
