@@ -190,8 +190,8 @@ MANY = (
         "One node with ten times the partitions, consumer groups, members or backlog, and ten times the work. Each "
         "figure is the cost of one unit, so a ratio of 1 is linear growth. Memory is the node's growth, which "
         "includes caches of a fixed size.",
-        "in mode `LOG`, each rebalance considers all members and partitions. No bound is known for the CPU time "
-        "of a partition.",
+        "in mode `LOG`, each rebalance considers all members and partitions. The run with 1,000 partitions ends "
+        "before its first checkpoint; apart from the checkpoints, a partition costs the same in both (`perf`).",
         grids=(r"^(?P<row>each of .+?): (?P<column>.+) \[", BY_COLON),
     ),
     Case(
