@@ -7,12 +7,16 @@ import {
   type MessageShape,
   ScalarType,
 } from "@bufbuild/protobuf";
+import { invalid } from "../errors.js";
 import { isMistaken, unknownName, warnOfName } from "./names.js";
 import { BOOLEAN, check, converted, kindOf, OBJECT, oneOf, TEXT, unsetIn } from "./options.js";
 
 /** A request that changes something must not ignore these, even if it has no such field. */
 const SAFEGUARDS = ["dryRun", "validateOnly", "filter"];
 const CHANGE = /^(?!Get|List|Describe|Fetch|Peek|Preview).*Request$/;
+const SCHEMA = "kelda.v1.Schema";
+/** Each of their fields decides which records a topic refuses, so no unknown one is harmless. */
+const STRICT = [SCHEMA, "kelda.v1.SchemaConfig", "kelda.v1.UpdateSchemaRequest"];
 
 /**
  * As `create`, which would drop a misspelled field such as `dry_run` in silence. With `isStrict` it
@@ -29,6 +33,9 @@ export function checkedMessage<Schema extends DescMessage>(
 
 function checkMessage(schema: DescMessage, value: unknown, isStrict: boolean): void {
   check(schema.name, value, OBJECT);
+  if (schema.typeName === SCHEMA && Object(value).kind === "message") {
+    throw invalid("schema is a generated descriptor: wrap it, as in schemaOf(OrderSchema)");
+  }
   const { $typeName = schema.typeName, $unknown: _, ...fields } = value as Record<string, unknown>;
   for (const [name, given] of Object.entries(fields)) {
     if (given === undefined || given === null) continue;
@@ -36,7 +43,16 @@ function checkMessage(schema: DescMessage, value: unknown, isStrict: boolean): v
     if (member) checkMember(member, given, isStrict);
     // An answer may serve as a request, such as a Topic for its name.
     if (member || $typeName !== schema.typeName) continue;
-    if (isStrict || isMistaken(name, given, unsetNames(schema, fields))) {
+    if (Object(given).$typeName === SCHEMA) {
+      throw invalid(
+        `"${name}" in ${schema.name} takes no schema; use schema in topics.create or schemas.update`,
+      );
+    }
+    if (
+      isStrict ||
+      STRICT.includes(schema.typeName) ||
+      isMistaken(name, given, unsetNames(schema, fields))
+    ) {
       throw unknownName(schema.name, name, namesOf(schema.members));
     }
     warnOfName(schema.name, name);
