@@ -96,6 +96,18 @@ async def invalid_records(case: Case) -> None:
     is_error("the close after an unseen refusal", await driver.error("close", name=producer), reason="INVALID_RECORD")
 
 
+async def follow_over_a_lost_connection(case: Case, topic: str) -> None:
+    """Partition 0 has the numbers below 20."""
+    proxy = await case.proxy()
+    driver = await case.driver(proxy.addresses)
+    reader = await driver.open("reader", topic, filter="value in [3, 11, 32, 38]", follow=True)
+    before = await driver.read(reader, 1)
+    proxy.cut()
+    await case.cluster.produce(topic, numbered(30, 40))
+    after = await driver.read(reader, 3)
+    same("the matches around a lost connection", values(before["records"] + after["records"]), ["3", "11", "32", "38"])
+
+
 @scenario()
 async def filters(case: Case) -> None:
     driver, cluster, topic = await case.common_driver(), case.cluster, await case.topic(2, replicas=1)
@@ -123,3 +135,5 @@ async def filters(case: Case) -> None:
         )
         await member.close()
         same(f"the records of {member.group}", [text for job in member.jobs for text in job.values], matches)
+
+    await follow_over_a_lost_connection(case, topic)
