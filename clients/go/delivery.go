@@ -141,7 +141,7 @@ func (b *batch) result(index int) (int64, *Error) {
 
 // failure returns the error of some record, or nil.
 func (b *batch) failure() *Error {
-	if len(b.invalid) > 0 {
+	if b.err == nil && len(b.invalid) > 0 {
 		return b.invalid[0].err
 	}
 	return b.err

@@ -1,7 +1,6 @@
 package kelda
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -16,15 +15,25 @@ type loss struct {
 // add starts a loss if l is nil.
 func (l *loss) add(records int, err *Error) *loss {
 	if l == nil {
-		l = &loss{first: err}
+		l = &loss{}
 	}
-	l.last = err
+	l.first, l.last = worse(l.first, err), worse(err, l.last)
 	l.records.Add(int64(records))
 	return l
 }
 
+// worse returns a, unless that is nil or only b is about valid records. Programs go on after an invalid record, so its error
+// must not stand for the loss of valid ones.
+func worse(a, b *Error) *Error {
+	if a == nil || b != nil && a.Reason == ErrInvalidRecord && b.Reason != ErrInvalidRecord {
+		return b
+	}
+	return a
+}
+
 // Flush sends all records at once, and waits until those that were sent before the call have their results. It returns the
 // error of ctx, or otherwise the first failure of a record that it has waited for, or that no earlier Flush has returned.
+// That is [ErrInvalidRecord] only if all those records are invalid.
 func (p *Producer) Flush(ctx context.Context) error {
 	// A concurrent Flush may take the failure from the outbox first.
 	var failure *Error
@@ -32,10 +41,10 @@ func (p *Producer) Flush(ctx context.Context) error {
 		if err := b.wait(ctx); err != nil {
 			return err
 		}
-		failure = cmp.Or(failure, b.failure())
+		failure = worse(failure, b.failure())
 	}
 	if lost := p.take(&p.outbox.unflushed); lost != nil {
-		return lost.first
+		return worse(lost.first, failure)
 	}
 	return failure.orNil()
 }

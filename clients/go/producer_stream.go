@@ -226,8 +226,10 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 			s.cancel(nil)
 		}
 		p.announce()
+		// Invalid records get their result with the ack of the rest of their batch.
+		hasLoss := p.outbox.unlogged != nil
 		p.mu.Unlock()
-		if ack.GetError() != nil {
+		if hasLoss {
 			p.logLoss()
 		}
 		if failure != nil {

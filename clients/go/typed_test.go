@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -82,6 +83,49 @@ func TestARefusalThatNamesNoRecordOfTheBatchFailsAllOfIt(t *testing.T) {
 		equal(t, o.denyRecords(b, indexes...), nil)
 		equal(t, o.unflushed.records.Load(), 2)
 	}
+}
+
+// refusingFirst refuses the first record of each append that has several. It stores the others unless it has a failure for them.
+func refusingFirst(failure *status.Status) *broker {
+	return &broker{produce: func(s keldav1.ProduceService_ProduceStreamServer) error {
+		accepting := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error { return nil })
+		return accepting.produce(refusingStream{s, failure})
+	}}
+}
+
+type refusingStream struct {
+	keldav1.ProduceService_ProduceStreamServer
+	failure *status.Status
+}
+
+func (s refusingStream) Send(response *keldav1.ProduceStreamResponse) error {
+	if ack := response.GetAck(); ack != nil && ack.GetOk().Partitions[0].RecordCount > 1 {
+		ack.Result = &keldav1.ProduceAck_Error{Error: refusal(codes.InvalidArgument, ErrInvalidRecord, 0).Proto()}
+		ack.InvalidRecords = []*keldav1.RecordViolation{{Cause: "too cheap"}}
+	} else if ack != nil && s.failure != nil {
+		ack.Result = &keldav1.ProduceAck_Error{Error: s.failure.Proto()}
+	}
+	return s.ProduceService_ProduceStreamServer.Send(response)
+}
+
+func sendPair(t *testing.T, b *broker) *Producer {
+	p := must(b.client(t).NewProducer(t.Context(), "t", WithLinger(time.Minute)))
+	must(p.Send(t.Context(), Record{}))
+	must(p.Send(t.Context(), Record{}))
+	return p
+}
+
+func TestAnInvalidRecordAmongValidOnesIsLoggedWhileTheProducerRuns(t *testing.T) {
+	lines := captureLog(t)
+	is(t, sendPair(t, refusingFirst(nil)).Flush(t.Context()), ErrInvalidRecord)
+	until(t, func() bool { return lines.count("too cheap") == 1 })
+}
+
+func TestAnInvalidRecordDoesNotHideTheLossOfAValidOne(t *testing.T) {
+	p := sendPair(t, refusingFirst(refusal(codes.InvalidArgument, ErrRecordTooLarge, 0)))
+	is(t, p.Flush(t.Context()), ErrRecordTooLarge)
+	late := newError(codes.DeadlineExceeded, "late")
+	equal(t, (*loss)(nil).add(1, late).add(1, violationError(nil)).last, late)
 }
 
 // CreateTopic ignores the schema, as an older node does.

@@ -7,6 +7,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 import kelda
 from kelda import errors
 from kelda._producer.delivery import Batch
+from kelda._producer.losses import Losses
 from kelda._producer.outbox import Outbox
 from kelda._schema import to_schema
 from kelda.v1.consume_service_pb2 import ConsumeResponse
@@ -43,6 +44,15 @@ def test_a_flush_raises_the_invalid_record_that_nobody_has_seen(broker: Broker) 
                 seen.result()
         with pytest.raises(errors.InvalidRecordError, match="invalid 2"):
             producer.flush()
+
+
+def test_invalid_records_do_not_hide_the_loss_of_valid_ones() -> None:
+    losses, invalid, late = Losses(), errors.InvalidRecordError("invalid"), errors.TimedOutError("late")
+    for key in range(200):
+        losses.add(key, 1, late if key == 150 else invalid)
+    assert (losses.records, losses.error()) == (200, late)
+    losses.forget(150, 1, late)
+    assert (losses.records, losses.error()) == (199, invalid)
 
 
 @pytest.mark.parametrize("lost_streams", [0, 1])

@@ -1,6 +1,6 @@
 import type { KeldaError } from "../errors.js";
 
-/** Further losses are added to the last. */
+/** Further losses are added to the last of their kind. */
 const LOSSES_MAX = 100;
 
 /** Failed records whose result nobody has asked for. */
@@ -19,15 +19,18 @@ export class Losses {
     return this.#all.reduce((sum, loss) => sum + loss.count, 0);
   }
 
+  /** Programs go on after an invalid record, so its error must not stand for the loss of valid ones. */
   get first(): KeldaError | undefined {
-    return this.#all.find((loss) => loss.count > 0)?.error;
+    const errors = this.#all.filter((loss) => loss.count > 0).map((loss) => loss.error);
+    return errors.find((error) => !isInvalid(error)) ?? errors[0];
   }
 
   /** Returns the entry to count down when a caller asks for a result after all. */
   add(error: KeldaError, count: number): Loss {
     this.onLoss({ error, count });
     this.#all = this.#all.filter((loss) => loss.count > 0);
-    const loss = this.#all[LOSSES_MAX - 1] ?? { error, count: 0 };
+    const alike = this.#all.filter((loss) => isInvalid(loss.error) === isInvalid(error));
+    const loss = alike[LOSSES_MAX - 1] ?? { error, count: 0 };
     if (loss.count === 0) this.#all.push(loss);
     loss.count += count;
     return loss;
@@ -39,4 +42,8 @@ export class Losses {
     this.#all = [];
     if (first) throw first;
   }
+}
+
+function isInvalid({ reason }: KeldaError): boolean {
+  return reason === "INVALID_RECORD";
 }

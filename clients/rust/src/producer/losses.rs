@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use kelda_proto::v1::ErrorReason;
+
 use crate::error::Error;
 
 /// The failure of a batch, which its deliveries share.
@@ -34,7 +36,9 @@ impl Loss {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let unseen = self.records - seen.len() as u64;
         if unseen > 0 {
-            sum.get_or_insert_with(|| (0, self.error.clone())).0 += unseen;
+            let (records, error) = sum.get_or_insert_with(|| (0, self.error.clone()));
+            *records += unseen;
+            keep_worse(error, &self.error);
         }
     }
 }
@@ -45,6 +49,8 @@ impl Losses {
             for loss in self.batches.extract_if(.., |it| Arc::strong_count(it) == 1) {
                 loss.add_unseen_to(&mut self.forgotten);
             }
+            // Each invalid record is an entry. Without spare room, every further one would scan them all.
+            self.batches.reserve(self.batches.len());
         }
         let seen = Mutex::default();
         let loss = Arc::new(Loss {
@@ -64,5 +70,13 @@ impl Losses {
         let (records, cause) = self.forgotten.take()?;
         let cause = Box::new(cause);
         Some(Error::Lost { records, cause })
+    }
+}
+
+/// Programs go on after an invalid record, so its error must not stand for the loss of valid ones.
+pub(super) fn keep_worse(kept: &mut Error, later: &Error) {
+    let is_invalid = |error: &Error| error.reason() == Some(ErrorReason::InvalidRecord);
+    if is_invalid(kept) && !is_invalid(later) {
+        kept.clone_from(later);
     }
 }

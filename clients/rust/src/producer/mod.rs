@@ -145,7 +145,8 @@ impl Producer {
     /// Sends what waits for more records, and waits until all records taken until now have a result.
     ///
     /// # Errors
-    /// The first failure since the last flush; what stopped the producer, if it is stopped.
+    /// The first failure since the last flush; what stopped the producer, if it is stopped. The reason is `InvalidRecord`
+    /// only if all failed records are invalid.
     pub async fn flush(&self) -> Result<(), Error> {
         self.shared.drain().await;
         let mut state = self.shared.lock();

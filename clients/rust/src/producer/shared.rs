@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::accumulator::Accumulator;
 use super::limits::Limits;
-use super::losses::{Loss, Losses};
+use super::losses::{Loss, Losses, keep_worse};
 use super::stream::Welcome;
 use super::{ProducerOptions, Summary};
 use crate::close::Parts;
@@ -125,7 +125,7 @@ impl State {
         self.summary
             .first_error
             .get_or_insert_with(|| error.clone());
-        self.unflushed.get_or_insert_with(|| error.clone());
+        keep_worse(self.unflushed.get_or_insert_with(|| error.clone()), &error);
         self.losses.add(records, error)
     }
 

@@ -159,7 +159,7 @@ class Accumulator:
     def pending_records(self) -> int:
         """Returns how many records have no result."""
         with self._lock:
-            return sum(batch.count for batch in self._pending)
+            return sum(batch.count + len(batch.invalid) for batch in self._pending)
 
     def oldest_born(self) -> float:
         """Returns when the oldest batch without a result got its first record."""

@@ -83,12 +83,12 @@ class Batch:
         """Returns the offset of a record, or raises its error."""
         if index in self.invalid:
             if (losses := self.unseen.pop(index, None)) is not None:
-                losses.forget((self, index), 1)
+                losses.forget((self, index), 1, self.invalid[index])
             raise self.invalid[index].with_traceback(None)
         if self.error is not None:
             losses, self.losses = self.losses, None
             if losses is not None:
-                losses.forget(self, self.count)
+                losses.forget(self, self.count, self.error)
             # Many records share the error, and each raise would make its traceback longer.
             raise self.error.with_traceback(None)
         return self.base_offset + (bisect_left(self._kept, index) if self.invalid else index)

@@ -116,6 +116,7 @@ class Producer(Resource):
 
         Raises:
             kelda.errors.KeldaError: A record has failed, and no delivery or flush has raised its error yet.
+                It is an `InvalidRecordError` only if all such records are invalid.
         """
         self._transport.check()
         for batch in self._sender.press():

@@ -63,3 +63,22 @@ async fn a_refusal_that_names_no_record_fails_its_batch() {
     let error = producer.send(record(0)).await.unwrap().await.unwrap_err();
     assert_eq!(error.reason(), Some(ErrorReason::InvalidRecord));
 }
+
+#[tokio::test]
+async fn an_invalid_record_does_not_hide_the_loss_of_a_valid_one() {
+    for flushes in [true, false] {
+        let (shared, _node, producer) = start(single()).await;
+        let last = send(&producer, -1..1).await.pop().unwrap();
+        last.await.expect("valid");
+        shared.lock().faults = [Fault::Refuse(ErrorReason::Internal)].into();
+        send(&producer, 1..2).await;
+        let cause = match flushes {
+            true => producer.flush().await.unwrap_err(),
+            false => match producer.close().await {
+                Err(Error::Lost { records: 2, cause }) => *cause,
+                other => panic!("{other:?}"),
+            },
+        };
+        assert_eq!(cause.reason(), Some(ErrorReason::Internal));
+    }
+}

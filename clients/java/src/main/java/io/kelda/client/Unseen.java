@@ -3,6 +3,7 @@ package io.kelda.client;
 import io.grpc.Status;
 import io.kelda.v1.ErrorReason;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -87,6 +88,8 @@ final class Unseen {
             errors.add(KeldaException.wrap(kind.source().summary.apply(tally.count), tally.first));
           }
         });
+    // Programs go on after an invalid record, so its error must not stand for any other.
+    errors.sort(Comparator.comparing(error -> error.violation().isPresent()));
     return errors;
   }
 

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.grpc.Status;
+import io.kelda.v1.RecordViolation;
 import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -35,6 +37,15 @@ class ResultTest {
     assertTrue(isSeenBy(it -> it.thenAccept(value -> {}).exceptionally(error -> null)));
     assertTrue(isSeenBy(it -> CompletableFuture.allOf(it)));
     assertTrue(isSeenBy(it -> CompletableFuture.allOf(it.thenAccept(value -> {}))));
+  }
+
+  @Test
+  void anInvalidRecordDoesNotHideTheLossOfAValidOne() {
+    source.add(KeldaException.invalidRecord(RecordViolation.getDefaultInstance()));
+    source.add(KeldaException.timeout("late"));
+    var error = assertThrows(KeldaException.class, () -> Unseen.raise(source.take()));
+    assertEquals(Status.Code.DEADLINE_EXCEEDED, error.code());
+    assertEquals(1, error.getSuppressed().length);
   }
 
   @Test
