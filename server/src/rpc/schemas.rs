@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     broker::{DECODED_BYTES_MAX, SchemaAdmin},
-    middleware::Client,
+    middleware::{Client, FromRoute},
 };
 
 /// Room for a descriptor set with its text and its template.
@@ -28,10 +28,6 @@ const VERSION_BYTES: usize = 2 * SCHEMA_BYTES_MAX + PROTO_TEXT_BYTES_MAX;
 
 /// Manages the schemas of topics.
 pub(super) struct Schemas(Arc<SchemaAdmin>);
-
-/// Marks the calls of a plain HTTP route. It holds room for its records while they are decoded, so waiting for more could deadlock.
-#[derive(Clone, Copy)]
-pub(super) struct HasRoom;
 
 impl Schemas {
     pub(super) fn server(schemas: &Arc<SchemaAdmin>) -> SchemaServiceServer<Self> {
@@ -93,7 +89,8 @@ impl SchemaService for Schemas {
     ) -> Answered<v1::DecodeValuesResponse> {
         let proof = on_name(&request, &request.get_ref().topic).await?;
         let client = Client::of(request.extensions());
-        let has_room = request.extensions().get::<HasRoom>().is_some();
+        // A plain HTTP route holds room for its records while they are decoded, so waiting for more could deadlock.
+        let has_room = request.extensions().get::<FromRoute>().is_some();
         let room = List::of_bytes(&request, if has_room { 0 } else { DECODED_BYTES_MAX }).await;
         room.made(self.0.decode(&proof, request.into_inner(), &client).await)
     }

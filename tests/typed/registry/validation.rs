@@ -34,7 +34,10 @@ async fn a_request_with_bad_records_names_them_and_writes_nothing_in_any_form() 
         let records = [
             order(&id, 1),
             v1::LogRecord::default(),
-            order("b", -1),
+            v1::LogRecord {
+                deliver_at_ms: Some(1),
+                ..order("b", -1)
+            },
             raw("garbage"),
             raw(""),
         ];
@@ -138,6 +141,14 @@ async fn unknown_fields_pass_while_they_are_allowed() {
         let updated = update(&node.channel, |it| it.config = Some(config)).await;
         assert!(!updated.unwrap().created);
         assert_eq!(send(&node.channel, raw(WIDER_ORDER)).await.is_ok(), passes);
+        let request = v1::DecodeValuesRequest {
+            topic: TOPIC.to_owned(),
+            topic_id: None,
+            values: vec![WIDER_ORDER.into()],
+        };
+        let decoded = schemas(&node.channel).decode_values(request).await.unwrap();
+        let known = v1::decoded_value::Outcome::Json(r#"{"id":"a"}"#.to_owned());
+        assert_eq!(decoded.get_ref().values[0].outcome == Some(known), passes);
     }
 }
 
@@ -210,6 +221,7 @@ async fn only_a_reader_of_the_topic_sees_the_details_of_a_violation() {
         .await;
     refused(produced, ErrorReason::InvalidRecord);
     for (name, operation) in [
+        ("viewer", Operation::Describe),
         ("writer", Operation::Produce),
         ("reader", Operation::Consume),
     ] {

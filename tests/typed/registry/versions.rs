@@ -238,8 +238,10 @@ async fn each_value_is_decoded_on_its_own_until_the_response_is_full() {
     assert_eq!(decoded.values[0].outcome, Some(Outcome::Json(json)));
     assert!(matches!(decoded.values[1].outcome, Some(Outcome::Error(_))));
     request.values = vec!["".into(); 10_001];
-    refused(
+    // As for every request that is refused before it is decoded.
+    let metadata = refused(
         schemas(&node.channel).decode_values(request).await,
-        ErrorReason::InvalidField,
+        ErrorReason::MalformedRecords,
     );
+    assert!(metadata["detail"].contains("at most 10,000"));
 }

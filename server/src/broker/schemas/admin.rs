@@ -61,13 +61,11 @@ impl SchemaAdmin {
         }
     }
 
-    /// Whether a topic has a schema. It needs no proof, so the result must not reach a caller.
-    pub fn is_typed(&self, topic: &str) -> bool {
+    /// The type of a topic's values, if it has a schema. It needs no proof, so the result must not reach a caller.
+    pub fn message_name(&self, topic: &str) -> Option<String> {
         let directory = self.lookup.directory();
-        directory
-            .topics
-            .get(topic)
-            .is_some_and(|it| it.topic.current_schema().is_some())
+        let current = directory.topics.get(topic)?.topic.current_schema()?;
+        Some(current.message_name.clone())
     }
 
     /// Creates a topic, with the schema of the request if it has one.
@@ -236,7 +234,10 @@ impl SchemaAdmin {
         let topic = self.find(proof.name(), request.topic_id).await?;
         let schema = self.lookup.schemas().schema(&topic).await?;
         let schema = schema.ok_or_else(|| SchemaError::not_found(&topic.name, 0))?;
-        let decode = move || decode(&schema, &request.values);
+        let allows_unknown = topic
+            .current_schema()
+            .is_some_and(|it| it.allow_unknown_fields);
+        let decode = move || decode(&schema, &request.values, allows_unknown);
         Ok(v1::DecodeValuesResponse {
             values: self.work.run(client, decode).await?,
             version: topic.schema_version(),
@@ -336,10 +337,16 @@ fn describe(
     }
 }
 
-fn decode(schema: &Schema, values: &[Bytes]) -> Vec<v1::DecodedValue> {
+fn decode(schema: &Schema, values: &[Bytes], allows_unknown: bool) -> Vec<v1::DecodedValue> {
+    // A valid record always has a JSON form, even if that lacks some of its fields.
+    let convert = if allows_unknown {
+        json::decode_known
+    } else {
+        json::decode_within
+    };
     let (mut decoded, mut bytes) = (Vec::new(), 0);
     for value in values {
-        let outcome = match json::decode_within(schema, value, DECODED_VALUE_BYTES_MAX) {
+        let outcome = match convert(schema, value, DECODED_VALUE_BYTES_MAX) {
             Ok(text) => Outcome::Json(text),
             Err(error) => Outcome::Error(cut(&error.to_string())),
         };
