@@ -62,6 +62,7 @@ impl<'a> PartitionCopy<'a> {
                     // The new log has other times, by which an expired key could refuse it.
                     idempotency: None,
                     idempotency_keys_max: None,
+                    schema_revision: 0,
                     expected_offset: Some(batch.base_offset.cast_signed()),
                     ..batch.header
                 };

@@ -88,6 +88,10 @@ pub enum Error {
     #[error("batch has more than the limit of {limit_records} records: send fewer at once")]
     TooManyRecords { limit_records: usize },
     #[error(
+        "the rules of the schema take too many steps for one request: send fewer records at once, here at most {limit_records}"
+    )]
+    TooCostly { limit_records: usize },
+    #[error(
         "crc32c is {expected:#010x}, but the checksum of the bytes is {actual:#010x}: send the batch again, or correct how the client computes CRC-32C"
     )]
     ChecksumMismatch { expected: u32, actual: u32 },

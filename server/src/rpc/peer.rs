@@ -28,7 +28,7 @@ use super::{
     status::{doubted, item, status},
 };
 use crate::{
-    broker::{Broker, Error, Reader},
+    broker::{Broker, Error, Reader, SchemaError},
     consensus::Groups,
     middleware::{Caller, Cap, Caps, Client, LoadedKey},
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
@@ -157,6 +157,7 @@ impl PeerService for PeerApi {
             tracestates,
             session_owners,
             idempotency,
+            schema_revisions,
         } = request.into_inner();
         let root = self.groups.peers().metrics().trace_root();
         for (at, append) in (0..).zip(appends) {
@@ -171,8 +172,9 @@ impl PeerService for PeerApi {
                 (None, Ok(call)) => {
                     let owner = session_owners.get(&at).copied().unwrap_or(0);
                     let stamp = idempotency.get(&at).copied();
+                    let revision = schema_revisions.get(&at).copied().unwrap_or(0);
                     trace
-                        .within(producer.begin_produce_here(call, owner, stamp, &client))
+                        .within(producer.begin_produce_here(call, owner, stamp, revision, &client))
                         .await
                 }
                 (None, Err(error)) => Err(error),
@@ -193,6 +195,7 @@ impl PeerService for PeerApi {
                 Err(Error::OtherPartitionCount { partition_count }) => {
                     outcome::Outcome::OtherPartitionCount(partition_count)
                 }
+                Err(Error::Schema(SchemaError::Changed)) => outcome::Outcome::StaleSchema(true),
                 Err(error) => outcome::Outcome::Error(item(&error)),
             };
             outcomes.push(Outcome {

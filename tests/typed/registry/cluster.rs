@@ -2,11 +2,17 @@
 
 use std::process::Command;
 
+use kelda_proto::{
+    internal::v1::{
+        ForwardRequest, forward_response::outcome::Outcome, peer_service_client::PeerServiceClient,
+    },
+    v1::cluster_service_client::ClusterServiceClient,
+};
 use support::{
     cluster::{Build, Cluster, channel},
     wait::eventually,
 };
-use tonic::Code;
+use tonic::{Code, Request};
 
 use super::*;
 
@@ -20,21 +26,52 @@ async fn settled<T, F: Future<Output = Result<T, Status>>>(
     .await
 }
 
-async fn in_session(
-    channel: &Channel,
-    sequence: i64,
-    record: v1::LogRecord,
-) -> Result<v1::PartitionAck, Status> {
+fn sequenced(sequence: i64, record: v1::LogRecord) -> v1::ProduceRequest {
     let mut request = request(TOPIC, vec![record]);
     request.session = Some(v1::ProducerSession {
         id: "till".to_owned(),
         epoch: 0,
         sequence,
     });
+    request
+}
+
+async fn in_session(
+    channel: &Channel,
+    sequence: i64,
+    record: v1::LogRecord,
+) -> Result<v1::PartitionAck, Status> {
+    let request = sequenced(sequence, record);
     Ok(settled(|| produce(channel, request.clone()))
         .await?
         .partitions
         .remove(0))
+}
+
+/// Forwards an append to the leader, as a node does that has not heard of the schema.
+async fn forward_unchecked(cluster: &Cluster, append: &v1::ProduceRequest) -> Option<Outcome> {
+    for (at, address) in cluster.addresses().into_iter().enumerate() {
+        let status = ClusterServiceClient::new(channel(address))
+            .get_status(v1::GetStatusRequest {})
+            .await;
+        let to = status.ok()?.into_inner().node?.id;
+        let mut request = Request::new(ForwardRequest {
+            appends: vec![append.clone()],
+            ..Default::default()
+        });
+        let headers = request.metadata_mut();
+        headers.insert("kelda-cluster", cluster[at].cluster_id().parse().ok()?);
+        headers.insert("kelda-age", 0.into());
+        headers.insert("kelda-from", (to % 3 + 1).into());
+        headers.insert("kelda-to", to.into());
+        let mut peer = PeerServiceClient::new(channel(cluster[at].peer_address()?));
+        let mut response = peer.forward(request).await.ok()?.into_inner();
+        let outcome = response.outcomes.pop()?.outcome?;
+        if !matches!(outcome, Outcome::Error(_)) {
+            return Some(outcome);
+        }
+    }
+    None
 }
 
 /// A new cluster raises its protocol version in the background.
@@ -60,6 +97,9 @@ async fn every_node_validates_recognises_repeats_and_refuses_nothing_by_an_old_v
             ErrorReason::InvalidRecord,
         );
     }
+    let copy = sequenced(1, raw(WIDER_ORDER));
+    let late = eventually("the leader answers", || forward_unchecked(&cluster, &copy)).await;
+    assert_eq!(late, Outcome::StaleSchema(true));
     eventually("the counts of all nodes add up", || async {
         (counts(&nodes[2]).await[2] >= 3).then_some(())
     })

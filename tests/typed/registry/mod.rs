@@ -1,6 +1,7 @@
 //! The versions of a topic's schema, and the validation of produces.
 
 mod cluster;
+mod cost;
 mod repeats;
 mod rolling;
 mod validation;

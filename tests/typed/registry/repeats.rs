@@ -56,6 +56,22 @@ async fn a_session_gets_its_duplicate_ack_under_a_stricter_rule_and_keeps_a_refu
 }
 
 #[tokio::test]
+async fn json_is_compared_as_it_was_sent_so_a_new_schema_does_not_hide_a_repeat() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic(TOPIC, 1).await;
+    let json = v1::ProduceRequest {
+        json_values: true,
+        idempotency_key: "key".to_owned(),
+        ..request(TOPIC, vec![raw(r#"{"id":"a"}"#)])
+    };
+    produce(&node.channel, json.clone()).await.unwrap();
+    update_schema(&node.channel, TOPIC, order_schema())
+        .await
+        .unwrap();
+    assert!(produce(&node.channel, json).await.unwrap().partitions[0].duplicate);
+}
+
+#[tokio::test]
 async fn an_idempotency_key_gets_its_first_offsets_under_a_stricter_rule_and_more_partitions() {
     let node = typed_node(2).await;
     let channel = &node.channel;

@@ -9,6 +9,7 @@
 //! A snapshot holds the whole state: whoever starts from one and applies the commands behind it ends in the same
 //! state, with the same outcomes, as whoever applied all of them. Retention rests on that.
 
+mod fence;
 pub mod idempotency;
 mod outcome;
 
@@ -23,6 +24,7 @@ use kelda_proto::internal::v1::{
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
+pub use self::fence::PROBE_OFFSET;
 use self::idempotency::Keys;
 pub use self::outcome::{Outcome, Rejection};
 use super::sessions::Sessions;
@@ -246,7 +248,8 @@ impl Partition {
         self.keys
             .expire(clock_ms, append.batches.len(), &mut effects.key_rows);
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
-            if let Some(outcome) = self.check_key(batch, &mut effects.key_rows) {
+            let stale = self.check_fence(batch);
+            if let Some(outcome) = stale.or_else(|| self.check_key(batch, &mut effects.key_rows)) {
                 effects.outcomes.push(outcome);
                 continue;
             }

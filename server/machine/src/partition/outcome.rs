@@ -73,6 +73,9 @@ pub enum Rejection {
         /// Keys that it may have now.
         limit: u32,
     },
+    /// A newer schema than the one that passed the batch may have refused its repeat.
+    #[error("the batch was checked by an older schema: check it again")]
+    StaleSchema,
     /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
     /// that do not match the batches, or more than the offsets or byte counts can number.
     #[error("the batch is malformed")]

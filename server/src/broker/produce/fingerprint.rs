@@ -48,6 +48,7 @@ pub(super) async fn stamp(
     })
 }
 
+/// ProtoJSON counts as it was sent: its binary form depends on the schema, which may change between two attempts.
 fn fingerprint(call: &Produce) -> u64 {
     let mut hasher = Hasher::default();
     hasher.number(call.partition.map_or(-1, |it| it.0.into()));

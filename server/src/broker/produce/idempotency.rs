@@ -73,7 +73,7 @@ impl Producer {
         client: &Client,
     ) -> Result<Produced, Error> {
         let producing = async {
-            let begun = self.begin(call.clone(), 0, Some(stamp), client, Origin::Client);
+            let begun = self.begin(call.clone(), 0, Some(stamp), None, client, Origin::Client);
             begun.await?.wait().await
         };
         match timeout(TIMEOUT, producing).await {
@@ -129,6 +129,7 @@ impl Producer {
         }
         let conditions = Conditions {
             idempotency: Some(stamp),
+            schema_revision: topic.topic.schema_revision(),
             ..Conditions::default()
         };
         for home in homes {

@@ -48,6 +48,7 @@ use crate::{
         timing::ROUTE_TIMEOUT,
     },
     consensus::Groups,
+    machine::protocol::SECOND,
     middleware::Client,
     telemetry::{Direction, Metrics, Span, Trace},
     types::{Amount, PartitionNumber, TopicId},
@@ -143,7 +144,8 @@ impl Producer {
             .session
             .as_ref()
             .map_or(0, |_| self.session_owner(proof));
-        self.begin(call, owner, None, client, Origin::Client).await
+        self.begin(call, owner, None, None, client, Origin::Client)
+            .await
     }
 
     /// As [`Producer::begin_produce`], only if this node leads the partitions.
@@ -152,17 +154,32 @@ impl Producer {
         call: Produce,
         session_owner: u64,
         idempotency: Option<IdempotencyStamp>,
+        schema_revision: u64,
         client: &Client,
     ) -> Result<PendingProduce, Error> {
-        self.begin(call, session_owner, idempotency, client, Origin::Node)
-            .await
+        // The sender knows a newer catalog. The Raft group would refuse a whole entry, with the batches of other producers.
+        if schema_revision > 0 && self.lookup.catalog().protocol() < SECOND {
+            return Err(Error::NotReady);
+        }
+        let checked_by = Some(schema_revision);
+        self.begin(
+            call,
+            session_owner,
+            idempotency,
+            checked_by,
+            client,
+            Origin::Node,
+        )
+        .await
     }
 
+    /// `checked_by` is the revision of the schema on the node that has forwarded it.
     async fn begin(
         &self,
         mut call: Produce,
         session_owner: u64,
         idempotency: Option<IdempotencyStamp>,
+        checked_by: Option<u64>,
         client: &Client,
         origin: Origin,
     ) -> Result<PendingProduce, Error> {
@@ -178,7 +195,8 @@ impl Producer {
         }
         let unplaced = call.partition.is_none();
         let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
-        let conditions = Conditions::take(&mut call, session_owner, idempotency);
+        let revision = checked_by.unwrap_or_else(|| topic.topic.schema_revision());
+        let conditions = Conditions::take(&mut call, session_owner, idempotency, revision);
         let mut contexts = Contexts::new(&self.metrics, origin);
         let (batches, refusal) = self
             .batches(
@@ -213,7 +231,7 @@ impl Producer {
             }
         };
         Ok(PendingProduce {
-            batches: queued.inspect_err(|error| std::mem::take(&mut span).fail(error))?,
+            batches: queued.inspect_err(|error| traced::fail(std::mem::take(&mut span), error))?,
             acks: call.acks,
             conditions,
             topic_id: topic.topic.id,
@@ -317,6 +335,7 @@ impl Producer {
                 session: session.cloned(),
                 expected_offset: conditions.expected_offset,
                 idempotency: conditions.idempotency,
+                schema_revision: conditions.schema_revision,
                 response: sender,
                 trace,
                 permit: Arc::clone(&permit),

@@ -10,7 +10,7 @@ use super::{
     validate::PartitionBatch,
 };
 use crate::{
-    broker::{Error, Produce, directory::TopicHandle, log::unavailable},
+    broker::{Error, Produce, SchemaError, directory::TopicHandle, log::unavailable},
     machine::{catalog::Topic, partition::Rejection},
     types::PartitionNumber,
 };
@@ -21,6 +21,8 @@ pub(super) struct Conditions {
     pub(super) session: Option<SessionStamp>,
     pub(super) expected_offset: Option<i64>,
     pub(super) idempotency: Option<IdempotencyStamp>,
+    /// Revision of the schema that has checked the batch. 0 without a session or a key.
+    pub(super) schema_revision: u64,
 }
 
 /// The producer's end of a queued batch.
@@ -39,7 +41,9 @@ impl Conditions {
         call: &mut Produce,
         owner: u64,
         idempotency: Option<IdempotencyStamp>,
+        schema_revision: u64,
     ) -> Self {
+        let may_repeat = call.session.is_some() || idempotency.is_some();
         Self {
             session: call.session.take().map(|session| SessionStamp {
                 id: session.id,
@@ -49,6 +53,7 @@ impl Conditions {
             }),
             expected_offset: call.expected_offset,
             idempotency,
+            schema_revision: if may_repeat { schema_revision } else { 0 },
         }
     }
 }
@@ -137,6 +142,7 @@ fn explain(
                 expected_sequence: last_sequence.saturating_add(1),
             }
         }
+        Rejection::StaleSchema => SchemaError::Changed.into(),
         Rejection::NotOwned => Error::SessionNotOwned,
         Rejection::KeyReused => Error::IdempotencyKeyReused,
         Rejection::OtherPartitionCount { partition_count } => {

@@ -86,6 +86,7 @@ pub(in crate::broker) struct Pending {
     pub(in crate::broker) session: Option<SessionStamp>,
     pub(in crate::broker) expected_offset: Option<i64>,
     pub(in crate::broker) idempotency: Option<IdempotencyStamp>,
+    pub(in crate::broker) schema_revision: u64,
     pub(in crate::broker) response: oneshot::Sender<Result<Placed, Failure>>,
     /// Its part of the in-flight budget, held until the response. A small batch that was joined is there twice
     /// until then: it may have to be forwarded.

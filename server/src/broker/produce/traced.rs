@@ -4,8 +4,11 @@
 use kelda_proto::{batch::header_of, v1::LogRecord};
 
 use super::pending::Origin;
-use crate::telemetry::{
-    LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT, trace_state::TRACESTATE,
+use crate::{
+    broker::Error,
+    telemetry::{
+        LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT, trace_state::TRACESTATE,
+    },
 };
 
 /// The contexts of the first records of a produce. Validation collects them, so a batch is decompressed only once.
@@ -63,13 +66,46 @@ impl Contexts {
     }
 }
 
+/// Ends the span of a produce that was not queued.
+pub(super) fn fail(span: Span, error: &Error) {
+    span.fail(&without_content(error));
+}
+
+/// The field and the cause of a violation may quote a record, which the readers of traces must not see.
+fn without_content(error: &Error) -> String {
+    match error {
+        Error::InvalidRecords(it) => format!("records that do not fit the schema: {}", it.count),
+        Error::InPart(cause) => without_content(cause),
+        other => other.to_string(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use kelda_proto::v1::Header;
+    use kelda_proto::v1::{Header, RecordViolation};
     use proptest::{collection::vec, prelude::*};
     use prost::Message as _;
 
     use super::*;
+    use crate::broker::InvalidRecords;
+
+    #[test]
+    fn a_span_does_not_quote_an_invalid_record() {
+        let violation = RecordViolation {
+            field: "secret".to_owned(),
+            cause: "secret".to_owned(),
+            ..Default::default()
+        };
+        let error = Error::InvalidRecords(Box::new(InvalidRecords {
+            topic: "orders".to_owned(),
+            version: 1,
+            count: 1,
+            listed: vec![violation],
+        }));
+        for error in [error.clone(), Error::InPart(Box::new(error))] {
+            assert!(!without_content(&error).contains("secret"));
+        }
+    }
 
     proptest! {
         #[test]

@@ -25,13 +25,14 @@ use crate::{
         directory::TopicHandle,
         schemas::checker::{Checker, Findings},
     },
+    machine::partition::PROBE_OFFSET,
     middleware::Client,
     telemetry::Trace,
     types::{PartitionNumber, lock::Locked as _},
 };
 
-/// The batches of a produce, and the records for which it must be refused.
-pub(super) type Judged = (Vec<PartitionBatch>, Option<Box<InvalidRecords>>);
+/// The batches of a produce, and why the schema refuses it.
+pub(super) type Judged = (Vec<PartitionBatch>, Option<Box<Error>>);
 
 impl Producer {
     /// As [`validate::partition_batches`], and checks each value against the schema.
@@ -78,21 +79,20 @@ impl Producer {
             )
             .await?;
             let refusal = checker.and_then(|it| self.judge(topic, it.found, now_ms));
-            Ok((batches, refusal))
+            Ok((batches, refusal.map(Box::new)))
         })
     }
 
-    /// Counts the findings, and returns them if the topic refuses invalid records.
-    fn judge(
-        &self,
-        topic: &TopicHandle,
-        found: Findings,
-        now_ms: i64,
-    ) -> Option<Box<InvalidRecords>> {
+    /// Counts the findings, and returns the refusal if the topic enforces its schema.
+    fn judge(&self, topic: &TopicHandle, found: Findings, now_ms: i64) -> Option<Error> {
         let (name, is_refused) = (&topic.topic.name, topic.topic.enforces_schema());
         let mut stats = topic.validation.locked();
         stats.checked_records += found.checked as i64;
-        stats.last_violation = Some(found.listed.first()?.clone());
+        let Some(first) = found.listed.first() else {
+            let limit_records = found.unchecked_from.filter(|_| is_refused)?;
+            return Some(Error::TooCostly { limit_records });
+        };
+        stats.last_violation = Some(first.clone());
         stats.last_violation_time_ms = now_ms;
         if is_refused {
             stats.refused_records += found.invalid as i64;
@@ -104,12 +104,12 @@ impl Producer {
             .topics()
             .add_invalid(name, is_refused, found.invalid as u64);
         is_refused.then(|| {
-            Box::new(InvalidRecords {
+            Error::InvalidRecords(Box::new(InvalidRecords {
                 topic: name.clone(),
                 version: topic.topic.schema_version(),
                 count: found.invalid,
                 listed: found.listed,
-            })
+            }))
         })
     }
 
@@ -120,10 +120,9 @@ impl Producer {
         topic: &'a TopicHandle,
         batches: Vec<PartitionBatch>,
         conditions: &'a Conditions,
-        invalid: Box<InvalidRecords>,
+        mut refusal: Box<Error>,
     ) -> BoxFuture<'a, Result<Vec<PendingBatch>, Error>> {
         Box::pin(async move {
-            let mut refusal = Error::InvalidRecords(invalid);
             if conditions.session.is_some() || conditions.idempotency.is_some() {
                 let stored = self.find_stored(topic, &batches, conditions).await?;
                 let answer = |it: &PartitionBatch| {
@@ -137,7 +136,7 @@ impl Producer {
                     return Ok(duplicates);
                 }
                 if !stored.is_empty() {
-                    refusal = Error::InPart(Box::new(refusal));
+                    refusal = Box::new(Error::InPart(refusal));
                 }
             }
             self.lookup.catch_up_soon().await?;
@@ -148,13 +147,13 @@ impl Producer {
             if revision != Some(topic.topic.schema_revision()) {
                 return Err(SchemaError::Changed.into());
             }
-            Err(refusal)
+            Err(*refusal)
         })
     }
 
     /// Finds the batches that an earlier attempt has stored. Each partition gets a probe: an empty record with the same session or
     /// key, and an expected offset that no log reaches. It queues behind an attempt that is still on its way, and is never
-    /// appended, but a partition recognises a repeat before it compares offsets.
+    /// appended, but a partition recognises a repeat before it compares offsets. It also fences an attempt that comes later.
     async fn find_stored(
         &self,
         topic: &TopicHandle,
@@ -178,7 +177,8 @@ impl Producer {
         let conditions = Conditions {
             session: conditions.session.clone(),
             idempotency: conditions.idempotency,
-            expected_offset: Some(i64::MAX),
+            expected_offset: Some(PROBE_OFFSET),
+            schema_revision: conditions.schema_revision,
         };
         let queued =
             self.queue_unknown(topic, probes, &conditions, Origin::Client, Trace::default());

@@ -37,6 +37,8 @@ pub(in crate::broker) struct Findings {
     pub(in crate::broker) invalid: usize,
     /// The first invalid ones.
     pub(in crate::broker) listed: Vec<RecordViolation>,
+    /// Index of the record at which the request ran out of fuel. It and the later ones are neither valid nor invalid.
+    pub(in crate::broker) unchecked_from: Option<usize>,
 }
 
 impl Checker {
@@ -77,10 +79,15 @@ impl Checker {
 impl Pass<'_> {
     /// Checks the value of the next record.
     pub(in crate::broker) fn check(&mut self, value: Option<&[u8]>) {
-        if let Some(value) = value {
-            self.found.checked += 1;
-            if let Err(found) = self.batch.check(value) {
-                self.note(&found.field, &found.rule, &found.message);
+        if let Some(value) = value
+            && self.found.unchecked_from.is_none()
+        {
+            match self.batch.check(value) {
+                Ok(()) => self.found.checked += 1,
+                Err(_) if self.batch.is_exhausted() => {
+                    self.found.unchecked_from = Some(self.index as usize);
+                }
+                Err(found) => self.note(&found.field, &found.rule, &found.message),
             }
         }
         self.index += 1;
@@ -99,7 +106,6 @@ impl Pass<'_> {
                     Ok(encoded) => *value = encoded.into(),
                     Err(error) => {
                         self.note(&error.field, "json", &error.message);
-                        self.found.checked += 1;
                         self.index += 1;
                         continue;
                     }
@@ -119,6 +125,7 @@ impl Pass<'_> {
     }
 
     fn note(&mut self, field: &str, rule: &str, cause: &str) {
+        self.found.checked += 1;
         self.found.invalid += 1;
         if self.found.listed.len() < INVALID_RECORDS_MAX {
             self.found.listed.push(RecordViolation {

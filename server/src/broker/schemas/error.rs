@@ -23,7 +23,7 @@ pub enum SchemaError {
     /// Version 0 is the newest.
     #[error("topic {topic} has no {}", missing(*.version))]
     NotFound { topic: String, version: i32 },
-    #[error("the topic's schema changed during the call, which had no effect: try again")]
+    #[error("the topic's schema changed during the call: try again")]
     Changed,
     #[error("{}", full(*.limit))]
     LimitReached { limit: usize },

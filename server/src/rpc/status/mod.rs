@@ -123,7 +123,7 @@ fn reply(error: &Error) -> Reply {
         } => say(ErrorReason::BatchTooLarge)
             .with("size_bytes", size_bytes)
             .with("limit_bytes", limit_bytes),
-        Error::TooManyRecords { limit_records } => {
+        Error::TooManyRecords { limit_records } | Error::TooCostly { limit_records } => {
             say(ErrorReason::TooManyRecords).with("limit_records", limit_records)
         }
         Error::WindowTooLarge {

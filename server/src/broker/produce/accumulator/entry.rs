@@ -126,6 +126,7 @@ impl Open {
                 append_time_ms: None,
                 idempotency: first.idempotency,
                 idempotency_keys_max: first.idempotency.and(keys_max),
+                schema_revision: first.schema_revision,
             },
             parts: Vec::new(),
             bytes: 0,

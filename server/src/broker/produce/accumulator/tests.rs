@@ -76,6 +76,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         session: None,
         expected_offset: None,
         idempotency: None,
+        schema_revision: 0,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + TIMEOUT,

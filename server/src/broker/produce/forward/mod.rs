@@ -194,7 +194,9 @@ impl Forwarder {
         let owner = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.owner));
         let owners = (0..).zip(batches.iter()).filter_map(owner);
         let stamp = |(at, it): (u64, &Pending)| Some((at, it.idempotency?));
+        let revisions = (0..).zip(batches.iter().map(|it| it.schema_revision));
         let request = ForwardRequest {
+            schema_revisions: revisions.filter(|(_, it)| *it != 0).collect(),
             idempotency: (0..).zip(batches.iter()).filter_map(stamp).collect(),
             session_owners: owners.filter(|(_, owner)| *owner != 0).collect(),
             traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
@@ -369,6 +371,9 @@ fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -
         Some(Outcome::OtherPartitionCount(partition_count)) => {
             let rejection = Rejection::OtherPartitionCount { partition_count };
             Verdict::Done(Err(Failure::Rejected(rejection)))
+        }
+        Some(Outcome::StaleSchema(_)) => {
+            Verdict::Done(Err(Failure::Rejected(Rejection::StaleSchema)))
         }
         Some(Outcome::Error(error)) => {
             // What is missing may be in front of it.

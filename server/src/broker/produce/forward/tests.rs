@@ -34,6 +34,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         session,
         expected_offset: None,
         idempotency: None,
+        schema_revision: 0,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + Duration::from_secs(60),
@@ -103,6 +104,14 @@ fn reason_of(response: &mut ResponseReceiver) -> Option<ErrorReason> {
         },
         _ => None,
     }
+}
+
+#[test]
+fn a_batch_that_an_older_schema_has_passed_goes_back_to_its_client() {
+    let (again, mut responses) = settled(vec![stamp("a", 0)], vec![Outcome::StaleSchema(true)]);
+    assert!(again.is_empty());
+    let stale = Failure::Rejected(Rejection::StaleSchema);
+    assert_eq!(responses[0].try_recv(), Ok(Err(stale)));
 }
 
 #[test]
