@@ -162,6 +162,9 @@ func protocolError(detail string) *Error {
 }
 
 func ignoredError(feature string) *Error {
+	if feature == "schema" {
+		feature += "; the topic now exists without it"
+	}
 	return newError(codes.Unimplemented, "the broker is too old, and has ignored the %s: upgrade all nodes", feature)
 }
 

@@ -124,7 +124,8 @@ export function invalidRecord({ field, rule, cause }: Violation): KeldaError {
 }
 
 export function ignored(feature: "schema" | "filter"): KeldaError {
-  const message = `the broker is too old, and has ignored the ${feature}: upgrade all nodes`;
+  const left = feature === "schema" ? "; the topic now exists without it" : "";
+  const message = `the broker is too old, and has ignored the ${feature}${left}: upgrade all nodes`;
   return new KeldaError("UNIMPLEMENTED", message);
 }
 

@@ -93,7 +93,7 @@ def test_members_and_the_admin_notice_an_older_node(broker: Broker) -> None:
             client.member(lambda _: None, group="g", topics="t", filter="true")
         with pytest.raises(kelda.KeldaError, match="ignored the filter"):
             client.admin.update_group(UpdateGroupRequest(filter="true"))
-        with pytest.raises(kelda.KeldaError, match="ignored the schema"):
+        with pytest.raises(kelda.KeldaError, match="ignored the schema; the topic now exists"):
             client.admin.create_topic("t", schema=Topic)
 
 

@@ -155,11 +155,18 @@ pub enum Error {
         detail: String,
     },
     /// A node of an older release has carried the request out without a part of it.
-    #[error("the broker is too old, and has ignored the {feature}: upgrade all nodes")]
+    #[error("the broker is too old, and has ignored the {feature}{}: upgrade all nodes", left_behind(.feature))]
     Unsupported {
         /// `schema` or `filter`.
         feature: &'static str,
     },
+}
+
+fn left_behind(feature: &str) -> &'static str {
+    match feature {
+        "schema" => "; the topic now exists without it",
+        _ => "",
+    }
 }
 
 impl Error {

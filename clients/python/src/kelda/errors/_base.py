@@ -138,7 +138,8 @@ def require_type(value: object, kind: type | UnionType, name: str) -> None:
 
 def ignored_error(feature: str) -> KeldaError:
     """Returns the error for a part of a request that the answer does not confirm."""
-    error = KeldaError(f"the broker is too old, and has ignored the {feature}: upgrade all nodes")
+    left = "; the topic now exists without it" if feature == "schema" else ""
+    error = KeldaError(f"the broker is too old, and has ignored the {feature}{left}: upgrade all nodes")
     error.code = StatusCode.UNIMPLEMENTED
     return error
 

@@ -136,7 +136,8 @@ public final class KeldaException extends RuntimeException {
   }
 
   static KeldaException ignored(String feature) {
-    String message = "the broker is too old, and has ignored the " + feature;
+    String left = feature.equals("schema") ? "; the topic now exists without it" : "";
+    String message = "the broker is too old, and has ignored the " + feature + left;
     return new KeldaException(Status.Code.UNIMPLEMENTED, message + ": upgrade all nodes");
   }
 
