@@ -1,6 +1,6 @@
 //! The filter as a setting, and where it meets retention, cancelled records and retries.
 
-use kelda_proto::internal::v1::UnmatchedRecords;
+use kelda_proto::{internal::v1::UnmatchedRecords, v1::DeadLetterReason};
 
 use super::*;
 
