@@ -86,7 +86,7 @@ async fn a_node_that_may_lack_the_newest_schema_calls_no_filter_invalid() {
     let refusal = async |code: Code| {
         eventually("the filter is refused", async || {
             let fetched = fetch(&channel, 0, |it| {
-                it.filter = "value.status == Status.PAID".to_owned()
+                it.filter = "value.status == Status.PAID".to_owned();
             })
             .await;
             fetched.err().filter(|it| it.code() == code)

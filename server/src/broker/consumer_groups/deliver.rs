@@ -186,7 +186,7 @@ impl ConsumerGroupCaller {
         for (allowed, mut charge) in charges {
             match allowed {
                 Ok(()) => {
-                    charge.size_bytes = self.throttle.count_scan(&charge.topic, charge.size_bytes)
+                    charge.size_bytes = self.throttle.count_scan(&charge.topic, charge.size_bytes);
                 }
                 Err(exceeded) => refusal = Some(exceeded),
             }
