@@ -150,13 +150,13 @@ fn read_as(operand: &mut Typed, other: &Type) {
     match (&operand.node.operation, other) {
         _ if operand.ty != Type::Dyn => {}
         (Operation::Subject(Reader::Json), Type::String | Type::Raw) => {
-            operand.node.operation = Operation::Subject(Reader::Text)
+            operand.node.operation = Operation::Subject(Reader::Text);
         }
         (Operation::Subject(Reader::Json), Type::Bytes) => {
-            operand.node.operation = Operation::Subject(Reader::Raw)
+            operand.node.operation = Operation::Subject(Reader::Raw);
         }
         (Operation::Index, Type::Null) => {
-            operand.wrap(Operation::IfMissing(Value::Null), Type::Dyn)
+            operand.wrap(Operation::IfMissing(Value::Null), Type::Dyn);
         }
         (_, Type::Timestamp) => operand.wrap(Operation::Call(time::timestamp), Type::Timestamp),
         (_, Type::Duration) => operand.wrap(Operation::Call(time::duration), Type::Duration),
