@@ -8,16 +8,16 @@ use crate::fixtures::compile;
 const SOURCE: &str = "syntax = 'proto3'; import 'buf/validate/validate.proto';
     message M { M next = 1; bytes blob = 2 [(buf.validate.field).bytes.max_len = 2000000]; }";
 
-fn delimited(number: u32, payload: Vec<u8>) -> Vec<u8> {
+fn delimited(number: u32, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    prost::encoding::bytes::encode(number, &payload, &mut bytes);
+    prost::encoding::bytes::encode(number, &payload.to_vec(), &mut bytes);
     bytes
 }
 
 /// A valid message in parts. Joining them takes much fuel and little time.
 fn costly() -> v1::LogRecord {
-    let split = |inner, _| [delimited(1, inner), delimited(1, b"\x12\0".to_vec())].concat();
-    raw((0..3).fold(delimited(2, vec![0; 1_000_000]), split))
+    let split = |inner: Vec<u8>, _| [delimited(1, &inner), delimited(1, b"\x12\0")].concat();
+    raw((0..3).fold(delimited(2, &vec![0; 1_000_000]), split))
 }
 
 #[tokio::test]

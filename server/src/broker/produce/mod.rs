@@ -218,7 +218,7 @@ impl Producer {
         let trace = span.trace();
         let queued = match (refusal, idempotency) {
             (Some(refusal), _) => {
-                self.refuse_unless_stored(&topic, batches, &conditions, refusal)
+                self.refuse_unless_stored(&topic, batches, &conditions, *refusal)
                     .await
             }
             (None, Some(stamp)) => {

@@ -120,7 +120,7 @@ impl Producer {
         topic: &'a TopicHandle,
         batches: Vec<PartitionBatch>,
         conditions: &'a Conditions,
-        mut refusal: Box<Error>,
+        mut refusal: Error,
     ) -> BoxFuture<'a, Result<Vec<PendingBatch>, Error>> {
         Box::pin(async move {
             if conditions.session.is_some() || conditions.idempotency.is_some() {
@@ -136,7 +136,7 @@ impl Producer {
                     return Ok(duplicates);
                 }
                 if !stored.is_empty() {
-                    refusal = Box::new(Error::InPart(refusal));
+                    refusal = Error::InPart(Box::new(refusal));
                 }
             }
             self.lookup.catch_up_soon().await?;
@@ -147,7 +147,7 @@ impl Producer {
             if revision != Some(topic.topic.schema_revision()) {
                 return Err(SchemaError::Changed.into());
             }
-            Err(*refusal)
+            Err(refusal)
         })
     }
 
