@@ -18,11 +18,16 @@ pub fn volumes(directory: &Path) -> Vec<PathBuf> {
 /// The first volume that has these bytes, and all their places in it.
 pub fn find(directory: &Path, bytes: &[u8]) -> (PathBuf, Vec<usize>) {
     let found = volumes(directory).into_iter().find_map(|volume| {
-        let file = fs::read(&volume).expect("read");
-        let places = file.windows(bytes.len()).enumerate();
-        let places = places.filter(|(_, found)| found[0] == bytes[0] && *found == bytes);
-        let places: Vec<_> = places.map(|(place, _)| place).collect();
+        let places = places(&volume, bytes);
         (!places.is_empty()).then_some((volume, places))
     });
     found.expect("they are stored")
+}
+
+/// All places of these bytes in a file.
+pub fn places(file: &Path, bytes: &[u8]) -> Vec<usize> {
+    let file = fs::read(file).expect("read");
+    let places = file.windows(bytes.len()).enumerate();
+    let places = places.filter(|(_, found)| found[0] == bytes[0] && *found == bytes);
+    places.map(|(place, _)| place).collect()
 }

@@ -30,12 +30,16 @@ impl Node {
     pub fn make_unreadable(&mut self, group: u64) {
         let place = self.place(group);
         let volumes = files::volumes(self.directory());
-        let entries = volumes.iter().flat_map(|it| rows(it, "heads", &place));
+        // Another volume may have the same bytes from a replica that was replaced, and nobody reads those.
+        let entries = volumes.iter().flat_map(|volume| {
+            let rows = rows(volume, "heads", &place).into_iter();
+            rows.map(move |(_, entry)| (volume, entry))
+        });
         let entries: Vec<_> = entries.collect();
         // At the ends others may have rows in the same block.
-        let (_, entry) = &entries[entries.len() / 2];
+        let (volume, entry) = &entries[entries.len() / 2];
         // Also where it was before the database has moved it.
-        let (volume, places) = files::find(self.directory(), entry);
+        let places = files::places(volume, entry);
         let places: Vec<String> = places.iter().map(usize::to_string).collect();
         let library = calls::library(self.directory().parent().expect("it is of a cluster"));
         self.options.environment = vec![
