@@ -21,6 +21,7 @@ use support::{
         operator::{places, settled, transfer},
     },
     connect, files, pages, record,
+    rot::flip_payload,
     wait::{eventually, eventually_after},
 };
 
@@ -212,6 +213,40 @@ async fn a_leader_that_cannot_read_its_log_lets_others_lead_and_is_replaced() {
         let produced = ask::produce(cluster.addresses()[at], "y").await;
         produced.expect("the partition is led");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_replica_with_the_longest_log_brings_its_successor_up_to_date() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    settled(&cluster, 0, 3).await;
+    let (ids, first) = (cluster.ids().await, cluster[0].address());
+    let produce = async |value: &str| {
+        eventually("it is produced", async || {
+            ask::produce_once(first, value).await.ok()
+        })
+        .await
+    };
+    let marked = "<marked>.";
+    eventually("it is produced", async || {
+        ask::produce(first, marked).await.ok()
+    })
+    .await;
+    // A node that has led has the record.
+    lead(&cluster, ids[1]).await;
+    lead(&cluster, ids[0]).await;
+    cluster[1].terminate().await;
+    let end = produce("missed").await + 1;
+    cluster[2].terminate().await;
+    cluster[0].terminate().await;
+    flip_payload(cluster[0].directory(), "<marked>");
+    cluster[0].start();
+    cluster[1].start();
+    cluster[0].ready(3).await;
+
+    assert_eq!(produce("new").await, end);
+    let values = ask::all_values(first, 3).await;
+    assert_eq!(values[values.len() - 3..], [marked, "missed", "new"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

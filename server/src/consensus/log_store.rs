@@ -99,12 +99,10 @@ impl LogStore {
         self
     }
 
-    /// Whether replication has just got no entries after this one, because the next is damaged.
-    pub(super) fn take_withheld(&self, after: Option<LogId>) -> bool {
+    /// The id of the entry after this one, if replication has just got no entries because it is damaged.
+    pub(super) fn take_withheld(&self, after: Option<LogId>) -> Option<LogId> {
         let next = after.map_or(0, |id| id.index + 1);
-        self.stand_ins
-            .as_ref()
-            .is_some_and(|it| it.take_withheld(next))
+        self.stand_ins.as_ref()?.take_withheld(next)
     }
 
     fn see(&self, entry: &RaftEntry) {
@@ -181,6 +179,9 @@ impl LogStore {
             return Err(damage.into());
         };
         if !stand_ins.is_sole_voter().await? {
+            if matches!(recipient, Recipient::OtherReplica) && stand_ins.may_withhold(index) {
+                return stand_ins.withhold(index, last).await.map(|()| None);
+            }
             return Err(damage.into());
         }
         match recipient {

@@ -6,6 +6,9 @@
 //! A new replica does store it, and the original may then be deleted. So it gets lost batches only for bytes that fail their
 //! checksum. After any other damage it waits: a read error may pass, and without the entry's head it would give out other
 //! offsets than this replica has.
+//!
+//! A leader among several voters has no stand-ins. It stops, so that another replica leads. If it is elected again, it may be
+//! the only one that can be, and so it withholds the damaged entry instead.
 
 use std::{io, ops::Range, sync::Mutex, time::Duration};
 
@@ -19,7 +22,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::{
-    Membership, RaftEntry,
+    LogId, Membership, RaftEntry,
     encode::{self, AppliedState},
     home::Home,
     inbox::Inbox,
@@ -44,6 +47,7 @@ pub(super) struct StandIns {
     has_records: bool,
     /// The entries that were not applied at the start.
     unapplied: Range<u64>,
+    was_damaged_at_start: bool,
     state: Mutex<State>,
 }
 
@@ -56,7 +60,7 @@ struct State {
     /// Whether the unapplied entries were searched for memberships.
     is_scanned: bool,
     /// The entry that replication has just been refused.
-    withheld: Option<u64>,
+    withheld: Option<LogId>,
     next_reminder: Option<Instant>,
 }
 
@@ -70,6 +74,7 @@ impl StandIns {
     ) -> Self {
         let first = applied.applied.map_or(0, |id| id.index + 1);
         let stand_ins = Self {
+            was_damaged_at_start: store.damage().is_some(),
             store,
             inbox: home.inbox.clone(),
             node: home.peers.node(),
@@ -157,8 +162,8 @@ impl StandIns {
             }
         };
         if entry.is_none() {
+            self.withhold(index, last).await?;
             let (mut state, now) = (self.state.locked(), Instant::now());
-            state.withheld = Some(index);
             if state.next_reminder <= Some(now) {
                 state.next_reminder = Some(now + REMINDER_INTERVAL);
                 tracing::error!(raft_group = %self.store.id(), index, "a new replica waits for an entry that the only replica cannot read: mend the disk, trim the damaged records, or run kelda storage salvage");
@@ -167,13 +172,20 @@ impl StandIns {
         Ok(entry)
     }
 
-    /// Whether replication has just been refused this entry.
-    pub(super) fn take_withheld(&self, index: u64) -> bool {
-        self.state
-            .locked()
-            .withheld
-            .take_if(|it| *it == index)
-            .is_some()
+    /// Whether a leader among several voters goes on without this entry. It must be committed, or it could block all later ones.
+    pub(super) fn may_withhold(&self, index: u64) -> bool {
+        self.was_damaged_at_start && index < self.unapplied.start
+    }
+
+    pub(super) async fn withhold(&self, index: u64, last: EntryId) -> io::Result<()> {
+        let (blank, _) = self.blank(index, last).await?;
+        self.state.locked().withheld = Some(encode::log_id(blank.id)?);
+        Ok(())
+    }
+
+    /// The id of this entry, if replication has just been refused it.
+    pub(super) fn take_withheld(&self, index: u64) -> Option<LogId> {
+        self.state.locked().withheld.take_if(|it| it.index == index)
     }
 
     /// The entry with its sound parts, and lost batches of the same lengths for those that fail their checksum again.
@@ -276,6 +288,7 @@ mod tests {
             node: NodeId(1),
             has_records: true,
             unapplied: 3..4,
+            was_damaged_at_start: false,
             state: Mutex::default(),
         };
         let last = EntryId {

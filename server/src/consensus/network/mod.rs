@@ -189,38 +189,8 @@ impl Way {
             Err(error) => Err(unreachable(&error)),
         }
     }
-}
 
-fn unreachable(error: &PeerError) -> RpcError {
-    RPCError::Unreachable(Unreachable::new(error))
-}
-
-fn malformed(error: wire::Malformed) -> RpcError {
-    RPCError::Unreachable(Unreachable::new(&error))
-}
-
-fn lane_of(append: &Append) -> Lane {
-    let Some(last) = append.entries.last() else {
-        return Lane::Control;
-    };
-    let commit = append.leader_commit.map_or(0, |id| id.index);
-    if commit > last.log_id.index.saturating_add(FAR_BEHIND) {
-        Lane::Bulk
-    } else {
-        Lane::Append
-    }
-}
-
-impl Link for Way {
-    fn send(&self, append: &Append) -> BoxFuture<'_, Answer> {
-        if append.entries.is_empty() && self.log.take_withheld(append.prev_log_id) {
-            // It has to fail: openraft purges nothing while a replication is under way.
-            let error = unreachable(&PeerError::Unreachable {
-                node: self.to,
-                detail: "its next entry is damaged".to_owned(),
-            });
-            return sleep(WITHHELD_PAUSE).map(|()| Err(error)).boxed();
-        }
+    fn send_append(&self, append: &Append) -> BoxFuture<'_, Answer> {
         let lane = lane_of(append);
         let timeout = match lane {
             Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
@@ -250,6 +220,61 @@ impl Link for Way {
             Ok(answer)
         });
         answer.boxed()
+    }
+
+    /// Asks whether the follower has an entry that cannot be sent. openraft also sends old entries, to find where two logs part.
+    fn probe(&self, append: &Append, withheld: LogId) -> BoxFuture<'_, Answer> {
+        let answer = self.send_append(&Append {
+            prev_log_id: Some(withheld),
+            ..append.clone()
+        });
+        Box::pin(async move {
+            match answer.await? {
+                AppendEntriesResponse::Success => {
+                    Ok(AppendEntriesResponse::PartialSuccess(Some(withheld)))
+                }
+                higher @ AppendEntriesResponse::HigherVote(_) => Ok(higher),
+                AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
+                    sleep(WITHHELD_PAUSE).await;
+                    // It has to fail: openraft purges nothing while a replication is under way.
+                    Err(unreachable(&PeerError::Unreachable {
+                        node: self.to,
+                        detail: "its next entry is damaged".to_owned(),
+                    }))
+                }
+            }
+        })
+    }
+}
+
+fn unreachable(error: &PeerError) -> RpcError {
+    RPCError::Unreachable(Unreachable::new(error))
+}
+
+fn malformed(error: wire::Malformed) -> RpcError {
+    RPCError::Unreachable(Unreachable::new(&error))
+}
+
+fn lane_of(append: &Append) -> Lane {
+    let Some(last) = append.entries.last() else {
+        return Lane::Control;
+    };
+    let commit = append.leader_commit.map_or(0, |id| id.index);
+    if commit > last.log_id.index.saturating_add(FAR_BEHIND) {
+        Lane::Bulk
+    } else {
+        Lane::Append
+    }
+}
+
+impl Link for Way {
+    fn send(&self, append: &Append) -> BoxFuture<'_, Answer> {
+        if append.entries.is_empty()
+            && let Some(withheld) = self.log.take_withheld(append.prev_log_id)
+        {
+            return self.probe(append, withheld);
+        }
+        self.send_append(append)
     }
 
     fn has_more(&self, sent: Option<LogId>) -> impl Future<Output = ()> + Send {
