@@ -140,7 +140,9 @@ impl Manifest {
         // The bytes are as they were written, so a field that does not fit is one of a later version.
         let manifest: Self = serde_json::from_str(envelope.backup.get()).map_err(|_| too_new())?;
         let is_valid = |it: &Topic| it.is_valid() && manifest.schema_versions(it).is_some();
-        if envelope.format == 0 || manifest.id != id || !manifest.topics.iter().all(is_valid) {
+        // The checksum does not cover the format.
+        let fits = envelope.format == manifest.format() && manifest.id == id;
+        if !fits || !manifest.topics.iter().all(is_valid) {
             return Err(Damage::Malformed.of(&object));
         }
         Ok(manifest)
