@@ -18,11 +18,7 @@ use protox::{
     prost_reflect::DescriptorPool,
 };
 
-use super::{
-    Descriptors, overridden, ranges, read,
-    roots::{Roots, is_plain},
-    text::Text,
-};
+use super::{Descriptors, overridden, ranges, read, roots::Roots, text::Text};
 use crate::failure::Failure;
 
 pub(super) const FILE_BYTES_MAX: usize = 2 << 20;
@@ -82,7 +78,8 @@ pub(in crate::commands::schema) fn compile<'a>(
         Ok(Descriptors {
             path,
             set: compiler.pool.encode_to_vec(),
-            imported: compiler.imported,
+            file: file.canonicalize().ok(),
+            imported: Vec::from_iter(compiler.imported.iter().flat_map(|it| it.canonicalize())),
         })
     };
     thread::scope(|scope| {
@@ -171,11 +168,6 @@ impl Compiler {
     }
 
     fn check_import(&self, name: &str) -> Result<(), String> {
-        if !is_plain(name) {
-            return Err(
-                "must be a path below an import root, with / and without . or ..".to_owned(),
-            );
-        }
         if let Some(first) = self.importing.iter().position(|it| it == name) {
             let cycle = self.importing[first..].join(" -> ");
             return Err(format!("makes a cycle: {cycle} -> {name}"));
@@ -231,6 +223,14 @@ impl<'a> Parsed<'a> {
 fn explain(error: &impl Diagnostic) -> String {
     let cause = error.source().map(ToString::to_string);
     let help = error.help().map(|it| it.to_string());
+    // The parser calls this mistake an invalid group name.
+    if help
+        .as_ref()
+        .is_some_and(|it| it.starts_with("imports may not"))
+    {
+        return "an import must be a path below an import root, with / and without . or .."
+            .to_owned();
+    }
     let parts = [Some(error.to_string()), cause, help].into_iter().flatten();
     // They quote the file.
     Vec::from_iter(parts.map(|it| format!("{it:.500}"))).join(": ")

@@ -50,7 +50,9 @@ pub(crate) struct Source {
 pub(super) struct Descriptors<'a> {
     path: &'a Path,
     set: Vec<u8>,
-    /// Where the imports of a `.proto` file were found.
+    /// Canonical path of a `.proto` file.
+    file: Option<PathBuf>,
+    /// Canonical paths of its imports, without the built-in ones.
     imported: Vec<PathBuf>,
 }
 
@@ -96,6 +98,7 @@ impl<'a> Descriptors<'a> {
                 return Ok(Self {
                     path,
                     set,
+                    file: None,
                     imported: Vec::new(),
                 });
             }
@@ -121,11 +124,9 @@ impl<'a> Descriptors<'a> {
         includes: &[PathBuf],
     ) -> Result<(), Failure> {
         let roots = Vec::from_iter(includes.iter().flat_map(|it| it.canonicalize()));
-        let shared = self.imported.iter().filter(|it| new.imported.contains(it));
-        // A built-in file is not on the disk.
-        let mut shared = shared.flat_map(|it| it.canonicalize());
+        let mut shared = self.imported.iter().filter(|it| new.imported.contains(it));
         match shared.find(|file| !roots.iter().any(|it| file.starts_with(it))) {
-            Some(file) if self.path != new.path => Err(self.error(&format!(
+            Some(file) if self.file != new.file => Err(self.error(&format!(
                 "both versions import {}, so its changes would go unnoticed: check out all earlier files, or name the root of shared ones with --against-include",
                 file.display()
             ))),

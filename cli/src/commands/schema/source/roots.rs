@@ -54,11 +54,6 @@ impl Roots {
     }
 }
 
-/// Whether protoc and buf take this name of an import. Otherwise one file could have several names.
-pub(super) fn is_plain(name: &str) -> bool {
-    !name.contains('\\') && name.split('/').all(|it| !matches!(it, "" | "." | ".."))
-}
-
 /// The modules that buf's configuration in this directory has, if there is one.
 fn buf_modules(directory: &Path) -> Vec<PathBuf> {
     let files = ["buf.work.yaml", "buf.yaml"].map(|it| directory.join(it));
