@@ -1,9 +1,13 @@
 //! Work of more than about a millisecond: the threads that serve connections have others to serve meanwhile.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use kelda_proto::limits::DECOMPRESSED_BYTES_MAX;
-use tokio::sync::Semaphore;
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::Semaphore,
+    task::JoinError,
+};
 
 use super::Error;
 use crate::middleware::{Client, TURNS_MAX};
@@ -14,6 +18,18 @@ const DECOMPRESSED_AT_ONCE: usize = 5;
 
 /// Most slices of filtered reads at a time. Each may decompress a whole batch.
 const SCANS_AT_ONCE_MAX: usize = 4;
+
+/// A scan then gets about a sixth of a core that another thread keeps busy.
+const SCAN_NICENESS: i32 = 7;
+
+/// Only its blocking pool is used, which has no threads while nobody scans. It is static, since a task must not drop a runtime.
+static SCAN_POOL: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_current_thread()
+        .thread_name("kelda-rpc-scan")
+        .on_thread_start(lower_priority)
+        .build()
+        .expect("a runtime without drivers needs nothing from the system")
+});
 
 // However much one client has to decompress, permits remain for others.
 const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
@@ -26,21 +42,38 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Error::Internal {
+    done.map_err(|error| ended_early(&error))
+}
+
+fn ended_early(error: &JoinError) -> Error {
+    Error::Internal {
         detail: format!("the work ended early: {error}"),
-    })
+    }
+}
+
+/// A request passes several threads, and each of them could otherwise wait behind a scan.
+fn lower_priority() {
+    // On other systems, it would apply to the whole process.
+    if cfg!(target_os = "linux")
+        && let Err(error) = rustix::process::nice(SCAN_NICENESS)
+    {
+        tracing::debug!(%error, "scans keep the usual priority");
+    }
 }
 
 /// Limits how many batches a node decompresses at a time. Clones share the limit.
 #[derive(Clone)]
 pub(super) struct Decompression {
     permits: Arc<Semaphore>,
+    /// Instead of the caller's blocking pool.
+    pool: Option<&'static Runtime>,
 }
 
 impl Default for Decompression {
     fn default() -> Self {
         Self {
             permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
+            pool: None,
         }
     }
 }
@@ -51,6 +84,7 @@ impl Decompression {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
+            pool: Some(&SCAN_POOL),
         }
     }
 
@@ -68,7 +102,13 @@ impl Decompression {
             let _taken = (turn, permit);
             work()
         };
-        run_blocking(work).await
+        match self.pool {
+            Some(pool) => pool
+                .spawn_blocking(work)
+                .await
+                .map_err(|it| ended_early(&it)),
+            None => run_blocking(work).await,
+        }
     }
 }
 
@@ -111,6 +151,17 @@ mod tests {
             let now = now.expect("the work ends");
             assert!(now <= DECOMPRESSED_AT_ONCE, "{now} at a time");
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_scans_have_a_lower_priority() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let (usual, client) = (niceness(), Client::default());
+        let scan = Decompression::for_scans().run(&client, niceness).await;
+        assert_eq!(scan.unwrap(), (usual + SCAN_NICENESS).min(19));
+        let other = Decompression::default().run(&client, niceness).await;
+        assert_eq!((other.unwrap(), niceness()), (usual, usual));
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! Applies a filter on the node that has the log, so that only matches cross the network.
 //!
-//! A scan is made of *slices*. Each takes a turn on the blocking pool, for one page or a bounded amount of fuel. Records are judged
+//! A scan is made of *slices*. Each takes a turn on a thread for scans, for one page or a bounded amount of fuel. Records are judged
 //! in their encoded form, and only those that are returned are copied.
 
 use std::{
