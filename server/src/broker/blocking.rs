@@ -65,15 +65,14 @@ fn lower_priority() {
 #[derive(Clone)]
 pub(super) struct Decompression {
     permits: Arc<Semaphore>,
-    /// Instead of the caller's blocking pool.
-    pool: Option<&'static Runtime>,
+    is_for_scans: bool,
 }
 
 impl Default for Decompression {
     fn default() -> Self {
         Self {
             permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
-            pool: None,
+            is_for_scans: false,
         }
     }
 }
@@ -84,7 +83,7 @@ impl Decompression {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
-            pool: Some(&SCAN_POOL),
+            is_for_scans: true,
         }
     }
 
@@ -94,7 +93,11 @@ impl Decompression {
         client: &Client,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let turn = client.turn().await;
+        let turn = if self.is_for_scans {
+            client.scan_turn().await
+        } else {
+            client.turn().await
+        };
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::NotReady)?;
         let work = move || {
@@ -102,13 +105,11 @@ impl Decompression {
             let _taken = (turn, permit);
             work()
         };
-        match self.pool {
-            Some(pool) => pool
-                .spawn_blocking(work)
-                .await
-                .map_err(|it| ended_early(&it)),
-            None => run_blocking(work).await,
+        if !self.is_for_scans {
+            return run_blocking(work).await;
         }
+        let done = SCAN_POOL.spawn_blocking(work).await;
+        done.map_err(|error| ended_early(&error))
     }
 }
 
@@ -162,6 +163,24 @@ mod tests {
         assert_eq!(scan.unwrap(), (usual + SCAN_NICENESS).min(19));
         let other = Decompression::default().run(&client, niceness).await;
         assert_eq!((other.unwrap(), niceness()), (usual, usual));
+    }
+
+    #[tokio::test]
+    async fn the_scans_of_a_client_do_not_hold_up_its_other_work() {
+        let (scans, others) = (Decompression::for_scans(), Decompression::default());
+        let client = Client::default();
+        let (_kept, gates): (Vec<_>, Vec<_>) =
+            (0..TURNS_MAX).map(|_| oneshot::channel::<()>()).unzip();
+        let endless = gates
+            .into_iter()
+            .map(|gate| scans.run(&client, move || gate.blocking_recv()));
+        tokio::select! {
+            biased;
+            _ = join_all(endless) => panic!("its scans go on"),
+            done = timeout(TIMEOUT, others.run(&client, || ())) => {
+                done.expect("it has a turn").expect("the work ends");
+            }
+        }
     }
 
     #[tokio::test]

@@ -61,6 +61,7 @@ const KINDS: usize = Kind::Answered as usize + 1;
 pub struct Held {
     amounts: [AtomicUsize; KINDS],
     turns: Arc<Semaphore>,
+    scan_turns: Arc<Semaphore>,
 }
 
 impl Default for Held {
@@ -68,6 +69,7 @@ impl Default for Held {
         Self {
             amounts: Default::default(),
             turns: Arc::new(Semaphore::new(TURNS_MAX)),
+            scan_turns: Arc::new(Semaphore::new(TURNS_MAX)),
         }
     }
 }
@@ -76,11 +78,11 @@ impl Held {
     fn of(&self, kind: Kind) -> &AtomicUsize {
         &self.amounts[kind as usize]
     }
+}
 
-    async fn turn(&self) -> OwnedSemaphorePermit {
-        let turn = Arc::clone(&self.turns).acquire_owned().await;
-        turn.expect("nobody closes it")
-    }
+async fn acquire(turns: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    let turn = Arc::clone(turns).acquire_owned().await;
+    turn.expect("nobody closes it")
 }
 
 /// A turn of a connection and of its address; given back when it is dropped.
@@ -140,8 +142,16 @@ impl Client {
     /// Waits for a turn.
     pub async fn turn(&self) -> Turn {
         Turn {
-            _connection: self.connection.turn().await,
-            _address: self.address.turn().await,
+            _connection: acquire(&self.connection.turns).await,
+            _address: acquire(&self.address.turns).await,
+        }
+    }
+
+    /// Waits for a turn to apply a filter. Scans have a low priority, so other work must not wait for their turns.
+    pub async fn scan_turn(&self) -> Turn {
+        Turn {
+            _connection: acquire(&self.connection.scan_turns).await,
+            _address: acquire(&self.address.scan_turns).await,
         }
     }
 
