@@ -13,7 +13,7 @@ use crate::catalog::Topic;
 
 /// Fewer bytes are not worth waking a caller.
 const CHARGE_BYTES_MIN: u64 = 1 << 20;
-/// The rest keeps the scan paused while a charge is away.
+/// A charge does not count as unpaid while it is away, so each caller may let the scan go so much further.
 const CHARGE_BYTES_MAX: u64 = 4 << 20;
 /// With so many unpaid bytes, the scan of a topic pauses.
 const UNPAID_BYTES_MAX: u64 = 8 << 20;
