@@ -348,6 +348,8 @@ SCHEMAS = (
         "Records of 200 bytes and ten fields, in packed batches of about 64 KiB. The five rules are a UUID, an email "
         "address, a length and two bounds. The filter compares one field and matches 1 % of the records. The rate of "
         "one core counts all of the broker's CPU time. The other client has one record in flight.",
+        "the runs of an untyped topic differ by ten times the goal's margin. Such a topic pays a few branches for "
+        "each batch, and the profiles of both builds are alike (`perf`).",
         grids=(BY_COLON,),
         also="^scanned|^Python|^another",
     ),
