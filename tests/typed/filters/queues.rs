@@ -232,6 +232,43 @@ async fn a_redrive_stops_at_a_dead_letter_that_the_schema_refuses_and_names_it()
 }
 
 #[tokio::test]
+async fn a_redrive_splits_dead_letters_that_take_more_steps_than_one_request_has() {
+    let rule = |it| format!("optional bool f{it} = {it} [(buf.validate.field).bool.const = true];");
+    let source = format!(
+        "syntax = 'proto3'; import 'buf/validate/validate.proto';
+        message M {{ repeated M list = 1; string id = 2; {} }}",
+        String::from_iter((3..1003).map(rule))
+    );
+    let records = Vec::from_iter((0..100).map(|it| {
+        let mut value = b"\x0a\0".repeat(800);
+        // Each byte gives a value more steps.
+        prost::encoding::string::encode(2, &format!("{it:6000}"), &mut value);
+        fixtures::raw(value)
+    }));
+    let (node, group) = start(1, 0).await;
+    produce(&node.channel, TOPIC, 0, records.clone()).await;
+    update_schema(&node.channel, TOPIC, fixtures::compile(&source, "M"))
+        .await
+        .unwrap();
+    let at_once = fixtures::produce(&node.channel, fixtures::request(TOPIC, records)).await;
+    assert_reason(&at_once.unwrap_err(), ErrorReason::TooManyRecords);
+
+    group.create(GroupMode::Queue, patient()).await;
+    group
+        .settle(&group.take(100).await, SettleAction::Reject)
+        .await;
+    group.dead_letters(100).await;
+    let redrive = v1::RedriveDeadLettersRequest {
+        group: GROUP.to_owned(),
+        ..Default::default()
+    };
+    group.service().redrive_dead_letters(redrive).await.unwrap();
+    let values = node.values(TOPIC, 0, 0).await;
+    assert_eq!(values.len(), 200);
+    assert_eq!(values[..100], values[100..]);
+}
+
+#[tokio::test]
 async fn a_topic_that_keeps_records_until_they_are_settled_deletes_unmatched_ones() {
     for mode in [GroupMode::Log, GroupMode::Queue] {
         let (node, _) = with_retention(v1::TopicConfig {
