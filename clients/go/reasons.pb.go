@@ -13,7 +13,7 @@ const (
 	ErrRecordTooLarge Reason = "RECORD_TOO_LARGE"
 	// A batch or a request is larger than the limit.
 	ErrBatchTooLarge Reason = "BATCH_TOO_LARGE"
-	// A batch has more records than the limit.
+	// A batch has more records than the limit, or than one request may validate.
 	ErrTooManyRecords Reason = "TOO_MANY_RECORDS"
 	// A batch decompresses to more than the limit.
 	ErrDecompressedTooLarge Reason = "DECOMPRESSED_TOO_LARGE"

@@ -45,7 +45,7 @@ const (
 	ErrorReason_ERROR_REASON_RECORD_TOO_LARGE ErrorReason = 3
 	// A batch or a request is larger than the limit.
 	ErrorReason_ERROR_REASON_BATCH_TOO_LARGE ErrorReason = 4
-	// A batch has more records than the limit.
+	// A batch has more records than the limit, or than one request may validate.
 	ErrorReason_ERROR_REASON_TOO_MANY_RECORDS ErrorReason = 5
 	// A batch decompresses to more than the limit.
 	ErrorReason_ERROR_REASON_DECOMPRESSED_TOO_LARGE ErrorReason = 6

@@ -150,7 +150,7 @@ class BatchTooLargeError(KeldaError):
 class TooManyRecordsError(KeldaError):
     """TOO_MANY_RECORDS.
 
-    A batch has more records than the limit.
+    A batch has more records than the limit, or than one request may validate.
 
     Advice: send fewer at once.
 

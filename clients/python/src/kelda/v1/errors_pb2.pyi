@@ -40,7 +40,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_BATCH_TOO_LARGE: _ErrorReason.ValueType  # 4
     """A batch or a request is larger than the limit."""
     ERROR_REASON_TOO_MANY_RECORDS: _ErrorReason.ValueType  # 5
-    """A batch has more records than the limit."""
+    """A batch has more records than the limit, or than one request may validate."""
     ERROR_REASON_DECOMPRESSED_TOO_LARGE: _ErrorReason.ValueType  # 6
     """A batch decompresses to more than the limit."""
     ERROR_REASON_WINDOW_TOO_LARGE: _ErrorReason.ValueType  # 7

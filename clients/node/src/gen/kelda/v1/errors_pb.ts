@@ -108,7 +108,7 @@ export enum ErrorReason {
   BATCH_TOO_LARGE = 4,
 
   /**
-   * A batch has more records than the limit.
+   * A batch has more records than the limit, or than one request may validate.
    *
    * @generated from enum value: ERROR_REASON_TOO_MANY_RECORDS = 5;
    */
