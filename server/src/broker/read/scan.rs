@@ -241,3 +241,32 @@ impl Scanning {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{PartitionNumber, TopicId};
+
+    #[test]
+    fn the_causes_of_failures_count_in_the_size_of_a_scan() {
+        let mut scanning = Scanning {
+            filter: Filter::compile("true", None).unwrap(),
+            id: PartitionId {
+                topic: TopicId(1),
+                number: PartitionNumber(0),
+            },
+            scan: Scan {
+                records_max: RECORDS_MAX,
+                bytes_max: 2 * (RECORD_EXTRA_BYTES + 200),
+                passes_failures: true,
+                ..Scan::default()
+            },
+            found: Scanned::default(),
+            bytes: 0,
+            is_over: false,
+        };
+        let empty = ScannedRecord::default();
+        let fits = [200, 200, 1].map(|it| scanning.add((&empty).into(), "x".repeat(it)));
+        assert_eq!(fits, [true, true, false]);
+    }
+}
