@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ struct Gate {
     file: &'static str,
     passage: Arc<Mutex<()>>,
     reached: Notify,
+    syncs: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -70,6 +72,7 @@ impl StorageBackend for Gated<File> {
 
     fn sync_data(&self) -> io::Result<()> {
         if std::thread::current().name() == Some("kelda-checkpoint") {
+            self.1.syncs.fetch_add(1, Ordering::Relaxed);
             self.1.reached.notify_one();
             drop(self.1.passage.blocking_lock());
         }
@@ -91,8 +94,7 @@ async fn make_checkpoint_due(storage: &Storage) {
     storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
 }
 
-/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
-async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
+fn open_gated(file: &'static str, volume_bytes: u64) -> (Disk, Storage, Arc<Gate>) {
     let (disk, gate) = (
         Disk::default(),
         Arc::new(Gate {
@@ -100,9 +102,8 @@ async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGua
             ..Gate::default()
         }),
     );
-    let stuck = gate.passage.clone().lock_owned().await;
     let config = Config {
-        volume_bytes: VOLUME_BYTES,
+        volume_bytes,
         ..config(None)
     };
     let hooks = Hooks {
@@ -110,6 +111,13 @@ async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGua
         ..hooks()
     };
     let storage = Storage::open_on(Gated(disk.clone(), gate.clone()), config, hooks).unwrap();
+    (disk, storage, gate)
+}
+
+/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
+async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
+    let (disk, storage, gate) = open_gated(file, VOLUME_BYTES);
+    let stuck = gate.passage.clone().lock_owned().await;
     let (group, before) = (storage.group(GROUP), small(0..BEFORE));
     append(&group, before.clone()).await.unwrap();
     group.apply(applied("a", rows(0, &before))).await.unwrap();
@@ -154,6 +162,47 @@ async fn the_commits_beside_a_checkpoint_survive_a_power_loss_at_any_later_write
         assert_starts_with(image, &small(0..ALL)).await;
         if !disk.failed() {
             assert!(call > 10, "only {call} writes");
+            break;
+        }
+    }
+}
+
+/// Appends each entry in a commit of its own, and then applies them all.
+async fn commit_each(storage: &Storage, written: &[Entry]) {
+    let group = storage.group(GROUP);
+    for entry in written {
+        append(&group, vec![entry.clone()]).await.unwrap();
+    }
+    group.apply(applied("a", rows(0, written))).await.unwrap();
+    storage.flush().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_a_checkpoint_of_small_commits_is_synced_incrementally() {
+    // Both fill half of the log once.
+    for (bytes, expected) in [(1000, 8..32), (3000, 1..4)] {
+        let (_disk, storage, gate) = open_gated(VOLUME, 32 << 20);
+        commit_each(&storage, &entries(1, 0..300, &[bytes])).await;
+        storage.reclaimed().await;
+        let syncs = gate.syncs.load(Ordering::Relaxed);
+        assert!(expected.contains(&syncs), "{bytes} bytes: {syncs} syncs");
+    }
+}
+
+#[tokio::test]
+async fn a_power_loss_between_incremental_syncs_loses_nothing() {
+    let written = entries(1, 0..300, &[1000]);
+    for call in (1..).step_by(7) {
+        let (disk, storage, gate) = open_gated(VOLUME, 32 << 20);
+        let stuck = gate.passage.lock().await;
+        commit_each(&storage, &written).await;
+        gate.reached.notified().await;
+        disk.plan(Fault::Power(call));
+        drop(stuck);
+        storage.reclaimed().await;
+        assert_starts_with(disk.after_power_loss(&mut Random::new(call)), &written).await;
+        if !disk.failed() {
+            assert!(call > 50, "only {call} writes");
             break;
         }
     }

@@ -11,6 +11,7 @@ use super::checkpoint::{log_rows, metadata_rows};
 use super::{Engine, Metadata, Open, Role};
 use crate::Error;
 use crate::backend::memtable::Memtable;
+use crate::backend::redb::sync_incrementally;
 use crate::backend::view::View;
 use crate::backend::wal::Change;
 use crate::backend::{Transaction, guarded};
@@ -45,6 +46,8 @@ struct Job {
     view: View,
     active: Option<Open>,
     metadata: Metadata,
+    /// It is smaller than its frames, so those were many small commits, and some more syncs cost little beside theirs.
+    is_small: bool,
 }
 
 enum Outcome {
@@ -79,7 +82,10 @@ fn spawn() -> Option<SyncSender<Request>> {
     let spawned = thread.spawn(move || {
         for request in requests {
             match request {
-                Request::Run(job, done) => _ = done.send(guarded(|| job.run())),
+                Request::Run(job, done) => {
+                    sync_incrementally(job.is_small);
+                    let _ = done.send(guarded(|| job.run()));
+                }
                 Request::Discard(memtable) => drop(memtable),
             }
         }
@@ -148,6 +154,7 @@ impl Engine {
             view: self.view.clone(),
             active: self.active.clone(),
             metadata: self.metadata.clone(),
+            is_small: self.pending.checkpoint_bytes() < self.wal.used_bytes(),
         });
         let worker = match may_spawn {
             true => self.checkpointer.start(job),

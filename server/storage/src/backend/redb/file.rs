@@ -18,7 +18,12 @@ use crate::Error;
 use crate::directory::File;
 use crate::reserve::Reserve;
 
+/// A sync of so many bytes takes about as long as that of a commit.
+const BYTES_PER_SYNC: usize = 32 << 10;
+
 thread_local! {
+    /// Bytes that this thread has written since its last sync, if it syncs incrementally.
+    static UNSYNCED: Cell<Option<usize>> = const { Cell::new(None) };
     /// Whether the transaction that this thread works on only reads.
     static READS: Cell<bool> = const { Cell::new(false) };
     static SYNC_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -27,6 +32,11 @@ thread_local! {
 /// Time that this thread has spent in fsync since it last asked.
 pub(crate) fn take_sync_time() -> Duration {
     SYNC_TIME.take()
+}
+
+/// Sets whether this thread syncs while it writes, so that the syncs of other threads never wait behind a long one.
+pub(in crate::backend) fn sync_incrementally(is_on: bool) {
+    UNSYNCED.set(is_on.then_some(0));
 }
 
 /// What unwinds.
@@ -120,11 +130,17 @@ impl StorageBackend for DatabaseFile {
         let began = Instant::now();
         let synced = self.0.file.sync_data();
         SYNC_TIME.set(SYNC_TIME.get() + began.elapsed());
+        UNSYNCED.set(UNSYNCED.get().and(Some(0)));
         self.written(synced)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let write = || self.0.file.write(offset, bytes);
-        self.written(self.0.reserve.write(bytes.len() as u64, write))
+        self.written(self.0.reserve.write(bytes.len() as u64, write))?;
+        UNSYNCED.set(UNSYNCED.get().map(|it| it + bytes.len()));
+        if UNSYNCED.get() >= Some(BYTES_PER_SYNC) {
+            self.sync_data()?;
+        }
+        Ok(())
     }
 }
