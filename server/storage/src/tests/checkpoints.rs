@@ -32,6 +32,13 @@ struct Gate {
     syncs: AtomicUsize,
 }
 
+impl Gate {
+    /// redb makes a few syncs by itself: for the commit, and when the file grows.
+    fn was_incremental(&self) -> bool {
+        self.syncs.load(Ordering::Relaxed) >= 8
+    }
+}
+
 #[derive(Debug)]
 struct Gated<T>(T, Arc<Gate>);
 
@@ -167,43 +174,64 @@ async fn the_commits_beside_a_checkpoint_survive_a_power_loss_at_any_later_write
     }
 }
 
-/// Appends each entry in a commit of its own, and then applies them all.
-async fn commit_each(storage: &Storage, written: &[Entry]) {
-    let group = storage.group(GROUP);
-    for entry in written {
-        append(&group, vec![entry.clone()]).await.unwrap();
-    }
-    group.apply(applied("a", rows(0, written))).await.unwrap();
-    storage.flush().await.unwrap();
+/// Appends each entry in a commit of its own. 300 of them begin one checkpoint, which is stuck until the guard is dropped.
+async fn stuck_after_each(written: &[Entry]) -> (Disk, Storage, Arc<Gate>, OwnedMutexGuard<()>) {
+    let (disk, storage, gate) = open_gated(VOLUME, 32 << 20);
+    let stuck = gate.passage.clone().lock_owned().await;
+    let commits = async {
+        let group = storage.group(GROUP);
+        for entry in written {
+            append(&group, vec![entry.clone()]).await.unwrap();
+        }
+        group.apply(applied("a", rows(0, written))).await.unwrap();
+        storage.flush().await.unwrap();
+        gate.reached.notified().await;
+    };
+    let commits = tokio::time::timeout(Duration::from_secs(60), commits);
+    commits.await.expect("they go on beside a checkpoint");
+    (disk, storage, gate, stuck)
 }
 
 #[tokio::test]
 async fn only_a_checkpoint_of_small_commits_is_synced_incrementally() {
-    // Both fill half of the log once.
-    for (bytes, expected) in [(1000, 8..32), (3000, 1..4)] {
-        let (_disk, storage, gate) = open_gated(VOLUME, 32 << 20);
-        commit_each(&storage, &entries(1, 0..300, &[bytes])).await;
+    for (bytes, expected) in [(1000, true), (3000, false)] {
+        let (_disk, storage, gate, stuck) = stuck_after_each(&entries(1, 0..300, &[bytes])).await;
+        drop(stuck);
         storage.reclaimed().await;
-        let syncs = gate.syncs.load(Ordering::Relaxed);
-        assert!(expected.contains(&syncs), "{bytes} bytes: {syncs} syncs");
+        assert_eq!(gate.was_incremental(), expected, "{bytes} bytes: {gate:?}");
     }
 }
 
 #[tokio::test]
-async fn a_power_loss_between_incremental_syncs_loses_nothing() {
-    let written = entries(1, 0..300, &[1000]);
-    for call in (1..).step_by(7) {
-        let (disk, storage, gate) = open_gated(VOLUME, 32 << 20);
-        let stuck = gate.passage.lock().await;
-        commit_each(&storage, &written).await;
-        gate.reached.notified().await;
-        disk.plan(Fault::Power(call));
+async fn a_checkpoint_that_the_writer_waits_for_makes_no_more_incremental_syncs() {
+    // Nothing shows that the writer has begun to wait, so a slow machine gets more time.
+    for wait in [50, 1000, 20_000].map(Duration::from_millis) {
+        let (_disk, storage, gate, stuck) = stuck_after_each(&entries(1, 0..300, &[1000])).await;
+        let mut deletion = std::pin::pin!(storage.delete_group(GROUP));
+        assert!(tokio::time::timeout(wait, &mut deletion).await.is_err());
         drop(stuck);
-        storage.reclaimed().await;
-        assert_starts_with(disk.after_power_loss(&mut Random::new(call)), &written).await;
-        if !disk.failed() {
-            assert!(call > 50, "only {call} writes");
-            break;
+        deletion.await.unwrap();
+        if !gate.was_incremental() {
+            return;
+        }
+    }
+    panic!("the checkpoint went on as before");
+}
+
+#[tokio::test]
+async fn a_fault_between_incremental_syncs_loses_nothing() {
+    let written = entries(1, 0..300, &[1000]);
+    for fault in [Fault::Power, Fault::Call] {
+        for call in (1..).step_by(7) {
+            let (disk, storage, gate, stuck) = stuck_after_each(&written).await;
+            disk.plan(fault(call));
+            drop(stuck);
+            storage.reclaimed().await;
+            assert_starts_with(disk.after_power_loss(&mut Random::new(call)), &written).await;
+            if !disk.failed() {
+                assert!(gate.was_incremental(), "{gate:?}");
+                break;
+            }
         }
     }
 }
