@@ -232,7 +232,7 @@ ERROR_REASON_RECORD_TOO_LARGE: ErrorReason.ValueType  # 3
 ERROR_REASON_BATCH_TOO_LARGE: ErrorReason.ValueType  # 4
 """A batch or a request is larger than the limit."""
 ERROR_REASON_TOO_MANY_RECORDS: ErrorReason.ValueType  # 5
-"""A batch has more records than the limit."""
+"""A batch has more records than the limit, or than one request may validate."""
 ERROR_REASON_DECOMPRESSED_TOO_LARGE: ErrorReason.ValueType  # 6
 """A batch decompresses to more than the limit."""
 ERROR_REASON_WINDOW_TOO_LARGE: ErrorReason.ValueType  # 7
