@@ -36,8 +36,8 @@ PEER_BOUNDS = {
     "3": "a delivery waits for two syncs in a row, of the record and of its lease ([ADR "
     "0049](adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % of the CPU time (`perf`). "
     "Fewer thread hops, and acks that share the next lease's commit, remove neither.",
-    "4": "a delivery waits for the commit that row 9 measures, with the same profile and tries. Checkpoints run beside "
-    "the commits, but share their disk.",
+    "4": "a checkpoint begins twice a second, and shares cores and disk with 2 % of the commits or more (`perf`). "
+    "Its incremental syncs take a third off the p99, and a lower priority for its thread gains little.",
     "5": "the CPU, of which the Go client takes as much as the node. After bitmap indexes and delivery without "
     "decoding, the node's largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
