@@ -1277,7 +1277,7 @@ var File_kelda_v1_produce_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ekelda/v1/produce_service.proto\x12\bkelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\"S\n" +
+	"\x1ekelda/v1/produce_service.proto\x12\bkelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\"S\n" +
 	"\x0fProducerSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
@@ -1457,7 +1457,6 @@ func file_kelda_v1_produce_service_proto_init() {
 	}
 	file_kelda_v1_limits_proto_init()
 	file_kelda_v1_record_proto_init()
-	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_produce_service_proto_msgTypes[1].OneofWrappers = []any{
 		(*ProduceRequest_RecordSet)(nil),
 		(*ProduceRequest_Batch)(nil),

@@ -628,6 +628,79 @@ func (x *ConsumedRecord) GetLastCause() RedeliveryCause {
 	return RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED
 }
 
+// The first fault of an invalid record. Each text has at most 256 bytes.
+type RecordViolation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Position of the record in its request or append, from 0.
+	RecordIndex int32 `protobuf:"varint,1,opt,name=record_index,json=recordIndex,proto3" json:"record_index,omitempty"`
+	// Path of the field in the value, such as "items[2].sku". Empty: the value as a whole.
+	Field string `protobuf:"bytes,2,opt,name=field,proto3" json:"field,omitempty"`
+	// Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded.
+	Rule string `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`
+	// The cause in words.
+	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordViolation) Reset() {
+	*x = RecordViolation{}
+	mi := &file_kelda_v1_record_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordViolation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordViolation) ProtoMessage() {}
+
+func (x *RecordViolation) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_record_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordViolation.ProtoReflect.Descriptor instead.
+func (*RecordViolation) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_record_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RecordViolation) GetRecordIndex() int32 {
+	if x != nil {
+		return x.RecordIndex
+	}
+	return 0
+}
+
+func (x *RecordViolation) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *RecordViolation) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *RecordViolation) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 var File_kelda_v1_record_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_record_proto_rawDesc = "" +
@@ -665,7 +738,12 @@ const file_kelda_v1_record_proto_rawDesc = "" +
 	"\x06record\x18\x02 \x01(\v2\x13.kelda.v1.LogRecordR\x06record\x12%\n" +
 	"\x0edelivery_count\x18\x03 \x01(\x05R\rdeliveryCount\x128\n" +
 	"\n" +
-	"last_cause\x18\x04 \x01(\x0e2\x19.kelda.v1.RedeliveryCauseR\tlastCause*\x81\x01\n" +
+	"last_cause\x18\x04 \x01(\x0e2\x19.kelda.v1.RedeliveryCauseR\tlastCause\"t\n" +
+	"\x0fRecordViolation\x12!\n" +
+	"\frecord_index\x18\x01 \x01(\x05R\vrecordIndex\x12\x14\n" +
+	"\x05field\x18\x02 \x01(\tR\x05field\x12\x12\n" +
+	"\x04rule\x18\x03 \x01(\tR\x04rule\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause*\x81\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x13\n" +
@@ -698,17 +776,18 @@ func file_kelda_v1_record_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kelda_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_kelda_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_kelda_v1_record_proto_goTypes = []any{
-	(Compression)(0),       // 0: kelda.v1.Compression
-	(RecordFormat)(0),      // 1: kelda.v1.RecordFormat
-	(RedeliveryCause)(0),   // 2: kelda.v1.RedeliveryCause
-	(*Header)(nil),         // 3: kelda.v1.Header
-	(*LogRecord)(nil),      // 4: kelda.v1.LogRecord
-	(*RecordSet)(nil),      // 5: kelda.v1.RecordSet
-	(*RecordBatch)(nil),    // 6: kelda.v1.RecordBatch
-	(*StoredBatch)(nil),    // 7: kelda.v1.StoredBatch
-	(*ConsumedRecord)(nil), // 8: kelda.v1.ConsumedRecord
+	(Compression)(0),        // 0: kelda.v1.Compression
+	(RecordFormat)(0),       // 1: kelda.v1.RecordFormat
+	(RedeliveryCause)(0),    // 2: kelda.v1.RedeliveryCause
+	(*Header)(nil),          // 3: kelda.v1.Header
+	(*LogRecord)(nil),       // 4: kelda.v1.LogRecord
+	(*RecordSet)(nil),       // 5: kelda.v1.RecordSet
+	(*RecordBatch)(nil),     // 6: kelda.v1.RecordBatch
+	(*StoredBatch)(nil),     // 7: kelda.v1.StoredBatch
+	(*ConsumedRecord)(nil),  // 8: kelda.v1.ConsumedRecord
+	(*RecordViolation)(nil), // 9: kelda.v1.RecordViolation
 }
 var file_kelda_v1_record_proto_depIdxs = []int32{
 	3, // 0: kelda.v1.LogRecord.headers:type_name -> kelda.v1.Header
@@ -736,7 +815,7 @@ func file_kelda_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_record_proto_rawDesc), len(file_kelda_v1_record_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

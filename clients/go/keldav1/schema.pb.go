@@ -21,243 +21,6 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The treatment of a record that is no message of the type, or breaks one of its protovalidate rules.
-type ValidationMode int32
-
-const (
-	// As before, or VALIDATION_MODE_ENFORCE for a first schema.
-	ValidationMode_VALIDATION_MODE_UNSPECIFIED ValidationMode = 0
-	// Its produce fails with INVALID_RECORD.
-	ValidationMode_VALIDATION_MODE_ENFORCE ValidationMode = 1
-	// It is stored, and counted in ValidationStats.
-	ValidationMode_VALIDATION_MODE_COUNT ValidationMode = 2
-)
-
-// Enum value maps for ValidationMode.
-var (
-	ValidationMode_name = map[int32]string{
-		0: "VALIDATION_MODE_UNSPECIFIED",
-		1: "VALIDATION_MODE_ENFORCE",
-		2: "VALIDATION_MODE_COUNT",
-	}
-	ValidationMode_value = map[string]int32{
-		"VALIDATION_MODE_UNSPECIFIED": 0,
-		"VALIDATION_MODE_ENFORCE":     1,
-		"VALIDATION_MODE_COUNT":       2,
-	}
-)
-
-func (x ValidationMode) Enum() *ValidationMode {
-	p := new(ValidationMode)
-	*p = x
-	return p
-}
-
-func (x ValidationMode) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (ValidationMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_kelda_v1_schema_proto_enumTypes[0].Descriptor()
-}
-
-func (ValidationMode) Type() protoreflect.EnumType {
-	return &file_kelda_v1_schema_proto_enumTypes[0]
-}
-
-func (x ValidationMode) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use ValidationMode.Descriptor instead.
-func (ValidationMode) EnumDescriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{0}
-}
-
-// The protobuf type of a topic's values. Values are plain messages of this type, without an envelope.
-type Schema struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
-	// `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
-	DescriptorSet []byte `protobuf:"bytes,1,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
-	// Full name of the message, such as "shop.v1.Order".
-	MessageName   string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Schema) Reset() {
-	*x = Schema{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[0]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Schema) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Schema) ProtoMessage() {}
-
-func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[0]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Schema.ProtoReflect.Descriptor instead.
-func (*Schema) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{0}
-}
-
-func (x *Schema) GetDescriptorSet() []byte {
-	if x != nil {
-		return x.DescriptorSet
-	}
-	return nil
-}
-
-func (x *Schema) GetMessageName() string {
-	if x != nil {
-		return x.MessageName
-	}
-	return ""
-}
-
-// How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
-type SchemaConfig struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The treatment of invalid records.
-	Validation ValidationMode `protobuf:"varint,1,opt,name=validation,proto3,enum=kelda.v1.ValidationMode" json:"validation,omitempty"`
-	// Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
-	AllowUnknownFields *bool `protobuf:"varint,2,opt,name=allow_unknown_fields,json=allowUnknownFields,proto3,oneof" json:"allow_unknown_fields,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
-}
-
-func (x *SchemaConfig) Reset() {
-	*x = SchemaConfig{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[1]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SchemaConfig) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SchemaConfig) ProtoMessage() {}
-
-func (x *SchemaConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[1]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SchemaConfig.ProtoReflect.Descriptor instead.
-func (*SchemaConfig) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{1}
-}
-
-func (x *SchemaConfig) GetValidation() ValidationMode {
-	if x != nil {
-		return x.Validation
-	}
-	return ValidationMode_VALIDATION_MODE_UNSPECIFIED
-}
-
-func (x *SchemaConfig) GetAllowUnknownFields() bool {
-	if x != nil && x.AllowUnknownFields != nil {
-		return *x.AllowUnknownFields
-	}
-	return false
-}
-
-// The schema that is in force for a topic.
-type SchemaSummary struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest version. A topic counts its versions from 1, and never uses a number twice.
-	Version int32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Full name of the message, the same in all versions.
-	MessageName string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
-	// As in SchemaConfig; never unspecified.
-	Validation ValidationMode `protobuf:"varint,3,opt,name=validation,proto3,enum=kelda.v1.ValidationMode" json:"validation,omitempty"`
-	// As in SchemaConfig.
-	AllowUnknownFields bool `protobuf:"varint,4,opt,name=allow_unknown_fields,json=allowUnknownFields,proto3" json:"allow_unknown_fields,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
-}
-
-func (x *SchemaSummary) Reset() {
-	*x = SchemaSummary{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[2]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SchemaSummary) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SchemaSummary) ProtoMessage() {}
-
-func (x *SchemaSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[2]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SchemaSummary.ProtoReflect.Descriptor instead.
-func (*SchemaSummary) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *SchemaSummary) GetVersion() int32 {
-	if x != nil {
-		return x.Version
-	}
-	return 0
-}
-
-func (x *SchemaSummary) GetMessageName() string {
-	if x != nil {
-		return x.MessageName
-	}
-	return ""
-}
-
-func (x *SchemaSummary) GetValidation() ValidationMode {
-	if x != nil {
-		return x.Validation
-	}
-	return ValidationMode_VALIDATION_MODE_UNSPECIFIED
-}
-
-func (x *SchemaSummary) GetAllowUnknownFields() bool {
-	if x != nil {
-		return x.AllowUnknownFields
-	}
-	return false
-}
-
 // One version of a topic's schema.
 type SchemaVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -277,7 +40,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[3]
+	mi := &file_kelda_v1_schema_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -289,7 +52,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[3]
+	mi := &file_kelda_v1_schema_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -302,7 +65,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *SchemaVersion) GetVersion() int32 {
@@ -340,79 +103,6 @@ func (x *SchemaVersion) GetSizeBytes() int32 {
 	return 0
 }
 
-// The first fault of an invalid record. Each text has at most 256 bytes.
-type RecordViolation struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Position of the record in its request or append, from 0.
-	RecordIndex int32 `protobuf:"varint,1,opt,name=record_index,json=recordIndex,proto3" json:"record_index,omitempty"`
-	// Path of the field in the value, such as "items[2].sku". Empty: the value as a whole.
-	Field string `protobuf:"bytes,2,opt,name=field,proto3" json:"field,omitempty"`
-	// Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded.
-	Rule string `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`
-	// The cause in words.
-	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RecordViolation) Reset() {
-	*x = RecordViolation{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RecordViolation) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RecordViolation) ProtoMessage() {}
-
-func (x *RecordViolation) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RecordViolation.ProtoReflect.Descriptor instead.
-func (*RecordViolation) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *RecordViolation) GetRecordIndex() int32 {
-	if x != nil {
-		return x.RecordIndex
-	}
-	return 0
-}
-
-func (x *RecordViolation) GetField() string {
-	if x != nil {
-		return x.Field
-	}
-	return ""
-}
-
-func (x *RecordViolation) GetRule() string {
-	if x != nil {
-		return x.Rule
-	}
-	return ""
-}
-
-func (x *RecordViolation) GetCause() string {
-	if x != nil {
-		return x.Cause
-	}
-	return ""
-}
-
 // The records that were checked against the newest version, summed over the nodes. Each node counts in memory since its start,
 // and counts a record each time it is sent.
 type ValidationStats struct {
@@ -436,7 +126,7 @@ type ValidationStats struct {
 
 func (x *ValidationStats) Reset() {
 	*x = ValidationStats{}
-	mi := &file_kelda_v1_schema_proto_msgTypes[5]
+	mi := &file_kelda_v1_schema_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +138,7 @@ func (x *ValidationStats) String() string {
 func (*ValidationStats) ProtoMessage() {}
 
 func (x *ValidationStats) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_proto_msgTypes[5]
+	mi := &file_kelda_v1_schema_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +151,7 @@ func (x *ValidationStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidationStats.ProtoReflect.Descriptor instead.
 func (*ValidationStats) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_schema_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *ValidationStats) GetCheckedRecords() int64 {
@@ -510,35 +200,14 @@ var File_kelda_v1_schema_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_schema_proto_rawDesc = "" +
 	"\n" +
-	"\x15kelda/v1/schema.proto\x12\bkelda.v1\"R\n" +
-	"\x06Schema\x12%\n" +
-	"\x0edescriptor_set\x18\x01 \x01(\fR\rdescriptorSet\x12!\n" +
-	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\"\x98\x01\n" +
-	"\fSchemaConfig\x128\n" +
-	"\n" +
-	"validation\x18\x01 \x01(\x0e2\x18.kelda.v1.ValidationModeR\n" +
-	"validation\x125\n" +
-	"\x14allow_unknown_fields\x18\x02 \x01(\bH\x00R\x12allowUnknownFields\x88\x01\x01B\x17\n" +
-	"\x15_allow_unknown_fields\"\xb8\x01\n" +
-	"\rSchemaSummary\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x05R\aversion\x12!\n" +
-	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\x128\n" +
-	"\n" +
-	"validation\x18\x03 \x01(\x0e2\x18.kelda.v1.ValidationModeR\n" +
-	"validation\x120\n" +
-	"\x14allow_unknown_fields\x18\x04 \x01(\bR\x12allowUnknownFields\"\xb0\x01\n" +
+	"\x15kelda/v1/schema.proto\x12\bkelda.v1\x1a\x15kelda/v1/record.proto\x1a\x14kelda/v1/topic.proto\"\xb0\x01\n" +
 	"\rSchemaVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x05R\aversion\x12(\n" +
 	"\x06schema\x18\x02 \x01(\v2\x10.kelda.v1.SchemaR\x06schema\x12$\n" +
 	"\x0ecreate_time_ms\x18\x03 \x01(\x03R\fcreateTimeMs\x12\x16\n" +
 	"\x06sha256\x18\x04 \x01(\tR\x06sha256\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x05 \x01(\x05R\tsizeBytes\"t\n" +
-	"\x0fRecordViolation\x12!\n" +
-	"\frecord_index\x18\x01 \x01(\x05R\vrecordIndex\x12\x14\n" +
-	"\x05field\x18\x02 \x01(\tR\x05field\x12\x12\n" +
-	"\x04rule\x18\x03 \x01(\tR\x04rule\x12\x14\n" +
-	"\x05cause\x18\x04 \x01(\tR\x05cause\"\xa3\x02\n" +
+	"size_bytes\x18\x05 \x01(\x05R\tsizeBytes\"\xa3\x02\n" +
 	"\x0fValidationStats\x12'\n" +
 	"\x0fchecked_records\x18\x01 \x01(\x03R\x0echeckedRecords\x12'\n" +
 	"\x0fcounted_records\x18\x02 \x01(\x03R\x0ecountedRecords\x12'\n" +
@@ -547,11 +216,7 @@ const file_kelda_v1_schema_proto_rawDesc = "" +
 	"\x16last_violation_time_ms\x18\x05 \x01(\x03R\x13lastViolationTimeMs\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incomplete*i\n" +
-	"\x0eValidationMode\x12\x1f\n" +
-	"\x1bVALIDATION_MODE_UNSPECIFIED\x10\x00\x12\x1b\n" +
-	"\x17VALIDATION_MODE_ENFORCE\x10\x01\x12\x19\n" +
-	"\x15VALIDATION_MODE_COUNT\x10\x02Bd\n" +
+	"incompleteBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -566,27 +231,21 @@ func file_kelda_v1_schema_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_schema_proto_rawDescData
 }
 
-var file_kelda_v1_schema_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_kelda_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_kelda_v1_schema_proto_goTypes = []any{
-	(ValidationMode)(0),     // 0: kelda.v1.ValidationMode
-	(*Schema)(nil),          // 1: kelda.v1.Schema
-	(*SchemaConfig)(nil),    // 2: kelda.v1.SchemaConfig
-	(*SchemaSummary)(nil),   // 3: kelda.v1.SchemaSummary
-	(*SchemaVersion)(nil),   // 4: kelda.v1.SchemaVersion
-	(*RecordViolation)(nil), // 5: kelda.v1.RecordViolation
-	(*ValidationStats)(nil), // 6: kelda.v1.ValidationStats
+	(*SchemaVersion)(nil),   // 0: kelda.v1.SchemaVersion
+	(*ValidationStats)(nil), // 1: kelda.v1.ValidationStats
+	(*Schema)(nil),          // 2: kelda.v1.Schema
+	(*RecordViolation)(nil), // 3: kelda.v1.RecordViolation
 }
 var file_kelda_v1_schema_proto_depIdxs = []int32{
-	0, // 0: kelda.v1.SchemaConfig.validation:type_name -> kelda.v1.ValidationMode
-	0, // 1: kelda.v1.SchemaSummary.validation:type_name -> kelda.v1.ValidationMode
-	1, // 2: kelda.v1.SchemaVersion.schema:type_name -> kelda.v1.Schema
-	5, // 3: kelda.v1.ValidationStats.last_violation:type_name -> kelda.v1.RecordViolation
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2, // 0: kelda.v1.SchemaVersion.schema:type_name -> kelda.v1.Schema
+	3, // 1: kelda.v1.ValidationStats.last_violation:type_name -> kelda.v1.RecordViolation
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_schema_proto_init() }
@@ -594,20 +253,20 @@ func file_kelda_v1_schema_proto_init() {
 	if File_kelda_v1_schema_proto != nil {
 		return
 	}
-	file_kelda_v1_schema_proto_msgTypes[1].OneofWrappers = []any{}
+	file_kelda_v1_record_proto_init()
+	file_kelda_v1_topic_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_schema_proto_rawDesc), len(file_kelda_v1_schema_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   6,
+			NumEnums:      0,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_kelda_v1_schema_proto_goTypes,
 		DependencyIndexes: file_kelda_v1_schema_proto_depIdxs,
-		EnumInfos:         file_kelda_v1_schema_proto_enumTypes,
 		MessageInfos:      file_kelda_v1_schema_proto_msgTypes,
 	}.Build()
 	File_kelda_v1_schema_proto = out.File

@@ -880,7 +880,7 @@ var File_kelda_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dkelda/v1/schema_service.proto\x12\bkelda.v1\x1a\x15kelda/v1/schema.proto\"\xa8\x02\n" +
+	"\x1dkelda/v1/schema_service.proto\x12\bkelda.v1\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\xa8\x02\n" +
 	"\x13UpdateSchemaRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12(\n" +
@@ -1016,6 +1016,7 @@ func file_kelda_v1_schema_service_proto_init() {
 		return
 	}
 	file_kelda_v1_schema_proto_init()
+	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_schema_service_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kelda_v1_schema_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_schema_service_proto_msgTypes[5].OneofWrappers = []any{}

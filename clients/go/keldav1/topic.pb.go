@@ -144,6 +144,59 @@ func (ReplicaState) EnumDescriptor() ([]byte, []int) {
 	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{1}
 }
 
+// The treatment of a record that is no message of the type, or breaks one of its protovalidate rules.
+type ValidationMode int32
+
+const (
+	// As before, or VALIDATION_MODE_ENFORCE for a first schema.
+	ValidationMode_VALIDATION_MODE_UNSPECIFIED ValidationMode = 0
+	// Its produce fails with INVALID_RECORD.
+	ValidationMode_VALIDATION_MODE_ENFORCE ValidationMode = 1
+	// It is stored, and counted in ValidationStats.
+	ValidationMode_VALIDATION_MODE_COUNT ValidationMode = 2
+)
+
+// Enum value maps for ValidationMode.
+var (
+	ValidationMode_name = map[int32]string{
+		0: "VALIDATION_MODE_UNSPECIFIED",
+		1: "VALIDATION_MODE_ENFORCE",
+		2: "VALIDATION_MODE_COUNT",
+	}
+	ValidationMode_value = map[string]int32{
+		"VALIDATION_MODE_UNSPECIFIED": 0,
+		"VALIDATION_MODE_ENFORCE":     1,
+		"VALIDATION_MODE_COUNT":       2,
+	}
+)
+
+func (x ValidationMode) Enum() *ValidationMode {
+	p := new(ValidationMode)
+	*p = x
+	return p
+}
+
+func (x ValidationMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ValidationMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_topic_proto_enumTypes[2].Descriptor()
+}
+
+func (ValidationMode) Type() protoreflect.EnumType {
+	return &file_kelda_v1_topic_proto_enumTypes[2]
+}
+
+func (x ValidationMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ValidationMode.Descriptor instead.
+func (ValidationMode) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{2}
+}
+
 // A topic.
 type Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -589,11 +642,195 @@ func (x *Replica) GetBehindMs() int64 {
 	return 0
 }
 
+// The protobuf type of a topic's values. Values are plain messages of this type, without an envelope.
+type Schema struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
+	// `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
+	DescriptorSet []byte `protobuf:"bytes,1,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
+	// Full name of the message, such as "shop.v1.Order".
+	MessageName   string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Schema) Reset() {
+	*x = Schema{}
+	mi := &file_kelda_v1_topic_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schema) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schema) ProtoMessage() {}
+
+func (x *Schema) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schema.ProtoReflect.Descriptor instead.
+func (*Schema) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Schema) GetDescriptorSet() []byte {
+	if x != nil {
+		return x.DescriptorSet
+	}
+	return nil
+}
+
+func (x *Schema) GetMessageName() string {
+	if x != nil {
+		return x.MessageName
+	}
+	return ""
+}
+
+// How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
+type SchemaConfig struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The treatment of invalid records.
+	Validation ValidationMode `protobuf:"varint,1,opt,name=validation,proto3,enum=kelda.v1.ValidationMode" json:"validation,omitempty"`
+	// Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
+	AllowUnknownFields *bool `protobuf:"varint,2,opt,name=allow_unknown_fields,json=allowUnknownFields,proto3,oneof" json:"allow_unknown_fields,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *SchemaConfig) Reset() {
+	*x = SchemaConfig{}
+	mi := &file_kelda_v1_topic_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaConfig) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaConfig) ProtoMessage() {}
+
+func (x *SchemaConfig) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaConfig.ProtoReflect.Descriptor instead.
+func (*SchemaConfig) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SchemaConfig) GetValidation() ValidationMode {
+	if x != nil {
+		return x.Validation
+	}
+	return ValidationMode_VALIDATION_MODE_UNSPECIFIED
+}
+
+func (x *SchemaConfig) GetAllowUnknownFields() bool {
+	if x != nil && x.AllowUnknownFields != nil {
+		return *x.AllowUnknownFields
+	}
+	return false
+}
+
+// The schema that is in force for a topic.
+type SchemaSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest version. A topic counts its versions from 1, and never uses a number twice.
+	Version int32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// Full name of the message, the same in all versions.
+	MessageName string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
+	// As in SchemaConfig; never unspecified.
+	Validation ValidationMode `protobuf:"varint,3,opt,name=validation,proto3,enum=kelda.v1.ValidationMode" json:"validation,omitempty"`
+	// As in SchemaConfig.
+	AllowUnknownFields bool `protobuf:"varint,4,opt,name=allow_unknown_fields,json=allowUnknownFields,proto3" json:"allow_unknown_fields,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *SchemaSummary) Reset() {
+	*x = SchemaSummary{}
+	mi := &file_kelda_v1_topic_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaSummary) ProtoMessage() {}
+
+func (x *SchemaSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaSummary.ProtoReflect.Descriptor instead.
+func (*SchemaSummary) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SchemaSummary) GetVersion() int32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *SchemaSummary) GetMessageName() string {
+	if x != nil {
+		return x.MessageName
+	}
+	return ""
+}
+
+func (x *SchemaSummary) GetValidation() ValidationMode {
+	if x != nil {
+		return x.Validation
+	}
+	return ValidationMode_VALIDATION_MODE_UNSPECIFIED
+}
+
+func (x *SchemaSummary) GetAllowUnknownFields() bool {
+	if x != nil {
+		return x.AllowUnknownFields
+	}
+	return false
+}
+
 var File_kelda_v1_topic_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15kelda/v1/schema.proto\"\x8b\x03\n" +
+	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8b\x03\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
@@ -645,7 +882,23 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\tbehind_ms\x18\x04 \x01(\x03H\x01R\bbehindMs\x88\x01\x01B\x0f\n" +
 	"\r_behind_bytesB\f\n" +
 	"\n" +
-	"_behind_ms*~\n" +
+	"_behind_ms\"R\n" +
+	"\x06Schema\x12%\n" +
+	"\x0edescriptor_set\x18\x01 \x01(\fR\rdescriptorSet\x12!\n" +
+	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\"\x98\x01\n" +
+	"\fSchemaConfig\x128\n" +
+	"\n" +
+	"validation\x18\x01 \x01(\x0e2\x18.kelda.v1.ValidationModeR\n" +
+	"validation\x125\n" +
+	"\x14allow_unknown_fields\x18\x02 \x01(\bH\x00R\x12allowUnknownFields\x88\x01\x01B\x17\n" +
+	"\x15_allow_unknown_fields\"\xb8\x01\n" +
+	"\rSchemaSummary\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x05R\aversion\x12!\n" +
+	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\x128\n" +
+	"\n" +
+	"validation\x18\x03 \x01(\x0e2\x18.kelda.v1.ValidationModeR\n" +
+	"validation\x120\n" +
+	"\x14allow_unknown_fields\x18\x04 \x01(\bR\x12allowUnknownFields*~\n" +
 	"\fRestoreState\x12\x1d\n" +
 	"\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17RESTORE_STATE_RESTORING\x10\x01\x12\x16\n" +
@@ -657,7 +910,11 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\x14REPLICA_STATE_BEHIND\x10\x02\x12\x18\n" +
 	"\x14REPLICA_STATE_CLOSED\x10\x03\x12\x19\n" +
 	"\x15REPLICA_STATE_DAMAGED\x10\x04\x12\x18\n" +
-	"\x14REPLICA_STATE_SILENT\x10\x05Bd\n" +
+	"\x14REPLICA_STATE_SILENT\x10\x05*i\n" +
+	"\x0eValidationMode\x12\x1f\n" +
+	"\x1bVALIDATION_MODE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17VALIDATION_MODE_ENFORCE\x10\x01\x12\x19\n" +
+	"\x15VALIDATION_MODE_COUNT\x10\x02Bd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -672,33 +929,38 @@ func file_kelda_v1_topic_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_topic_proto_rawDescData
 }
 
-var file_kelda_v1_topic_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_kelda_v1_topic_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_kelda_v1_topic_proto_goTypes = []any{
 	(RestoreState)(0),             // 0: kelda.v1.RestoreState
 	(ReplicaState)(0),             // 1: kelda.v1.ReplicaState
-	(*Topic)(nil),                 // 2: kelda.v1.Topic
-	(*TopicRestore)(nil),          // 3: kelda.v1.TopicRestore
-	(*TopicConfig)(nil),           // 4: kelda.v1.TopicConfig
-	(*PartitionInfo)(nil),         // 5: kelda.v1.PartitionInfo
-	(*Replica)(nil),               // 6: kelda.v1.Replica
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
-	(*SchemaSummary)(nil),         // 8: kelda.v1.SchemaSummary
+	(ValidationMode)(0),           // 2: kelda.v1.ValidationMode
+	(*Topic)(nil),                 // 3: kelda.v1.Topic
+	(*TopicRestore)(nil),          // 4: kelda.v1.TopicRestore
+	(*TopicConfig)(nil),           // 5: kelda.v1.TopicConfig
+	(*PartitionInfo)(nil),         // 6: kelda.v1.PartitionInfo
+	(*Replica)(nil),               // 7: kelda.v1.Replica
+	(*Schema)(nil),                // 8: kelda.v1.Schema
+	(*SchemaConfig)(nil),          // 9: kelda.v1.SchemaConfig
+	(*SchemaSummary)(nil),         // 10: kelda.v1.SchemaSummary
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_kelda_v1_topic_proto_depIdxs = []int32{
-	4, // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
-	7, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
-	5, // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
-	3, // 3: kelda.v1.Topic.restore:type_name -> kelda.v1.TopicRestore
-	8, // 4: kelda.v1.Topic.schema:type_name -> kelda.v1.SchemaSummary
-	0, // 5: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
-	6, // 6: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
-	1, // 7: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	5,  // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
+	11, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
+	6,  // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
+	4,  // 3: kelda.v1.Topic.restore:type_name -> kelda.v1.TopicRestore
+	10, // 4: kelda.v1.Topic.schema:type_name -> kelda.v1.SchemaSummary
+	0,  // 5: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
+	7,  // 6: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
+	1,  // 7: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
+	2,  // 8: kelda.v1.SchemaConfig.validation:type_name -> kelda.v1.ValidationMode
+	2,  // 9: kelda.v1.SchemaSummary.validation:type_name -> kelda.v1.ValidationMode
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_proto_init() }
@@ -706,17 +968,17 @@ func file_kelda_v1_topic_proto_init() {
 	if File_kelda_v1_topic_proto != nil {
 		return
 	}
-	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_topic_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_topic_proto_rawDesc), len(file_kelda_v1_topic_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   5,
+			NumEnums:      3,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

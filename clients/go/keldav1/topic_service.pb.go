@@ -1151,7 +1151,7 @@ var File_kelda_v1_topic_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\xbb\x02\n" +
+	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xbb\x02\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\x12-\n" +
@@ -1326,7 +1326,6 @@ func file_kelda_v1_topic_service_proto_init() {
 		return
 	}
 	file_kelda_v1_position_proto_init()
-	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_topic_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_service_proto_msgTypes[6].OneofWrappers = []any{}

@@ -7,7 +7,6 @@ import {
 } from "@bufbuild/protobuf";
 import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { check } from "../check/options.js";
-import { type Schema, SchemaSchema } from "../gen/kelda/v1/schema_pb.js";
 import {
   type DeleteSchemaRequestSchema,
   type DeleteSchemaResponse,
@@ -19,6 +18,7 @@ import {
   type UpdateSchemaRequestSchema,
   type UpdateSchemaResponse,
 } from "../gen/kelda/v1/schema_service_pb.js";
+import { type Schema, SchemaSchema } from "../gen/kelda/v1/topic_pb.js";
 import type { CallOptions, Channel } from "../net/channel.js";
 
 const { method } = SchemaService;

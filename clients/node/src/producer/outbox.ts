@@ -1,7 +1,7 @@
 import { partitionForKey } from "../batch/partitioner.js";
 import { framedSize } from "../batch/writer.js";
 import { KeldaError } from "../errors.js";
-import type { RecordViolation } from "../gen/kelda/v1/schema_pb.js";
+import type { RecordViolation } from "../gen/kelda/v1/record_pb.js";
 import type { NewRecord } from "../record.js";
 import { Batch, BatchDelivery } from "./batch.js";
 import { Losses } from "./losses.js";

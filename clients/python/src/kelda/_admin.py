@@ -14,8 +14,8 @@ from kelda.v1 import schema_service_pb2 as schemas
 from kelda.v1 import topic_service_pb2 as topics
 from kelda.v1.group_pb2 import GroupOffset
 from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
-from kelda.v1.schema_pb2 import Schema, SchemaConfig, SchemaVersion
-from kelda.v1.topic_pb2 import Topic, TopicConfig
+from kelda.v1.schema_pb2 import SchemaVersion
+from kelda.v1.topic_pb2 import Schema, SchemaConfig, Topic, TopicConfig
 
 
 class Admin:

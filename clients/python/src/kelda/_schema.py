@@ -4,7 +4,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from google.protobuf.message import Message
 
 from kelda.errors._base import WrongTypeError
-from kelda.v1.schema_pb2 import Schema
+from kelda.v1.topic_pb2 import Schema
 
 
 def to_schema(given: type[Message] | Schema | None) -> Schema | None:

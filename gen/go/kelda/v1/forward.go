@@ -1144,29 +1144,11 @@ type StoredBatch = stubs.StoredBatch
 
 type ConsumedRecord = stubs.ConsumedRecord
 
+type RecordViolation = stubs.RecordViolation
+
 var File_kelda_v1_record_proto = stubs.File_kelda_v1_record_proto
 
-type ValidationMode = stubs.ValidationMode
-
-const ValidationMode_VALIDATION_MODE_UNSPECIFIED = stubs.ValidationMode_VALIDATION_MODE_UNSPECIFIED
-
-const ValidationMode_VALIDATION_MODE_ENFORCE = stubs.ValidationMode_VALIDATION_MODE_ENFORCE
-
-const ValidationMode_VALIDATION_MODE_COUNT = stubs.ValidationMode_VALIDATION_MODE_COUNT
-
-var ValidationMode_name = stubs.ValidationMode_name
-
-var ValidationMode_value = stubs.ValidationMode_value
-
-type Schema = stubs.Schema
-
-type SchemaConfig = stubs.SchemaConfig
-
-type SchemaSummary = stubs.SchemaSummary
-
 type SchemaVersion = stubs.SchemaVersion
-
-type RecordViolation = stubs.RecordViolation
 
 type ValidationStats = stubs.ValidationStats
 
@@ -1366,6 +1348,18 @@ var ReplicaState_name = stubs.ReplicaState_name
 
 var ReplicaState_value = stubs.ReplicaState_value
 
+type ValidationMode = stubs.ValidationMode
+
+const ValidationMode_VALIDATION_MODE_UNSPECIFIED = stubs.ValidationMode_VALIDATION_MODE_UNSPECIFIED
+
+const ValidationMode_VALIDATION_MODE_ENFORCE = stubs.ValidationMode_VALIDATION_MODE_ENFORCE
+
+const ValidationMode_VALIDATION_MODE_COUNT = stubs.ValidationMode_VALIDATION_MODE_COUNT
+
+var ValidationMode_name = stubs.ValidationMode_name
+
+var ValidationMode_value = stubs.ValidationMode_value
+
 type Topic = stubs.Topic
 
 type TopicRestore = stubs.TopicRestore
@@ -1375,6 +1369,12 @@ type TopicConfig = stubs.TopicConfig
 type PartitionInfo = stubs.PartitionInfo
 
 type Replica = stubs.Replica
+
+type Schema = stubs.Schema
+
+type SchemaConfig = stubs.SchemaConfig
+
+type SchemaSummary = stubs.SchemaSummary
 
 var File_kelda_v1_topic_proto = stubs.File_kelda_v1_topic_proto
 

@@ -10,8 +10,7 @@ from kelda._net.process import PROCESS
 from kelda._producer.losses import Losses
 from kelda.batch import unpack
 from kelda.errors import InvalidRecordError, KeldaError
-from kelda.v1.record_pb2 import RecordBatch, RecordSet
-from kelda.v1.schema_pb2 import RecordViolation
+from kelda.v1.record_pb2 import RecordBatch, RecordSet, RecordViolation
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span

@@ -25,10 +25,9 @@ _sym_db = _symbol_database.Default()
 from google.rpc import status_pb2 as google_dot_rpc_dot_status__pb2
 from kelda.v1 import limits_pb2 as kelda_dot_v1_dot_limits__pb2
 from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
-from kelda.v1 import schema_pb2 as kelda_dot_v1_dot_schema__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ekelda/v1/produce_service.proto\x12\x08kelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\">\n\x0fProducerSession\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x10\n\x08sequence\x18\x03 \x01(\x03\"\xf1\x02\n\x0eProduceRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12)\n\nrecord_set\x18\x03 \x01(\x0b\x32\x13.kelda.v1.RecordSetH\x00\x12&\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x15.kelda.v1.RecordBatchH\x00\x12\x1c\n\x04\x61\x63ks\x18\x05 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12*\n\x07session\x18\x06 \x01(\x0b\x32\x19.kelda.v1.ProducerSession\x12\x1c\n\x0f\x65xpected_offset\x18\x07 \x01(\x03H\x02\x88\x01\x01\x12\x15\n\x08topic_id\x18\x08 \x01(\x04H\x03\x88\x01\x01\x12\x17\n\x0fidempotency_key\x18\t \x01(\t\x12\x13\n\x0bjson_values\x18\n \x01(\x08\x42\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offsetB\x0b\n\t_topic_id\"m\n\x0fProduceResponse\x12*\n\npartitions\x18\x01 \x03(\x0b\x32\x16.kelda.v1.PartitionAck\x12\x1c\n\x04\x61\x63ks\x18\x02 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\"\xbc\x01\n\x0cPartitionAck\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x18\n\x0b\x62\x61se_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x14\n\x0crecord_count\x18\x03 \x01(\x05\x12\x11\n\tduplicate\x18\x04 \x01(\x08\x12\x1b\n\x0e\x61ppend_time_ms\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x16\n\x0erecord_indexes\x18\x06 \x03(\x05\x42\x0e\n\x0c_base_offsetB\x11\n\x0f_append_time_ms\"u\n\x14ProduceStreamRequest\x12\'\n\x05hello\x18\x01 \x01(\x0b\x32\x16.kelda.v1.ProduceHelloH\x00\x12)\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x17.kelda.v1.ProduceAppendH\x00\x42\t\n\x07message\"\xd0\x01\n\x15ProduceStreamResponse\x12+\n\x07welcome\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ProduceWelcomeH\x00\x12#\n\x03\x61\x63k\x18\x02 \x01(\x0b\x32\x14.kelda.v1.ProduceAckH\x00\x12/\n\tthrottled\x18\x03 \x01(\x0b\x32\x1a.kelda.v1.ProduceThrottledH\x00\x12)\n\x06update\x18\x04 \x01(\x0b\x32\x17.kelda.v1.ProduceUpdateH\x00\x42\t\n\x07message\"\x12\n\x10ProduceThrottled\"J\n\rProduceUpdate\x12 \n\x06limits\x18\x01 \x01(\x0b\x32\x10.kelda.v1.Limits\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\"\xd0\x01\n\x0cProduceHello\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x1c\n\x04\x61\x63ks\x18\x02 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12\x12\n\nsession_id\x18\x03 \x01(\t\x12\x15\n\rsession_epoch\x18\x04 \x01(\x05\x12\x19\n\x11without_sequences\x18\x05 \x01(\x08\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x14\n\x0cwith_updates\x18\x07 \x01(\x08\x12\x13\n\x0bwide_window\x18\x08 \x01(\x08\x42\x0b\n\t_topic_id\"\xba\x01\n\x0eProduceWelcome\x12\x0e\n\x06window\x18\x01 \x01(\x05\x12 \n\x06limits\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Limits\x12\x17\n\x0fpartition_count\x18\x03 \x01(\x05\x12\x33\n\x0elast_sequences\x18\x04 \x03(\x0b\x32\x1b.kelda.v1.PartitionSequence\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x12\x16\n\x0eschema_version\x18\x06 \x01(\x05\"=\n\x11PartitionSequence\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x15\n\rlast_sequence\x18\x02 \x01(\x03\"\xef\x01\n\rProduceAppend\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12)\n\nrecord_set\x18\x03 \x01(\x0b\x32\x13.kelda.v1.RecordSetH\x00\x12&\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x15.kelda.v1.RecordBatchH\x00\x12\x10\n\x08sequence\x18\x05 \x01(\x03\x12\x1c\n\x0f\x65xpected_offset\x18\x06 \x01(\x03H\x02\x88\x01\x01\x42\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offset\"\xc6\x01\n\nProduceAck\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\'\n\x02ok\x18\x02 \x01(\x0b\x32\x19.kelda.v1.ProduceResponseH\x00\x12#\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x12.google.rpc.StatusH\x00\x12\x14\n\x0cthrottled_ms\x18\x04 \x01(\x03\x12\x32\n\x0finvalid_records\x18\x05 \x03(\x0b\x32\x19.kelda.v1.RecordViolationB\x08\n\x06result*<\n\x04\x41\x63ks\x12\x14\n\x10\x41\x43KS_UNSPECIFIED\x10\x00\x12\x0f\n\x0b\x41\x43KS_QUORUM\x10\x01\x12\r\n\tACKS_NONE\x10\x02\x32\xa6\x01\n\x0eProduceService\x12>\n\x07Produce\x12\x18.kelda.v1.ProduceRequest\x1a\x19.kelda.v1.ProduceResponse\x12T\n\rProduceStream\x12\x1e.kelda.v1.ProduceStreamRequest\x1a\x1f.kelda.v1.ProduceStreamResponse(\x01\x30\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ekelda/v1/produce_service.proto\x12\x08kelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\">\n\x0fProducerSession\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x05\x12\x10\n\x08sequence\x18\x03 \x01(\x03\"\xf1\x02\n\x0eProduceRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12)\n\nrecord_set\x18\x03 \x01(\x0b\x32\x13.kelda.v1.RecordSetH\x00\x12&\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x15.kelda.v1.RecordBatchH\x00\x12\x1c\n\x04\x61\x63ks\x18\x05 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12*\n\x07session\x18\x06 \x01(\x0b\x32\x19.kelda.v1.ProducerSession\x12\x1c\n\x0f\x65xpected_offset\x18\x07 \x01(\x03H\x02\x88\x01\x01\x12\x15\n\x08topic_id\x18\x08 \x01(\x04H\x03\x88\x01\x01\x12\x17\n\x0fidempotency_key\x18\t \x01(\t\x12\x13\n\x0bjson_values\x18\n \x01(\x08\x42\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offsetB\x0b\n\t_topic_id\"m\n\x0fProduceResponse\x12*\n\npartitions\x18\x01 \x03(\x0b\x32\x16.kelda.v1.PartitionAck\x12\x1c\n\x04\x61\x63ks\x18\x02 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\"\xbc\x01\n\x0cPartitionAck\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x18\n\x0b\x62\x61se_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x14\n\x0crecord_count\x18\x03 \x01(\x05\x12\x11\n\tduplicate\x18\x04 \x01(\x08\x12\x1b\n\x0e\x61ppend_time_ms\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x16\n\x0erecord_indexes\x18\x06 \x03(\x05\x42\x0e\n\x0c_base_offsetB\x11\n\x0f_append_time_ms\"u\n\x14ProduceStreamRequest\x12\'\n\x05hello\x18\x01 \x01(\x0b\x32\x16.kelda.v1.ProduceHelloH\x00\x12)\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x17.kelda.v1.ProduceAppendH\x00\x42\t\n\x07message\"\xd0\x01\n\x15ProduceStreamResponse\x12+\n\x07welcome\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ProduceWelcomeH\x00\x12#\n\x03\x61\x63k\x18\x02 \x01(\x0b\x32\x14.kelda.v1.ProduceAckH\x00\x12/\n\tthrottled\x18\x03 \x01(\x0b\x32\x1a.kelda.v1.ProduceThrottledH\x00\x12)\n\x06update\x18\x04 \x01(\x0b\x32\x17.kelda.v1.ProduceUpdateH\x00\x42\t\n\x07message\"\x12\n\x10ProduceThrottled\"J\n\rProduceUpdate\x12 \n\x06limits\x18\x01 \x01(\x0b\x32\x10.kelda.v1.Limits\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\"\xd0\x01\n\x0cProduceHello\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x1c\n\x04\x61\x63ks\x18\x02 \x01(\x0e\x32\x0e.kelda.v1.Acks\x12\x12\n\nsession_id\x18\x03 \x01(\t\x12\x15\n\rsession_epoch\x18\x04 \x01(\x05\x12\x19\n\x11without_sequences\x18\x05 \x01(\x08\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x14\n\x0cwith_updates\x18\x07 \x01(\x08\x12\x13\n\x0bwide_window\x18\x08 \x01(\x08\x42\x0b\n\t_topic_id\"\xba\x01\n\x0eProduceWelcome\x12\x0e\n\x06window\x18\x01 \x01(\x05\x12 \n\x06limits\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Limits\x12\x17\n\x0fpartition_count\x18\x03 \x01(\x05\x12\x33\n\x0elast_sequences\x18\x04 \x03(\x0b\x32\x1b.kelda.v1.PartitionSequence\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x12\x16\n\x0eschema_version\x18\x06 \x01(\x05\"=\n\x11PartitionSequence\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x15\n\rlast_sequence\x18\x02 \x01(\x03\"\xef\x01\n\rProduceAppend\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12)\n\nrecord_set\x18\x03 \x01(\x0b\x32\x13.kelda.v1.RecordSetH\x00\x12&\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x15.kelda.v1.RecordBatchH\x00\x12\x10\n\x08sequence\x18\x05 \x01(\x03\x12\x1c\n\x0f\x65xpected_offset\x18\x06 \x01(\x03H\x02\x88\x01\x01\x42\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offset\"\xc6\x01\n\nProduceAck\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\'\n\x02ok\x18\x02 \x01(\x0b\x32\x19.kelda.v1.ProduceResponseH\x00\x12#\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x12.google.rpc.StatusH\x00\x12\x14\n\x0cthrottled_ms\x18\x04 \x01(\x03\x12\x32\n\x0finvalid_records\x18\x05 \x03(\x0b\x32\x19.kelda.v1.RecordViolationB\x08\n\x06result*<\n\x04\x41\x63ks\x12\x14\n\x10\x41\x43KS_UNSPECIFIED\x10\x00\x12\x0f\n\x0b\x41\x43KS_QUORUM\x10\x01\x12\r\n\tACKS_NONE\x10\x02\x32\xa6\x01\n\x0eProduceService\x12>\n\x07Produce\x12\x18.kelda.v1.ProduceRequest\x1a\x19.kelda.v1.ProduceResponse\x12T\n\rProduceStream\x12\x1e.kelda.v1.ProduceStreamRequest\x1a\x1f.kelda.v1.ProduceStreamResponse(\x01\x30\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,34 +35,34 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.produce_service_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_ACKS']._serialized_start=2208
-  _globals['_ACKS']._serialized_end=2268
-  _globals['_PRODUCERSESSION']._serialized_start=138
-  _globals['_PRODUCERSESSION']._serialized_end=200
-  _globals['_PRODUCEREQUEST']._serialized_start=203
-  _globals['_PRODUCEREQUEST']._serialized_end=572
-  _globals['_PRODUCERESPONSE']._serialized_start=574
-  _globals['_PRODUCERESPONSE']._serialized_end=683
-  _globals['_PARTITIONACK']._serialized_start=686
-  _globals['_PARTITIONACK']._serialized_end=874
-  _globals['_PRODUCESTREAMREQUEST']._serialized_start=876
-  _globals['_PRODUCESTREAMREQUEST']._serialized_end=993
-  _globals['_PRODUCESTREAMRESPONSE']._serialized_start=996
-  _globals['_PRODUCESTREAMRESPONSE']._serialized_end=1204
-  _globals['_PRODUCETHROTTLED']._serialized_start=1206
-  _globals['_PRODUCETHROTTLED']._serialized_end=1224
-  _globals['_PRODUCEUPDATE']._serialized_start=1226
-  _globals['_PRODUCEUPDATE']._serialized_end=1300
-  _globals['_PRODUCEHELLO']._serialized_start=1303
-  _globals['_PRODUCEHELLO']._serialized_end=1511
-  _globals['_PRODUCEWELCOME']._serialized_start=1514
-  _globals['_PRODUCEWELCOME']._serialized_end=1700
-  _globals['_PARTITIONSEQUENCE']._serialized_start=1702
-  _globals['_PARTITIONSEQUENCE']._serialized_end=1763
-  _globals['_PRODUCEAPPEND']._serialized_start=1766
-  _globals['_PRODUCEAPPEND']._serialized_end=2005
-  _globals['_PRODUCEACK']._serialized_start=2008
-  _globals['_PRODUCEACK']._serialized_end=2206
-  _globals['_PRODUCESERVICE']._serialized_start=2271
-  _globals['_PRODUCESERVICE']._serialized_end=2437
+  _globals['_ACKS']._serialized_start=2185
+  _globals['_ACKS']._serialized_end=2245
+  _globals['_PRODUCERSESSION']._serialized_start=115
+  _globals['_PRODUCERSESSION']._serialized_end=177
+  _globals['_PRODUCEREQUEST']._serialized_start=180
+  _globals['_PRODUCEREQUEST']._serialized_end=549
+  _globals['_PRODUCERESPONSE']._serialized_start=551
+  _globals['_PRODUCERESPONSE']._serialized_end=660
+  _globals['_PARTITIONACK']._serialized_start=663
+  _globals['_PARTITIONACK']._serialized_end=851
+  _globals['_PRODUCESTREAMREQUEST']._serialized_start=853
+  _globals['_PRODUCESTREAMREQUEST']._serialized_end=970
+  _globals['_PRODUCESTREAMRESPONSE']._serialized_start=973
+  _globals['_PRODUCESTREAMRESPONSE']._serialized_end=1181
+  _globals['_PRODUCETHROTTLED']._serialized_start=1183
+  _globals['_PRODUCETHROTTLED']._serialized_end=1201
+  _globals['_PRODUCEUPDATE']._serialized_start=1203
+  _globals['_PRODUCEUPDATE']._serialized_end=1277
+  _globals['_PRODUCEHELLO']._serialized_start=1280
+  _globals['_PRODUCEHELLO']._serialized_end=1488
+  _globals['_PRODUCEWELCOME']._serialized_start=1491
+  _globals['_PRODUCEWELCOME']._serialized_end=1677
+  _globals['_PARTITIONSEQUENCE']._serialized_start=1679
+  _globals['_PARTITIONSEQUENCE']._serialized_end=1740
+  _globals['_PRODUCEAPPEND']._serialized_start=1743
+  _globals['_PRODUCEAPPEND']._serialized_end=1982
+  _globals['_PRODUCEACK']._serialized_start=1985
+  _globals['_PRODUCEACK']._serialized_end=2183
+  _globals['_PRODUCESERVICE']._serialized_start=2248
+  _globals['_PRODUCESERVICE']._serialized_end=2414
 # @@protoc_insertion_point(module_scope)

@@ -11,7 +11,6 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.rpc import status_pb2 as _status_pb2
 from kelda.v1 import limits_pb2 as _limits_pb2
 from kelda.v1 import record_pb2 as _record_pb2
-from kelda.v1 import schema_pb2 as _schema_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -612,7 +611,7 @@ class ProduceAck(_message.Message):
         """The append failed, or its outcome is not known: the status that Produce would have returned."""
 
     @_builtins.property
-    def invalid_records(self) -> _containers.RepeatedCompositeFieldContainer[_schema_pb2.RecordViolation]:
+    def invalid_records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.RecordViolation]:
         """With the error INVALID_RECORD: the first 1,000 invalid records, in ascending order of index."""
 
     def __init__(
@@ -622,7 +621,7 @@ class ProduceAck(_message.Message):
         ok: Global___ProduceResponse | None = ...,
         error: _status_pb2.Status | None = ...,
         throttled_ms: _builtins.int = ...,
-        invalid_records: _abc.Iterable[_schema_pb2.RecordViolation] | None = ...,
+        invalid_records: _abc.Iterable[_record_pb2.RecordViolation] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "ok", b"ok", "result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...

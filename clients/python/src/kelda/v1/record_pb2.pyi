@@ -358,3 +358,37 @@ class ConsumedRecord(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsumedRecord: _TypeAlias = ConsumedRecord  # noqa: Y015
+
+@_typing.final
+class RecordViolation(_message.Message):
+    """The first fault of an invalid record. Each text has at most 256 bytes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORD_INDEX_FIELD_NUMBER: _builtins.int
+    FIELD_FIELD_NUMBER: _builtins.int
+    RULE_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    record_index: _builtins.int
+    """Position of the record in its request or append, from 0."""
+    field: _builtins.str
+    """Path of the field in the value, such as "items[2].sku". Empty: the value as a whole."""
+    rule: _builtins.str
+    """Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded."""
+    cause: _builtins.str
+    """The cause in words."""
+    def __init__(
+        self,
+        *,
+        record_index: _builtins.int = ...,
+        field: _builtins.str = ...,
+        rule: _builtins.str = ...,
+        cause: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "field", b"field", "record_index", b"record_index", "rule", b"rule"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecordViolation: _TypeAlias = RecordViolation  # noqa: Y015

@@ -22,9 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
+from kelda.v1 import topic_pb2 as kelda_dot_v1_dot_topic__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/schema.proto\x12\x08kelda.v1\"6\n\x06Schema\x12\x16\n\x0e\x64\x65scriptor_set\x18\x01 \x01(\x0c\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\"x\n\x0cSchemaConfig\x12,\n\nvalidation\x18\x01 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12!\n\x14\x61llow_unknown_fields\x18\x02 \x01(\x08H\x00\x88\x01\x01\x42\x17\n\x15_allow_unknown_fields\"\x82\x01\n\rSchemaSummary\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\x12,\n\nvalidation\x18\x03 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12\x1c\n\x14\x61llow_unknown_fields\x18\x04 \x01(\x08\"~\n\rSchemaVersion\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12 \n\x06schema\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Schema\x12\x16\n\x0e\x63reate_time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06sha256\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x05\"S\n\x0fRecordViolation\x12\x14\n\x0crecord_index\x18\x01 \x01(\x05\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12\x0c\n\x04rule\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\"\xc3\x01\n\x0fValidationStats\x12\x17\n\x0f\x63hecked_records\x18\x01 \x01(\x03\x12\x17\n\x0f\x63ounted_records\x18\x02 \x01(\x03\x12\x17\n\x0frefused_records\x18\x03 \x01(\x03\x12\x31\n\x0elast_violation\x18\x04 \x01(\x0b\x32\x19.kelda.v1.RecordViolation\x12\x1e\n\x16last_violation_time_ms\x18\x05 \x01(\x03\x12\x12\n\nincomplete\x18\x06 \x01(\x08*i\n\x0eValidationMode\x12\x1f\n\x1bVALIDATION_MODE_UNSPECIFIED\x10\x00\x12\x1b\n\x17VALIDATION_MODE_ENFORCE\x10\x01\x12\x19\n\x15VALIDATION_MODE_COUNT\x10\x02\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/schema.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\x1a\x14kelda/v1/topic.proto\"~\n\rSchemaVersion\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12 \n\x06schema\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Schema\x12\x16\n\x0e\x63reate_time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06sha256\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x05\"\xc3\x01\n\x0fValidationStats\x12\x17\n\x0f\x63hecked_records\x18\x01 \x01(\x03\x12\x17\n\x0f\x63ounted_records\x18\x02 \x01(\x03\x12\x17\n\x0frefused_records\x18\x03 \x01(\x03\x12\x31\n\x0elast_violation\x18\x04 \x01(\x0b\x32\x19.kelda.v1.RecordViolation\x12\x1e\n\x16last_violation_time_ms\x18\x05 \x01(\x03\x12\x12\n\nincomplete\x18\x06 \x01(\x08\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,18 +34,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.schema_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_VALIDATIONMODE']._serialized_start=757
-  _globals['_VALIDATIONMODE']._serialized_end=862
-  _globals['_SCHEMA']._serialized_start=35
-  _globals['_SCHEMA']._serialized_end=89
-  _globals['_SCHEMACONFIG']._serialized_start=91
-  _globals['_SCHEMACONFIG']._serialized_end=211
-  _globals['_SCHEMASUMMARY']._serialized_start=214
-  _globals['_SCHEMASUMMARY']._serialized_end=344
-  _globals['_SCHEMAVERSION']._serialized_start=346
-  _globals['_SCHEMAVERSION']._serialized_end=472
-  _globals['_RECORDVIOLATION']._serialized_start=474
-  _globals['_RECORDVIOLATION']._serialized_end=557
-  _globals['_VALIDATIONSTATS']._serialized_start=560
-  _globals['_VALIDATIONSTATS']._serialized_end=755
+  _globals['_SCHEMAVERSION']._serialized_start=80
+  _globals['_SCHEMAVERSION']._serialized_end=206
+  _globals['_VALIDATIONSTATS']._serialized_start=209
+  _globals['_VALIDATIONSTATS']._serialized_end=404
 # @@protoc_insertion_point(module_scope)

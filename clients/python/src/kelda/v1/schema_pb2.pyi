@@ -5,7 +5,8 @@ isort:skip_file
 
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from kelda.v1 import record_pb2 as _record_pb2
+from kelda.v1 import topic_pb2 as _topic_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -16,120 +17,6 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
-
-class _ValidationMode:
-    ValueType = _typing.NewType("ValueType", _builtins.int)
-    V: _TypeAlias = ValueType  # noqa: Y015
-
-class _ValidationModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ValidationMode.ValueType], _builtins.type):
-    DESCRIPTOR: _descriptor.EnumDescriptor
-    VALIDATION_MODE_UNSPECIFIED: _ValidationMode.ValueType  # 0
-    """As before, or VALIDATION_MODE_ENFORCE for a first schema."""
-    VALIDATION_MODE_ENFORCE: _ValidationMode.ValueType  # 1
-    """Its produce fails with INVALID_RECORD."""
-    VALIDATION_MODE_COUNT: _ValidationMode.ValueType  # 2
-    """It is stored, and counted in ValidationStats."""
-
-class ValidationMode(_ValidationMode, metaclass=_ValidationModeEnumTypeWrapper):
-    """The treatment of a record that is no message of the type, or breaks one of its protovalidate rules."""
-
-VALIDATION_MODE_UNSPECIFIED: ValidationMode.ValueType  # 0
-"""As before, or VALIDATION_MODE_ENFORCE for a first schema."""
-VALIDATION_MODE_ENFORCE: ValidationMode.ValueType  # 1
-"""Its produce fails with INVALID_RECORD."""
-VALIDATION_MODE_COUNT: ValidationMode.ValueType  # 2
-"""It is stored, and counted in ValidationStats."""
-Global___ValidationMode: _TypeAlias = ValidationMode  # noqa: Y015
-
-@_typing.final
-class Schema(_message.Message):
-    """The protobuf type of a topic's values. Values are plain messages of this type, without an envelope."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    DESCRIPTOR_SET_FIELD_NUMBER: _builtins.int
-    MESSAGE_NAME_FIELD_NUMBER: _builtins.int
-    descriptor_set: _builtins.bytes
-    """An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
-    `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
-    """
-    message_name: _builtins.str
-    """Full name of the message, such as "shop.v1.Order"."""
-    def __init__(
-        self,
-        *,
-        descriptor_set: _builtins.bytes = ...,
-        message_name: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["descriptor_set", b"descriptor_set", "message_name", b"message_name"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___Schema: _TypeAlias = Schema  # noqa: Y015
-
-@_typing.final
-class SchemaConfig(_message.Message):
-    """How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    VALIDATION_FIELD_NUMBER: _builtins.int
-    ALLOW_UNKNOWN_FIELDS_FIELD_NUMBER: _builtins.int
-    validation: Global___ValidationMode.ValueType
-    """The treatment of invalid records."""
-    allow_unknown_fields: _builtins.bool
-    """Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema."""
-    def __init__(
-        self,
-        *,
-        validation: Global___ValidationMode.ValueType = ...,
-        allow_unknown_fields: _builtins.bool | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields", "allow_unknown_fields", b"allow_unknown_fields"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields", "allow_unknown_fields", b"allow_unknown_fields", "validation", b"validation"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__allow_unknown_fields: _TypeAlias = _typing.Literal["allow_unknown_fields"]  # noqa: Y015
-    _WhichOneofArgType__allow_unknown_fields: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_unknown_fields) -> _WhichOneofReturnType__allow_unknown_fields | None: ...
-
-Global___SchemaConfig: _TypeAlias = SchemaConfig  # noqa: Y015
-
-@_typing.final
-class SchemaSummary(_message.Message):
-    """The schema that is in force for a topic."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    VERSION_FIELD_NUMBER: _builtins.int
-    MESSAGE_NAME_FIELD_NUMBER: _builtins.int
-    VALIDATION_FIELD_NUMBER: _builtins.int
-    ALLOW_UNKNOWN_FIELDS_FIELD_NUMBER: _builtins.int
-    version: _builtins.int
-    """The newest version. A topic counts its versions from 1, and never uses a number twice."""
-    message_name: _builtins.str
-    """Full name of the message, the same in all versions."""
-    validation: Global___ValidationMode.ValueType
-    """As in SchemaConfig; never unspecified."""
-    allow_unknown_fields: _builtins.bool
-    """As in SchemaConfig."""
-    def __init__(
-        self,
-        *,
-        version: _builtins.int = ...,
-        message_name: _builtins.str = ...,
-        validation: Global___ValidationMode.ValueType = ...,
-        allow_unknown_fields: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unknown_fields", b"allow_unknown_fields", "message_name", b"message_name", "validation", b"validation", "version", b"version"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SchemaSummary: _TypeAlias = SchemaSummary  # noqa: Y015
 
 @_typing.final
 class SchemaVersion(_message.Message):
@@ -151,14 +38,14 @@ class SchemaVersion(_message.Message):
     size_bytes: _builtins.int
     """Size of the descriptor set."""
     @_builtins.property
-    def schema(self) -> Global___Schema:
+    def schema(self) -> _topic_pb2.Schema:
         """The schema. Lists leave its descriptor_set empty."""
 
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
-        schema: Global___Schema | None = ...,
+        schema: _topic_pb2.Schema | None = ...,
         create_time_ms: _builtins.int = ...,
         sha256: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
@@ -170,40 +57,6 @@ class SchemaVersion(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SchemaVersion: _TypeAlias = SchemaVersion  # noqa: Y015
-
-@_typing.final
-class RecordViolation(_message.Message):
-    """The first fault of an invalid record. Each text has at most 256 bytes."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    RECORD_INDEX_FIELD_NUMBER: _builtins.int
-    FIELD_FIELD_NUMBER: _builtins.int
-    RULE_FIELD_NUMBER: _builtins.int
-    CAUSE_FIELD_NUMBER: _builtins.int
-    record_index: _builtins.int
-    """Position of the record in its request or append, from 0."""
-    field: _builtins.str
-    """Path of the field in the value, such as "items[2].sku". Empty: the value as a whole."""
-    rule: _builtins.str
-    """Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded."""
-    cause: _builtins.str
-    """The cause in words."""
-    def __init__(
-        self,
-        *,
-        record_index: _builtins.int = ...,
-        field: _builtins.str = ...,
-        rule: _builtins.str = ...,
-        cause: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "field", b"field", "record_index", b"record_index", "rule", b"rule"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RecordViolation: _TypeAlias = RecordViolation  # noqa: Y015
 
 @_typing.final
 class ValidationStats(_message.Message):
@@ -230,7 +83,7 @@ class ValidationStats(_message.Message):
     incomplete: _builtins.bool
     """Whether a node has not answered, so that the counts may be too low."""
     @_builtins.property
-    def last_violation(self) -> Global___RecordViolation:
+    def last_violation(self) -> _record_pb2.RecordViolation:
         """The first invalid record of the latest produce that had one. Its field and cause may quote the record, so they are empty
         unless the caller may consume the topic.
         """
@@ -241,7 +94,7 @@ class ValidationStats(_message.Message):
         checked_records: _builtins.int = ...,
         counted_records: _builtins.int = ...,
         refused_records: _builtins.int = ...,
-        last_violation: Global___RecordViolation | None = ...,
+        last_violation: _record_pb2.RecordViolation | None = ...,
         last_violation_time_ms: _builtins.int = ...,
         incomplete: _builtins.bool = ...,
     ) -> None: ...

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from kelda.v1 import schema_pb2 as _schema_pb2
+from kelda.v1 import topic_pb2 as _topic_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -45,11 +46,11 @@ class UpdateSchemaRequest(_message.Message):
     list_incompatibilities: _builtins.bool
     """Respond with `incompatibilities` instead of INCOMPATIBLE_SCHEMA, which has room for only ten. Needs validate_only."""
     @_builtins.property
-    def schema(self) -> _schema_pb2.Schema:
+    def schema(self) -> _topic_pb2.Schema:
         """The new version; an empty message_name stands for the topic's. Absent: only the configuration changes."""
 
     @_builtins.property
-    def config(self) -> _schema_pb2.SchemaConfig:
+    def config(self) -> _topic_pb2.SchemaConfig:
         """The fields that are set replace those of the topic."""
 
     def __init__(
@@ -57,8 +58,8 @@ class UpdateSchemaRequest(_message.Message):
         *,
         topic: _builtins.str = ...,
         topic_id: _builtins.int | None = ...,
-        schema: _schema_pb2.Schema | None = ...,
-        config: _schema_pb2.SchemaConfig | None = ...,
+        schema: _topic_pb2.Schema | None = ...,
+        config: _topic_pb2.SchemaConfig | None = ...,
         validate_only: _builtins.bool = ...,
         replace: _builtins.bool = ...,
         list_incompatibilities: _builtins.bool = ...,
@@ -88,7 +89,7 @@ class UpdateSchemaResponse(_message.Message):
     topic_id: _builtins.int
     """Id of the topic."""
     @_builtins.property
-    def current(self) -> _schema_pb2.SchemaSummary:
+    def current(self) -> _topic_pb2.SchemaSummary:
         """The schema in force."""
 
     @_builtins.property
@@ -98,7 +99,7 @@ class UpdateSchemaResponse(_message.Message):
     def __init__(
         self,
         *,
-        current: _schema_pb2.SchemaSummary | None = ...,
+        current: _topic_pb2.SchemaSummary | None = ...,
         created: _builtins.bool = ...,
         topic_id: _builtins.int = ...,
         incompatibilities: _abc.Iterable[Global___SchemaIncompatibility] | None = ...,
@@ -212,7 +213,7 @@ class GetSchemaResponse(_message.Message):
         """The version that was asked for."""
 
     @_builtins.property
-    def current(self) -> _schema_pb2.SchemaSummary:
+    def current(self) -> _topic_pb2.SchemaSummary:
         """The schema in force."""
 
     @_builtins.property
@@ -223,7 +224,7 @@ class GetSchemaResponse(_message.Message):
         self,
         *,
         version: _schema_pb2.SchemaVersion | None = ...,
-        current: _schema_pb2.SchemaSummary | None = ...,
+        current: _topic_pb2.SchemaSummary | None = ...,
         topic_id: _builtins.int = ...,
         text: _builtins.str = ...,
         json_template: _builtins.str = ...,
@@ -281,14 +282,14 @@ class ListSchemaVersionsResponse(_message.Message):
         """Oldest first, without their descriptor sets. None: the topic has no schema."""
 
     @_builtins.property
-    def current(self) -> _schema_pb2.SchemaSummary:
+    def current(self) -> _topic_pb2.SchemaSummary:
         """The schema in force, if there is one."""
 
     def __init__(
         self,
         *,
         versions: _abc.Iterable[_schema_pb2.SchemaVersion] | None = ...,
-        current: _schema_pb2.SchemaSummary | None = ...,
+        current: _topic_pb2.SchemaSummary | None = ...,
         topic_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["current", b"current"]  # noqa: Y015

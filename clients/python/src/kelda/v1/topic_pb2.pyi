@@ -9,7 +9,6 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
-from kelda.v1 import schema_pb2 as _schema_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -85,6 +84,30 @@ REPLICA_STATE_SILENT: ReplicaState.ValueType  # 5
 """Its node is silent."""
 Global___ReplicaState: _TypeAlias = ReplicaState  # noqa: Y015
 
+class _ValidationMode:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ValidationModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ValidationMode.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    VALIDATION_MODE_UNSPECIFIED: _ValidationMode.ValueType  # 0
+    """As before, or VALIDATION_MODE_ENFORCE for a first schema."""
+    VALIDATION_MODE_ENFORCE: _ValidationMode.ValueType  # 1
+    """Its produce fails with INVALID_RECORD."""
+    VALIDATION_MODE_COUNT: _ValidationMode.ValueType  # 2
+    """It is stored, and counted in ValidationStats."""
+
+class ValidationMode(_ValidationMode, metaclass=_ValidationModeEnumTypeWrapper):
+    """The treatment of a record that is no message of the type, or breaks one of its protovalidate rules."""
+
+VALIDATION_MODE_UNSPECIFIED: ValidationMode.ValueType  # 0
+"""As before, or VALIDATION_MODE_ENFORCE for a first schema."""
+VALIDATION_MODE_ENFORCE: ValidationMode.ValueType  # 1
+"""Its produce fails with INVALID_RECORD."""
+VALIDATION_MODE_COUNT: ValidationMode.ValueType  # 2
+"""It is stored, and counted in ValidationStats."""
+Global___ValidationMode: _TypeAlias = ValidationMode  # noqa: Y015
+
 @_typing.final
 class Topic(_message.Message):
     """A topic."""
@@ -130,7 +153,7 @@ class Topic(_message.Message):
         """Only if it comes from a backup. Then create_time is that of the original."""
 
     @_builtins.property
-    def schema(self) -> _schema_pb2.SchemaSummary:
+    def schema(self) -> Global___SchemaSummary:
         """Only if it has a schema; see SchemaService."""
 
     def __init__(
@@ -144,7 +167,7 @@ class Topic(_message.Message):
         create_time: _timestamp_pb2.Timestamp | None = ...,
         partitions: _abc.Iterable[Global___PartitionInfo] | None = ...,
         restore: Global___TopicRestore | None = ...,
-        schema: _schema_pb2.SchemaSummary | None = ...,
+        schema: Global___SchemaSummary | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "restore", b"restore", "schema", b"schema"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
@@ -350,3 +373,93 @@ class Replica(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__behind_ms) -> _WhichOneofReturnType__behind_ms | None: ...
 
 Global___Replica: _TypeAlias = Replica  # noqa: Y015
+
+@_typing.final
+class Schema(_message.Message):
+    """The protobuf type of a topic's values. Values are plain messages of this type, without an envelope."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DESCRIPTOR_SET_FIELD_NUMBER: _builtins.int
+    MESSAGE_NAME_FIELD_NUMBER: _builtins.int
+    descriptor_set: _builtins.bytes
+    """An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
+    `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
+    """
+    message_name: _builtins.str
+    """Full name of the message, such as "shop.v1.Order"."""
+    def __init__(
+        self,
+        *,
+        descriptor_set: _builtins.bytes = ...,
+        message_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["descriptor_set", b"descriptor_set", "message_name", b"message_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Schema: _TypeAlias = Schema  # noqa: Y015
+
+@_typing.final
+class SchemaConfig(_message.Message):
+    """How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VALIDATION_FIELD_NUMBER: _builtins.int
+    ALLOW_UNKNOWN_FIELDS_FIELD_NUMBER: _builtins.int
+    validation: Global___ValidationMode.ValueType
+    """The treatment of invalid records."""
+    allow_unknown_fields: _builtins.bool
+    """Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema."""
+    def __init__(
+        self,
+        *,
+        validation: Global___ValidationMode.ValueType = ...,
+        allow_unknown_fields: _builtins.bool | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields", "allow_unknown_fields", b"allow_unknown_fields"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields", "allow_unknown_fields", b"allow_unknown_fields", "validation", b"validation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__allow_unknown_fields: _TypeAlias = _typing.Literal["allow_unknown_fields"]  # noqa: Y015
+    _WhichOneofArgType__allow_unknown_fields: _TypeAlias = _typing.Literal["_allow_unknown_fields", b"_allow_unknown_fields"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_unknown_fields) -> _WhichOneofReturnType__allow_unknown_fields | None: ...
+
+Global___SchemaConfig: _TypeAlias = SchemaConfig  # noqa: Y015
+
+@_typing.final
+class SchemaSummary(_message.Message):
+    """The schema that is in force for a topic."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    MESSAGE_NAME_FIELD_NUMBER: _builtins.int
+    VALIDATION_FIELD_NUMBER: _builtins.int
+    ALLOW_UNKNOWN_FIELDS_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """The newest version. A topic counts its versions from 1, and never uses a number twice."""
+    message_name: _builtins.str
+    """Full name of the message, the same in all versions."""
+    validation: Global___ValidationMode.ValueType
+    """As in SchemaConfig; never unspecified."""
+    allow_unknown_fields: _builtins.bool
+    """As in SchemaConfig."""
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        message_name: _builtins.str = ...,
+        validation: Global___ValidationMode.ValueType = ...,
+        allow_unknown_fields: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unknown_fields", b"allow_unknown_fields", "message_name", b"message_name", "validation", b"validation", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SchemaSummary: _TypeAlias = SchemaSummary  # noqa: Y015

@@ -9,7 +9,6 @@ from google.protobuf import field_mask_pb2 as _field_mask_pb2
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from kelda.v1 import position_pb2 as _position_pb2
-from kelda.v1 import schema_pb2 as _schema_pb2
 from kelda.v1 import topic_pb2 as _topic_pb2
 import builtins as _builtins
 import sys
@@ -48,13 +47,13 @@ class CreateTopicRequest(_message.Message):
         """Configuration."""
 
     @_builtins.property
-    def schema(self) -> _schema_pb2.Schema:
+    def schema(self) -> _topic_pb2.Schema:
         """Version 1 of its schema, in force from the first record. A node of a release without this field ignores it, so the client
         MUST check that the response has Topic.schema. Newer nodes fail with UNIMPLEMENTED until all nodes are upgraded.
         """
 
     @_builtins.property
-    def schema_config(self) -> _schema_pb2.SchemaConfig:
+    def schema_config(self) -> _topic_pb2.SchemaConfig:
         """Needs `schema`."""
 
     def __init__(
@@ -65,8 +64,8 @@ class CreateTopicRequest(_message.Message):
         replication_factor: _builtins.int = ...,
         config: _topic_pb2.TopicConfig | None = ...,
         validate_only: _builtins.bool = ...,
-        schema: _schema_pb2.Schema | None = ...,
-        schema_config: _schema_pb2.SchemaConfig | None = ...,
+        schema: _topic_pb2.Schema | None = ...,
+        schema_config: _topic_pb2.SchemaConfig | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "schema", b"schema", "schema_config", b"schema_config"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...

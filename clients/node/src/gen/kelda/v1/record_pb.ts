@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/record.proto.
  */
 export const file_kelda_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCJgCgtTdG9yZWRCYXRjaBITCgtiYXNlX29mZnNldBgBIAEoAxIWCg5hcHBlbmRfdGltZV9tcxgCIAEoAxIkCgViYXRjaBgDIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoIowBCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAMSIwoGcmVjb3JkGAIgASgLMhMua2VsZGEudjEuTG9nUmVjb3JkEhYKDmRlbGl2ZXJ5X2NvdW50GAMgASgFEi0KCmxhc3RfY2F1c2UYBCABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2UqgQEKC0NvbXByZXNzaW9uEhsKF0NPTVBSRVNTSU9OX1VOU1BFQ0lGSUVEEAASFAoQQ09NUFJFU1NJT05fTk9ORRABEhMKD0NPTVBSRVNTSU9OX0xaNBACEhQKEENPTVBSRVNTSU9OX1pTVEQQAxIUChBDT01QUkVTU0lPTl9HWklQEAQqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAirUAQoPUmVkZWxpdmVyeUNhdXNlEiAKHFJFREVMSVZFUllfQ0FVU0VfVU5TUEVDSUZJRUQQABIbChdSRURFTElWRVJZX0NBVVNFX05BQ0tFRBABEiIKHlJFREVMSVZFUllfQ0FVU0VfTEVBU0VfRVhQSVJFRBACEiAKHFJFREVMSVZFUllfQ0FVU0VfTUVNQkVSX0xPU1QQAxIdChlSRURFTElWRVJZX0NBVVNFX1JFTEVBU0VEEAQSHQoZUkVERUxJVkVSWV9DQVVTRV9SRURSSVZFThAFQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM");
+  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCJgCgtTdG9yZWRCYXRjaBITCgtiYXNlX29mZnNldBgBIAEoAxIWCg5hcHBlbmRfdGltZV9tcxgCIAEoAxIkCgViYXRjaBgDIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoIowBCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAMSIwoGcmVjb3JkGAIgASgLMhMua2VsZGEudjEuTG9nUmVjb3JkEhYKDmRlbGl2ZXJ5X2NvdW50GAMgASgFEi0KCmxhc3RfY2F1c2UYBCABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2UiUwoPUmVjb3JkVmlvbGF0aW9uEhQKDHJlY29yZF9pbmRleBgBIAEoBRINCgVmaWVsZBgCIAEoCRIMCgRydWxlGAMgASgJEg0KBWNhdXNlGAQgASgJKoEBCgtDb21wcmVzc2lvbhIbChdDT01QUkVTU0lPTl9VTlNQRUNJRklFRBAAEhQKEENPTVBSRVNTSU9OX05PTkUQARITCg9DT01QUkVTU0lPTl9MWjQQAhIUChBDT01QUkVTU0lPTl9aU1REEAMSFAoQQ09NUFJFU1NJT05fR1pJUBAEKmMKDFJlY29yZEZvcm1hdBIdChlSRUNPUkRfRk9STUFUX1VOU1BFQ0lGSUVEEAASGQoVUkVDT1JEX0ZPUk1BVF9SRUNPUkRTEAESGQoVUkVDT1JEX0ZPUk1BVF9CQVRDSEVTEAIq1AEKD1JlZGVsaXZlcnlDYXVzZRIgChxSRURFTElWRVJZX0NBVVNFX1VOU1BFQ0lGSUVEEAASGwoXUkVERUxJVkVSWV9DQVVTRV9OQUNLRUQQARIiCh5SRURFTElWRVJZX0NBVVNFX0xFQVNFX0VYUElSRUQQAhIgChxSRURFTElWRVJZX0NBVVNFX01FTUJFUl9MT1NUEAMSHQoZUkVERUxJVkVSWV9DQVVTRV9SRUxFQVNFRBAEEh0KGVJFREVMSVZFUllfQ0FVU0VfUkVEUklWRU4QBUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z");
 
 /**
  * A header of a record. Headers keep their order, and a key may occur several times.
@@ -260,6 +260,48 @@ export type ConsumedRecord = Message<"kelda.v1.ConsumedRecord"> & {
  */
 export const ConsumedRecordSchema: GenMessage<ConsumedRecord> = /*@__PURE__*/
   messageDesc(file_kelda_v1_record, 5);
+
+/**
+ * The first fault of an invalid record. Each text has at most 256 bytes.
+ *
+ * @generated from message kelda.v1.RecordViolation
+ */
+export type RecordViolation = Message<"kelda.v1.RecordViolation"> & {
+  /**
+   * Position of the record in its request or append, from 0.
+   *
+   * @generated from field: int32 record_index = 1;
+   */
+  recordIndex: number;
+
+  /**
+   * Path of the field in the value, such as "items[2].sku". Empty: the value as a whole.
+   *
+   * @generated from field: string field = 2;
+   */
+  field: string;
+
+  /**
+   * Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded.
+   *
+   * @generated from field: string rule = 3;
+   */
+  rule: string;
+
+  /**
+   * The cause in words.
+   *
+   * @generated from field: string cause = 4;
+   */
+  cause: string;
+};
+
+/**
+ * Describes the message kelda.v1.RecordViolation.
+ * Use `create(RecordViolationSchema)` to create a new message.
+ */
+export const RecordViolationSchema: GenMessage<RecordViolation> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_record, 6);
 
 /**
  * How RecordBatch.records is compressed. The client compresses; the broker stores and serves the bytes as they came.

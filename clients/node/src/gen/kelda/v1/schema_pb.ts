@@ -2,114 +2,19 @@
 // @generated from file kelda/v1/schema.proto (package kelda.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
+import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { RecordViolation } from "./record_pb.js";
+import { file_kelda_v1_record } from "./record_pb.js";
+import type { Schema } from "./topic_pb.js";
+import { file_kelda_v1_topic } from "./topic_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file kelda/v1/schema.proto.
  */
 export const file_kelda_v1_schema: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9zY2hlbWEucHJvdG8SCGtlbGRhLnYxIjYKBlNjaGVtYRIWCg5kZXNjcmlwdG9yX3NldBgBIAEoDBIUCgxtZXNzYWdlX25hbWUYAiABKAkieAoMU2NoZW1hQ29uZmlnEiwKCnZhbGlkYXRpb24YASABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIhChRhbGxvd191bmtub3duX2ZpZWxkcxgCIAEoCEgAiAEBQhcKFV9hbGxvd191bmtub3duX2ZpZWxkcyKCAQoNU2NoZW1hU3VtbWFyeRIPCgd2ZXJzaW9uGAEgASgFEhQKDG1lc3NhZ2VfbmFtZRgCIAEoCRIsCgp2YWxpZGF0aW9uGAMgASgOMhgua2VsZGEudjEuVmFsaWRhdGlvbk1vZGUSHAoUYWxsb3dfdW5rbm93bl9maWVsZHMYBCABKAgifgoNU2NoZW1hVmVyc2lvbhIPCgd2ZXJzaW9uGAEgASgFEiAKBnNjaGVtYRgCIAEoCzIQLmtlbGRhLnYxLlNjaGVtYRIWCg5jcmVhdGVfdGltZV9tcxgDIAEoAxIOCgZzaGEyNTYYBCABKAkSEgoKc2l6ZV9ieXRlcxgFIAEoBSJTCg9SZWNvcmRWaW9sYXRpb24SFAoMcmVjb3JkX2luZGV4GAEgASgFEg0KBWZpZWxkGAIgASgJEgwKBHJ1bGUYAyABKAkSDQoFY2F1c2UYBCABKAkiwwEKD1ZhbGlkYXRpb25TdGF0cxIXCg9jaGVja2VkX3JlY29yZHMYASABKAMSFwoPY291bnRlZF9yZWNvcmRzGAIgASgDEhcKD3JlZnVzZWRfcmVjb3JkcxgDIAEoAxIxCg5sYXN0X3Zpb2xhdGlvbhgEIAEoCzIZLmtlbGRhLnYxLlJlY29yZFZpb2xhdGlvbhIeChZsYXN0X3Zpb2xhdGlvbl90aW1lX21zGAUgASgDEhIKCmluY29tcGxldGUYBiABKAgqaQoOVmFsaWRhdGlvbk1vZGUSHwobVkFMSURBVElPTl9NT0RFX1VOU1BFQ0lGSUVEEAASGwoXVkFMSURBVElPTl9NT0RFX0VORk9SQ0UQARIZChVWQUxJREFUSU9OX01PREVfQ09VTlQQAkJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z");
-
-/**
- * The protobuf type of a topic's values. Values are plain messages of this type, without an envelope.
- *
- * @generated from message kelda.v1.Schema
- */
-export type Schema = Message<"kelda.v1.Schema"> & {
-  /**
-   * An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
-   * `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
-   *
-   * @generated from field: bytes descriptor_set = 1;
-   */
-  descriptorSet: Uint8Array;
-
-  /**
-   * Full name of the message, such as "shop.v1.Order".
-   *
-   * @generated from field: string message_name = 2;
-   */
-  messageName: string;
-};
-
-/**
- * Describes the message kelda.v1.Schema.
- * Use `create(SchemaSchema)` to create a new message.
- */
-export const SchemaSchema: GenMessage<Schema> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 0);
-
-/**
- * How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
- *
- * @generated from message kelda.v1.SchemaConfig
- */
-export type SchemaConfig = Message<"kelda.v1.SchemaConfig"> & {
-  /**
-   * The treatment of invalid records.
-   *
-   * @generated from field: kelda.v1.ValidationMode validation = 1;
-   */
-  validation: ValidationMode;
-
-  /**
-   * Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
-   *
-   * @generated from field: optional bool allow_unknown_fields = 2;
-   */
-  allowUnknownFields?: boolean | undefined;
-};
-
-/**
- * Describes the message kelda.v1.SchemaConfig.
- * Use `create(SchemaConfigSchema)` to create a new message.
- */
-export const SchemaConfigSchema: GenMessage<SchemaConfig> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 1);
-
-/**
- * The schema that is in force for a topic.
- *
- * @generated from message kelda.v1.SchemaSummary
- */
-export type SchemaSummary = Message<"kelda.v1.SchemaSummary"> & {
-  /**
-   * The newest version. A topic counts its versions from 1, and never uses a number twice.
-   *
-   * @generated from field: int32 version = 1;
-   */
-  version: number;
-
-  /**
-   * Full name of the message, the same in all versions.
-   *
-   * @generated from field: string message_name = 2;
-   */
-  messageName: string;
-
-  /**
-   * As in SchemaConfig; never unspecified.
-   *
-   * @generated from field: kelda.v1.ValidationMode validation = 3;
-   */
-  validation: ValidationMode;
-
-  /**
-   * As in SchemaConfig.
-   *
-   * @generated from field: bool allow_unknown_fields = 4;
-   */
-  allowUnknownFields: boolean;
-};
-
-/**
- * Describes the message kelda.v1.SchemaSummary.
- * Use `create(SchemaSummarySchema)` to create a new message.
- */
-export const SchemaSummarySchema: GenMessage<SchemaSummary> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 2);
+  fileDesc("ChVrZWxkYS92MS9zY2hlbWEucHJvdG8SCGtlbGRhLnYxIn4KDVNjaGVtYVZlcnNpb24SDwoHdmVyc2lvbhgBIAEoBRIgCgZzY2hlbWEYAiABKAsyEC5rZWxkYS52MS5TY2hlbWESFgoOY3JlYXRlX3RpbWVfbXMYAyABKAMSDgoGc2hhMjU2GAQgASgJEhIKCnNpemVfYnl0ZXMYBSABKAUiwwEKD1ZhbGlkYXRpb25TdGF0cxIXCg9jaGVja2VkX3JlY29yZHMYASABKAMSFwoPY291bnRlZF9yZWNvcmRzGAIgASgDEhcKD3JlZnVzZWRfcmVjb3JkcxgDIAEoAxIxCg5sYXN0X3Zpb2xhdGlvbhgEIAEoCzIZLmtlbGRhLnYxLlJlY29yZFZpb2xhdGlvbhIeChZsYXN0X3Zpb2xhdGlvbl90aW1lX21zGAUgASgDEhIKCmluY29tcGxldGUYBiABKAhCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_record, file_kelda_v1_topic]);
 
 /**
  * One version of a topic's schema.
@@ -158,49 +63,7 @@ export type SchemaVersion = Message<"kelda.v1.SchemaVersion"> & {
  * Use `create(SchemaVersionSchema)` to create a new message.
  */
 export const SchemaVersionSchema: GenMessage<SchemaVersion> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 3);
-
-/**
- * The first fault of an invalid record. Each text has at most 256 bytes.
- *
- * @generated from message kelda.v1.RecordViolation
- */
-export type RecordViolation = Message<"kelda.v1.RecordViolation"> & {
-  /**
-   * Position of the record in its request or append, from 0.
-   *
-   * @generated from field: int32 record_index = 1;
-   */
-  recordIndex: number;
-
-  /**
-   * Path of the field in the value, such as "items[2].sku". Empty: the value as a whole.
-   *
-   * @generated from field: string field = 2;
-   */
-  field: string;
-
-  /**
-   * Id of the rule, such as "string.min_len" or "wire.unknown_field"; "json" if ProtoJSON could not be encoded.
-   *
-   * @generated from field: string rule = 3;
-   */
-  rule: string;
-
-  /**
-   * The cause in words.
-   *
-   * @generated from field: string cause = 4;
-   */
-  cause: string;
-};
-
-/**
- * Describes the message kelda.v1.RecordViolation.
- * Use `create(RecordViolationSchema)` to create a new message.
- */
-export const RecordViolationSchema: GenMessage<RecordViolation> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 4);
+  messageDesc(file_kelda_v1_schema, 0);
 
 /**
  * The records that were checked against the newest version, summed over the nodes. Each node counts in memory since its start,
@@ -258,39 +121,5 @@ export type ValidationStats = Message<"kelda.v1.ValidationStats"> & {
  * Use `create(ValidationStatsSchema)` to create a new message.
  */
 export const ValidationStatsSchema: GenMessage<ValidationStats> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema, 5);
-
-/**
- * The treatment of a record that is no message of the type, or breaks one of its protovalidate rules.
- *
- * @generated from enum kelda.v1.ValidationMode
- */
-export enum ValidationMode {
-  /**
-   * As before, or VALIDATION_MODE_ENFORCE for a first schema.
-   *
-   * @generated from enum value: VALIDATION_MODE_UNSPECIFIED = 0;
-   */
-  UNSPECIFIED = 0,
-
-  /**
-   * Its produce fails with INVALID_RECORD.
-   *
-   * @generated from enum value: VALIDATION_MODE_ENFORCE = 1;
-   */
-  ENFORCE = 1,
-
-  /**
-   * It is stored, and counted in ValidationStats.
-   *
-   * @generated from enum value: VALIDATION_MODE_COUNT = 2;
-   */
-  COUNT = 2,
-}
-
-/**
- * Describes the enum kelda.v1.ValidationMode.
- */
-export const ValidationModeSchema: GenEnum<ValidationMode> = /*@__PURE__*/
-  enumDesc(file_kelda_v1_schema, 0);
+  messageDesc(file_kelda_v1_schema, 1);
 

@@ -6,15 +6,13 @@ import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2"
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { SchemaSummary } from "./schema_pb.js";
-import { file_kelda_v1_schema } from "./schema_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file kelda/v1/topic.proto.
  */
 export const file_kelda_v1_topic: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEirQIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5InkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIokCCgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQFCDwoNX3JldGVudGlvbl9tc0ISChBfcmV0ZW50aW9uX2J5dGVzQhMKEV9yZWNvcmRfYnl0ZXNfbWF4QhIKEF9iYXRjaF9ieXRlc19tYXhCFQoTX2tlZXBfdW50aWxfc2V0dGxlZCLxAQoNUGFydGl0aW9uSW5mbxIRCglwYXJ0aXRpb24YASABKAUSFgoJbGVhZGVyX2lkGAIgASgESACIAQESIwoIcmVwbGljYXMYAyADKAsyES5rZWxkYS52MS5SZXBsaWNhEh0KEGxvZ19zdGFydF9vZmZzZXQYBCABKANIAYgBARIXCgplbmRfb2Zmc2V0GAUgASgDSAKIAQESFwoKc2l6ZV9ieXRlcxgGIAEoA0gDiAEBQgwKCl9sZWFkZXJfaWRCEwoRX2xvZ19zdGFydF9vZmZzZXRCDQoLX2VuZF9vZmZzZXRCDQoLX3NpemVfYnl0ZXMikwEKB1JlcGxpY2ESDwoHbm9kZV9pZBgBIAEoBBIlCgVzdGF0ZRgCIAEoDjIWLmtlbGRhLnYxLlJlcGxpY2FTdGF0ZRIZCgxiZWhpbmRfYnl0ZXMYAyABKANIAIgBARIWCgliZWhpbmRfbXMYBCABKANIAYgBAUIPCg1fYmVoaW5kX2J5dGVzQgwKCl9iZWhpbmRfbXMqfgoMUmVzdG9yZVN0YXRlEh0KGVJFU1RPUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIbChdSRVNUT1JFX1NUQVRFX1JFU1RPUklORxABEhYKElJFU1RPUkVfU1RBVEVfSEVMRBACEhoKFlJFU1RPUkVfU1RBVEVfUkVMRUFTRUQQAyqxAQoMUmVwbGljYVN0YXRlEh0KGVJFUExJQ0FfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVSRVBMSUNBX1NUQVRFX0lOX1NZTkMQARIYChRSRVBMSUNBX1NUQVRFX0JFSElORBACEhgKFFJFUExJQ0FfU1RBVEVfQ0xPU0VEEAMSGQoVUkVQTElDQV9TVEFURV9EQU1BR0VEEAQSGAoUUkVQTElDQV9TVEFURV9TSUxFTlQQBUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_protobuf_timestamp, file_kelda_v1_schema]);
+  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEirQIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5InkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIokCCgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQFCDwoNX3JldGVudGlvbl9tc0ISChBfcmV0ZW50aW9uX2J5dGVzQhMKEV9yZWNvcmRfYnl0ZXNfbWF4QhIKEF9iYXRjaF9ieXRlc19tYXhCFQoTX2tlZXBfdW50aWxfc2V0dGxlZCLxAQoNUGFydGl0aW9uSW5mbxIRCglwYXJ0aXRpb24YASABKAUSFgoJbGVhZGVyX2lkGAIgASgESACIAQESIwoIcmVwbGljYXMYAyADKAsyES5rZWxkYS52MS5SZXBsaWNhEh0KEGxvZ19zdGFydF9vZmZzZXQYBCABKANIAYgBARIXCgplbmRfb2Zmc2V0GAUgASgDSAKIAQESFwoKc2l6ZV9ieXRlcxgGIAEoA0gDiAEBQgwKCl9sZWFkZXJfaWRCEwoRX2xvZ19zdGFydF9vZmZzZXRCDQoLX2VuZF9vZmZzZXRCDQoLX3NpemVfYnl0ZXMikwEKB1JlcGxpY2ESDwoHbm9kZV9pZBgBIAEoBBIlCgVzdGF0ZRgCIAEoDjIWLmtlbGRhLnYxLlJlcGxpY2FTdGF0ZRIZCgxiZWhpbmRfYnl0ZXMYAyABKANIAIgBARIWCgliZWhpbmRfbXMYBCABKANIAYgBAUIPCg1fYmVoaW5kX2J5dGVzQgwKCl9iZWhpbmRfbXMiNgoGU2NoZW1hEhYKDmRlc2NyaXB0b3Jfc2V0GAEgASgMEhQKDG1lc3NhZ2VfbmFtZRgCIAEoCSJ4CgxTY2hlbWFDb25maWcSLAoKdmFsaWRhdGlvbhgBIAEoDjIYLmtlbGRhLnYxLlZhbGlkYXRpb25Nb2RlEiEKFGFsbG93X3Vua25vd25fZmllbGRzGAIgASgISACIAQFCFwoVX2FsbG93X3Vua25vd25fZmllbGRzIoIBCg1TY2hlbWFTdW1tYXJ5Eg8KB3ZlcnNpb24YASABKAUSFAoMbWVzc2FnZV9uYW1lGAIgASgJEiwKCnZhbGlkYXRpb24YAyABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIcChRhbGxvd191bmtub3duX2ZpZWxkcxgEIAEoCCp+CgxSZXN0b3JlU3RhdGUSHQoZUkVTVE9SRV9TVEFURV9VTlNQRUNJRklFRBAAEhsKF1JFU1RPUkVfU1RBVEVfUkVTVE9SSU5HEAESFgoSUkVTVE9SRV9TVEFURV9IRUxEEAISGgoWUkVTVE9SRV9TVEFURV9SRUxFQVNFRBADKrEBCgxSZXBsaWNhU3RhdGUSHQoZUkVQTElDQV9TVEFURV9VTlNQRUNJRklFRBAAEhkKFVJFUExJQ0FfU1RBVEVfSU5fU1lOQxABEhgKFFJFUExJQ0FfU1RBVEVfQkVISU5EEAISGAoUUkVQTElDQV9TVEFURV9DTE9TRUQQAxIZChVSRVBMSUNBX1NUQVRFX0RBTUFHRUQQBBIYChRSRVBMSUNBX1NUQVRFX1NJTEVOVBAFKmkKDlZhbGlkYXRpb25Nb2RlEh8KG1ZBTElEQVRJT05fTU9ERV9VTlNQRUNJRklFRBAAEhsKF1ZBTElEQVRJT05fTU9ERV9FTkZPUkNFEAESGQoVVkFMSURBVElPTl9NT0RFX0NPVU5UEAJCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * A topic.
@@ -291,6 +289,105 @@ export const ReplicaSchema: GenMessage<Replica> = /*@__PURE__*/
   messageDesc(file_kelda_v1_topic, 4);
 
 /**
+ * The protobuf type of a topic's values. Values are plain messages of this type, without an envelope.
+ *
+ * @generated from message kelda.v1.Schema
+ */
+export type Schema = Message<"kelda.v1.Schema"> & {
+  /**
+   * An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
+   * `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
+   *
+   * @generated from field: bytes descriptor_set = 1;
+   */
+  descriptorSet: Uint8Array;
+
+  /**
+   * Full name of the message, such as "shop.v1.Order".
+   *
+   * @generated from field: string message_name = 2;
+   */
+  messageName: string;
+};
+
+/**
+ * Describes the message kelda.v1.Schema.
+ * Use `create(SchemaSchema)` to create a new message.
+ */
+export const SchemaSchema: GenMessage<Schema> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic, 5);
+
+/**
+ * How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
+ *
+ * @generated from message kelda.v1.SchemaConfig
+ */
+export type SchemaConfig = Message<"kelda.v1.SchemaConfig"> & {
+  /**
+   * The treatment of invalid records.
+   *
+   * @generated from field: kelda.v1.ValidationMode validation = 1;
+   */
+  validation: ValidationMode;
+
+  /**
+   * Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
+   *
+   * @generated from field: optional bool allow_unknown_fields = 2;
+   */
+  allowUnknownFields?: boolean | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.SchemaConfig.
+ * Use `create(SchemaConfigSchema)` to create a new message.
+ */
+export const SchemaConfigSchema: GenMessage<SchemaConfig> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic, 6);
+
+/**
+ * The schema that is in force for a topic.
+ *
+ * @generated from message kelda.v1.SchemaSummary
+ */
+export type SchemaSummary = Message<"kelda.v1.SchemaSummary"> & {
+  /**
+   * The newest version. A topic counts its versions from 1, and never uses a number twice.
+   *
+   * @generated from field: int32 version = 1;
+   */
+  version: number;
+
+  /**
+   * Full name of the message, the same in all versions.
+   *
+   * @generated from field: string message_name = 2;
+   */
+  messageName: string;
+
+  /**
+   * As in SchemaConfig; never unspecified.
+   *
+   * @generated from field: kelda.v1.ValidationMode validation = 3;
+   */
+  validation: ValidationMode;
+
+  /**
+   * As in SchemaConfig.
+   *
+   * @generated from field: bool allow_unknown_fields = 4;
+   */
+  allowUnknownFields: boolean;
+};
+
+/**
+ * Describes the message kelda.v1.SchemaSummary.
+ * Use `create(SchemaSummarySchema)` to create a new message.
+ */
+export const SchemaSummarySchema: GenMessage<SchemaSummary> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic, 7);
+
+/**
  * State of a restored topic. It only moves forward.
  *
  * @generated from enum kelda.v1.RestoreState
@@ -385,4 +482,38 @@ export enum ReplicaState {
  */
 export const ReplicaStateSchema: GenEnum<ReplicaState> = /*@__PURE__*/
   enumDesc(file_kelda_v1_topic, 1);
+
+/**
+ * The treatment of a record that is no message of the type, or breaks one of its protovalidate rules.
+ *
+ * @generated from enum kelda.v1.ValidationMode
+ */
+export enum ValidationMode {
+  /**
+   * As before, or VALIDATION_MODE_ENFORCE for a first schema.
+   *
+   * @generated from enum value: VALIDATION_MODE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Its produce fails with INVALID_RECORD.
+   *
+   * @generated from enum value: VALIDATION_MODE_ENFORCE = 1;
+   */
+  ENFORCE = 1,
+
+  /**
+   * It is stored, and counted in ValidationStats.
+   *
+   * @generated from enum value: VALIDATION_MODE_COUNT = 2;
+   */
+  COUNT = 2,
+}
+
+/**
+ * Describes the enum kelda.v1.ValidationMode.
+ */
+export const ValidationModeSchema: GenEnum<ValidationMode> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_topic, 2);
 
