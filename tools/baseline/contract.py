@@ -64,6 +64,16 @@ def error_promises(files: dict[str, Any]) -> set[str]:
     return promises
 
 
+def new_imports(released: dict[str, Any], today: dict[str, Any]) -> list[str]:
+    """A user's build may list the files of a release, and then generates no code for a newer one."""
+    return [
+        f"{name} imports {imported}, which the release lacks"
+        for name in sorted(released.keys() & today.keys())
+        for imported in today[name].get("dependency", [])
+        if imported in today and imported not in released
+    ]
+
+
 def problems(baselines: list[Path]) -> list[str]:
     today = descriptors(PROTO)
     found = []
@@ -75,6 +85,7 @@ def problems(baselines: list[Path]) -> list[str]:
             released = descriptors(baseline)
             guarded.update(released)
             broken += sorted(error_promises(released) - error_promises(today))
+            broken += new_imports(released, today)
         found += [f"this breaks the release {baseline.stem}: {line}" for line in broken]
     new = today.keys() - guarded
     for name in sorted(new - unreleased()):

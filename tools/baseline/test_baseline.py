@@ -90,6 +90,10 @@ class Guard(unittest.TestCase):
         self.edit("proto/kelda/v1/errors.proto", '"session_id"', '"session"')
         self.fails("TOPIC_EXISTS had the code ALREADY_EXISTS", "had the metadata key session_id")
 
+    def test_an_import_of_a_newer_file_fails(self):
+        self.edit("proto/kelda/v1/topic_service.proto", "package kelda.v1;", r'\g<0> import "kelda/v1/schema.proto";')
+        self.fails("0388e2d: kelda/v1/topic_service.proto imports kelda/v1/schema.proto")
+
     def test_a_removal_from_the_legacy_contract_fails(self):
         self.edit(LEGACY / "kelda/v1/consume_service.proto", r"rpc Fetch\([^;]*;")
         self.fails('302415a: .*RPC "Fetch" .* was deleted')
