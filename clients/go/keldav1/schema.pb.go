@@ -216,8 +216,8 @@ const file_kelda_v1_schema_proto_rawDesc = "" +
 	"\x16last_violation_time_ms\x18\x05 \x01(\x03R\x13lastViolationTimeMs\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incompleteBd\n" +
-	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
+	"incompleteBq\n" +
+	"\vio.kelda.v1B\vSchemaProtoP\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
 	file_kelda_v1_schema_proto_rawDescOnce sync.Once

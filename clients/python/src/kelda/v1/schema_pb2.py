@@ -26,14 +26,14 @@ from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 from kelda.v1 import topic_pb2 as kelda_dot_v1_dot_topic__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/schema.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\x1a\x14kelda/v1/topic.proto\"~\n\rSchemaVersion\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12 \n\x06schema\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Schema\x12\x16\n\x0e\x63reate_time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06sha256\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x05\"\xc3\x01\n\x0fValidationStats\x12\x17\n\x0f\x63hecked_records\x18\x01 \x01(\x03\x12\x17\n\x0f\x63ounted_records\x18\x02 \x01(\x03\x12\x17\n\x0frefused_records\x18\x03 \x01(\x03\x12\x31\n\x0elast_violation\x18\x04 \x01(\x0b\x32\x19.kelda.v1.RecordViolation\x12\x1e\n\x16last_violation_time_ms\x18\x05 \x01(\x03\x12\x12\n\nincomplete\x18\x06 \x01(\x08\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/schema.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\x1a\x14kelda/v1/topic.proto\"~\n\rSchemaVersion\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12 \n\x06schema\x18\x02 \x01(\x0b\x32\x10.kelda.v1.Schema\x12\x16\n\x0e\x63reate_time_ms\x18\x03 \x01(\x03\x12\x0e\n\x06sha256\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x05\"\xc3\x01\n\x0fValidationStats\x12\x17\n\x0f\x63hecked_records\x18\x01 \x01(\x03\x12\x17\n\x0f\x63ounted_records\x18\x02 \x01(\x03\x12\x17\n\x0frefused_records\x18\x03 \x01(\x03\x12\x31\n\x0elast_violation\x18\x04 \x01(\x0b\x32\x19.kelda.v1.RecordViolation\x12\x1e\n\x16last_violation_time_ms\x18\x05 \x01(\x03\x12\x12\n\nincomplete\x18\x06 \x01(\x08\x42q\n\x0bio.kelda.v1B\x0bSchemaProtoP\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.schema_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
-  _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
+  _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1B\013SchemaProtoP\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
   _globals['_SCHEMAVERSION']._serialized_start=80
   _globals['_SCHEMAVERSION']._serialized_end=206
   _globals['_VALIDATIONSTATS']._serialized_start=209
