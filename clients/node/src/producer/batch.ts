@@ -2,7 +2,11 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { type Compression, pack, unpack } from "../batch/codec.js";
 import { RecordSetWriter } from "../batch/writer.js";
 import { invalidRecord, KeldaError } from "../errors.js";
-import { type RecordBatch, RecordSetSchema, type RecordViolation } from "../gen/kelda/v1/record_pb.js";
+import {
+  type RecordBatch,
+  RecordSetSchema,
+  type RecordViolation,
+} from "../gen/kelda/v1/record_pb.js";
 import { Deferred } from "../net/scope.js";
 import type { RecordPosition } from "../record.js";
 import type { Loss, Losses } from "./losses.js";
