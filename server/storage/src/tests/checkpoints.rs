@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,14 +28,6 @@ struct Gate {
     file: &'static str,
     passage: Arc<Mutex<()>>,
     reached: Notify,
-    syncs: AtomicUsize,
-}
-
-impl Gate {
-    /// redb makes a few syncs by itself: for the commit, and when the file grows.
-    fn was_incremental(&self) -> bool {
-        self.syncs.load(Ordering::Relaxed) >= 8
-    }
 }
 
 #[derive(Debug)]
@@ -79,7 +70,6 @@ impl StorageBackend for Gated<File> {
 
     fn sync_data(&self) -> io::Result<()> {
         if std::thread::current().name() == Some("kelda-checkpoint") {
-            self.1.syncs.fetch_add(1, Ordering::Relaxed);
             self.1.reached.notify_one();
             drop(self.1.passage.blocking_lock());
         }
@@ -101,7 +91,8 @@ async fn make_checkpoint_due(storage: &Storage) {
     storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
 }
 
-fn open_gated(file: &'static str, volume_bytes: u64) -> (Disk, Storage, Arc<Gate>) {
+/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
+async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
     let (disk, gate) = (
         Disk::default(),
         Arc::new(Gate {
@@ -109,8 +100,9 @@ fn open_gated(file: &'static str, volume_bytes: u64) -> (Disk, Storage, Arc<Gate
             ..Gate::default()
         }),
     );
+    let stuck = gate.passage.clone().lock_owned().await;
     let config = Config {
-        volume_bytes,
+        volume_bytes: VOLUME_BYTES,
         ..config(None)
     };
     let hooks = Hooks {
@@ -118,13 +110,6 @@ fn open_gated(file: &'static str, volume_bytes: u64) -> (Disk, Storage, Arc<Gate
         ..hooks()
     };
     let storage = Storage::open_on(Gated(disk.clone(), gate.clone()), config, hooks).unwrap();
-    (disk, storage, gate)
-}
-
-/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
-async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
-    let (disk, storage, gate) = open_gated(file, VOLUME_BYTES);
-    let stuck = gate.passage.clone().lock_owned().await;
     let (group, before) = (storage.group(GROUP), small(0..BEFORE));
     append(&group, before.clone()).await.unwrap();
     group.apply(applied("a", rows(0, &before))).await.unwrap();
@@ -170,68 +155,6 @@ async fn the_commits_beside_a_checkpoint_survive_a_power_loss_at_any_later_write
         if !disk.failed() {
             assert!(call > 10, "only {call} writes");
             break;
-        }
-    }
-}
-
-/// Appends each entry in a commit of its own. 300 of them begin one checkpoint, which is stuck until the guard is dropped.
-async fn stuck_after_each(written: &[Entry]) -> (Disk, Storage, Arc<Gate>, OwnedMutexGuard<()>) {
-    let (disk, storage, gate) = open_gated(VOLUME, 32 << 20);
-    let stuck = gate.passage.clone().lock_owned().await;
-    let commits = async {
-        let group = storage.group(GROUP);
-        for entry in written {
-            append(&group, vec![entry.clone()]).await.unwrap();
-        }
-        group.apply(applied("a", rows(0, written))).await.unwrap();
-        storage.flush().await.unwrap();
-        gate.reached.notified().await;
-    };
-    let commits = tokio::time::timeout(Duration::from_secs(60), commits);
-    commits.await.expect("they go on beside a checkpoint");
-    (disk, storage, gate, stuck)
-}
-
-#[tokio::test]
-async fn only_a_checkpoint_of_small_commits_is_synced_incrementally() {
-    for (bytes, expected) in [(1000, true), (3000, false)] {
-        let (_disk, storage, gate, stuck) = stuck_after_each(&entries(1, 0..300, &[bytes])).await;
-        drop(stuck);
-        storage.reclaimed().await;
-        assert_eq!(gate.was_incremental(), expected, "{bytes} bytes: {gate:?}");
-    }
-}
-
-#[tokio::test]
-async fn a_checkpoint_that_the_writer_waits_for_makes_no_more_incremental_syncs() {
-    // Nothing shows that the writer has begun to wait, so a slow machine gets more time.
-    for wait in [50, 1000, 20_000].map(Duration::from_millis) {
-        let (_disk, storage, gate, stuck) = stuck_after_each(&entries(1, 0..300, &[1000])).await;
-        let mut deletion = std::pin::pin!(storage.delete_group(GROUP));
-        assert!(tokio::time::timeout(wait, &mut deletion).await.is_err());
-        drop(stuck);
-        deletion.await.unwrap();
-        if !gate.was_incremental() {
-            return;
-        }
-    }
-    panic!("the checkpoint went on as before");
-}
-
-#[tokio::test]
-async fn a_fault_between_incremental_syncs_loses_nothing() {
-    let written = entries(1, 0..300, &[1000]);
-    for fault in [Fault::Power, Fault::Call] {
-        for call in (1..).step_by(7) {
-            let (disk, storage, gate, stuck) = stuck_after_each(&written).await;
-            disk.plan(fault(call));
-            drop(stuck);
-            storage.reclaimed().await;
-            assert_starts_with(disk.after_power_loss(&mut Random::new(call)), &written).await;
-            if !disk.failed() {
-                assert!(gate.was_incremental(), "{gate:?}");
-                break;
-            }
         }
     }
 }

@@ -5,27 +5,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
 use super::checkpoint::{log_rows, metadata_rows};
 use super::{Engine, Metadata, Open, Role};
 use crate::Error;
 use crate::backend::memtable::Memtable;
-use crate::backend::redb::sync_incrementally;
 use crate::backend::view::View;
 use crate::backend::wal::Change;
 use crate::backend::{Transaction, guarded};
 
 /// Without a thread, a checkpoint is put off for so many turns of the writer. A simulation thus has commits beside it, too.
 const DEFERRED_TURNS: u32 = 3;
-/// Far fewer than the commits that the log takes beside a checkpoint, also if that is much larger than estimated.
-const INCREMENTAL_SYNCS_MAX: u32 = 64;
 
 /// A checkpoint that has begun.
 pub(super) struct Background {
     worker: Worker,
-    syncs_left: Arc<AtomicU32>,
     /// The transactions that it does not cover, by commit sequence number.
     pub(super) later: BTreeMap<u64, Vec<Change>>,
 }
@@ -50,8 +45,6 @@ struct Job {
     view: View,
     active: Option<Open>,
     metadata: Metadata,
-    /// See [`sync_incrementally`].
-    syncs_left: Arc<AtomicU32>,
 }
 
 enum Outcome {
@@ -86,10 +79,7 @@ fn spawn() -> Option<SyncSender<Request>> {
     let spawned = thread.spawn(move || {
         for request in requests {
             match request {
-                Request::Run(job, done) => {
-                    sync_incrementally(job.syncs_left.clone());
-                    let _ = done.send(guarded(|| job.run()));
-                }
+                Request::Run(job, done) => _ = done.send(guarded(|| job.run())),
                 Request::Discard(memtable) => drop(memtable),
             }
         }
@@ -154,26 +144,17 @@ impl Engine {
         if self.active.is_none() && !log_rows(&self.view).is_empty() {
             self.begin_volume(Role::Active)?;
         }
-        // Then the frames are mostly padding: they were many small commits, and some more syncs cost little beside theirs.
-        let is_small = self.pending.checkpoint_bytes() < self.wal.used_bytes();
-        let syncs = if is_small { INCREMENTAL_SYNCS_MAX } else { 0 };
-        let syncs_left = Arc::new(AtomicU32::new(syncs));
         let job = Box::new(Job {
             view: self.view.clone(),
             active: self.active.clone(),
             metadata: self.metadata.clone(),
-            syncs_left: syncs_left.clone(),
         });
         let worker = match may_spawn {
             true => self.checkpointer.start(job),
             false => Worker::Deferred { job, turns: 0 },
         };
         let later = BTreeMap::new();
-        self.background = Some(Background {
-            worker,
-            syncs_left,
-            later,
-        });
+        self.background = Some(Background { worker, later });
         self.wal.freeze();
         // So the writer comes back for it, even if nothing more is written.
         self.backend.set_reclaims(true);
@@ -182,16 +163,9 @@ impl Engine {
 
     /// Waits for the checkpoint that has begun, if there is one, and goes on from it.
     pub(super) fn finish_checkpoint(&mut self) -> Result<(), Error> {
-        let Some(Background {
-            worker,
-            syncs_left,
-            later,
-        }) = self.background.take()
-        else {
+        let Some(Background { worker, later }) = self.background.take() else {
             return Ok(());
         };
-        // All commits wait from here on, so it has to end soon.
-        syncs_left.store(0, Ordering::Relaxed);
         let outcome = match worker {
             Worker::Thread(outcome) => outcome
                 .recv()

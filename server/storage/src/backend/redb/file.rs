@@ -6,9 +6,8 @@
 //! opened again.
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -19,13 +18,7 @@ use crate::Error;
 use crate::directory::File;
 use crate::reserve::Reserve;
 
-/// On an SSD, a sync of so many bytes takes about as long as that of a commit.
-const BYTES_PER_SYNC: usize = 32 << 10;
-
 thread_local! {
-    /// Bytes that this thread has written since its last sync.
-    static UNSYNCED: Cell<usize> = const { Cell::new(0) };
-    static SYNCS_LEFT: RefCell<Arc<AtomicU32>> = RefCell::default();
     /// Whether the transaction that this thread works on only reads.
     static READS: Cell<bool> = const { Cell::new(false) };
     static SYNC_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -34,18 +27,6 @@ thread_local! {
 /// Time that this thread has spent in fsync since it last asked.
 pub(crate) fn take_sync_time() -> Duration {
     SYNC_TIME.take()
-}
-
-/// Makes this thread sync while it writes, until the count is 0. The syncs of other threads then wait only behind short ones.
-pub(in crate::backend) fn sync_incrementally(syncs_left: Arc<AtomicU32>) {
-    SYNCS_LEFT.set(syncs_left);
-}
-
-fn take_incremental_sync() -> bool {
-    SYNCS_LEFT.with_borrow(|left| {
-        left.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1))
-            .is_ok()
-    })
 }
 
 /// What unwinds.
@@ -139,17 +120,11 @@ impl StorageBackend for DatabaseFile {
         let began = Instant::now();
         let synced = self.0.file.sync_data();
         SYNC_TIME.set(SYNC_TIME.get() + began.elapsed());
-        UNSYNCED.set(0);
         self.written(synced)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let write = || self.0.file.write(offset, bytes);
-        self.written(self.0.reserve.write(bytes.len() as u64, write))?;
-        UNSYNCED.set(UNSYNCED.get().saturating_add(bytes.len()));
-        if UNSYNCED.get() >= BYTES_PER_SYNC && take_incremental_sync() {
-            self.sync_data()?;
-        }
-        Ok(())
+        self.written(self.0.reserve.write(bytes.len() as u64, write))
     }
 }

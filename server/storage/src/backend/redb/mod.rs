@@ -19,7 +19,6 @@ use crate::reserve::Reserve;
 use crate::{Config, Error};
 pub(super) use file::DatabaseFile;
 use file::reading;
-pub(super) use file::sync_incrementally;
 pub(crate) use file::{guarded, take_sync_time};
 pub(super) use transactions::{Changes, Snapshot};
 
