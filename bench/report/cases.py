@@ -37,8 +37,8 @@ PEER_BOUNDS = {
     "0049](adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % of the CPU time (`perf`). "
     "Fewer thread hops, and acks that share the next lease's commit, remove neither.",
     "4": "a checkpoint begins twice a second, and shares cores and disk with 2 % of the commits or more (`perf`). "
-    "Incremental syncs take a third off the p99, but cost busy queues a tenth of their rate. A lower priority for the "
-    "checkpoint gains little. The p50 has the bound of row 9.",
+    "Neither incremental syncs nor a lower priority would close the gap "
+    "([ADR 0048](adr/0048-checkpoints-run-beside-the-commits.md)). The p50 has the bound of row 9.",
     "5": "the CPU, of which the Go client takes as much as the node. After bitmap indexes and delivery without "
     "decoding, the node's largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
