@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, fmt::Write as _, str::FromStr};
 
 use crate::v1::{
-    Boundary, PartitionTrim, StartPosition, partition_trim::Records, start_position::Position,
+    Boundary, PartitionTrim, PartitionTrimPreview, StartPosition, partition_trim::Records,
+    partition_trim_preview::Records as Previewed, start_position::Position,
 };
 
 /// The text of a position: the id of a topic, and the next offset of each partition.
@@ -83,6 +84,30 @@ impl PartitionTrim {
         Self {
             partition,
             records: Some(Records::All(true)),
+        }
+    }
+}
+
+impl From<PartitionTrim> for PartitionTrimPreview {
+    fn from(trim: PartitionTrim) -> Self {
+        Self {
+            partition: trim.partition,
+            records: trim.records.map(|records| match records {
+                Records::BeforeOffset(offset) => Previewed::BeforeOffset(offset),
+                Records::All(all) => Previewed::All(all),
+            }),
+        }
+    }
+}
+
+impl From<PartitionTrimPreview> for PartitionTrim {
+    fn from(trim: PartitionTrimPreview) -> Self {
+        Self {
+            partition: trim.partition,
+            records: trim.records.map(|records| match records {
+                Previewed::BeforeOffset(offset) => Records::BeforeOffset(offset),
+                Previewed::All(all) => Records::All(all),
+            }),
         }
     }
 }

@@ -115,7 +115,7 @@ fn of_operators(call: &str, next: u64) -> Vec<u8> {
         "ResetGroupsPartition" => framed(&v1::ResetGroupsPartitionRequest { partition: Some(0) }),
         "PreviewTrim" => framed(&v1::PreviewTrimRequest {
             topic: TOPIC.to_owned(),
-            partitions: vec![v1::PartitionTrim::before(0, 1)],
+            partitions: vec![v1::PartitionTrim::before(0, 1).into()],
             topic_id: None,
         }),
         "RetryDeadLetters" => framed(&v1::RetryDeadLettersRequest {

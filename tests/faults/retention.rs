@@ -139,7 +139,7 @@ async fn retention_and_trims_pass_a_damaged_head_and_missing_volumes() {
     let partitions = vec![v1::PartitionTrim::before(0, 35)];
     let preview = v1::PreviewTrimRequest {
         topic: TOPIC.to_owned(),
-        partitions: partitions.clone(),
+        partitions: partitions.iter().copied().map(Into::into).collect(),
         topic_id: None,
     };
     GroupServiceClient::new(node.channel.clone())

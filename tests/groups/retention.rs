@@ -271,7 +271,7 @@ async fn a_trim_costs_what_its_preview_says() {
     done.commit(vec![stored(0, 5)]).await.unwrap();
     let request = v1::PreviewTrimRequest {
         topic: TOPIC.to_owned(),
-        partitions: vec![v1::PartitionTrim::before(0, 5)],
+        partitions: vec![v1::PartitionTrim::before(0, 5).into()],
         topic_id: None,
     };
     let losses = queue

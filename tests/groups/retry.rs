@@ -105,7 +105,7 @@ async fn a_retried_record_counts_as_lost_if_its_dead_letter_is_deleted() {
     retry(&group).await.unwrap();
     let preview = v1::PreviewTrimRequest {
         topic: DEAD.to_owned(),
-        partitions: vec![v1::PartitionTrim::before(0, 1)],
+        partitions: vec![v1::PartitionTrim::before(0, 1).into()],
         topic_id: None,
     };
     assert_eq!(

@@ -64,13 +64,18 @@ def error_promises(files: dict[str, Any]) -> set[str]:
     return promises
 
 
+def imports(files: dict[str, Any], name: str) -> set[str]:
+    """The public files that a file imports, directly or not."""
+    direct: set[str] = files.keys() & files[name].get("dependency", [])
+    return direct.union(*(imports(files, imported) for imported in direct))
+
+
 def new_imports(released: dict[str, Any], today: dict[str, Any]) -> list[str]:
-    """A user's build may list the files of a release, and then generates no code for a newer one."""
+    """A user's build may list only the files that it needed at a release, and then generates no code for others."""
     return [
-        f"{name} imports {imported}, which the release lacks"
+        f"{name} imports {imported}, which it did not need then"
         for name in sorted(released.keys() & today.keys())
-        for imported in today[name].get("dependency", [])
-        if imported in today and imported not in released
+        for imported in sorted(imports(today, name) - imports(released, name))
     ]
 
 

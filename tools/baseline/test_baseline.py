@@ -94,6 +94,13 @@ class Guard(unittest.TestCase):
         self.edit("proto/kelda/v1/topic_service.proto", "package kelda.v1;", r'\g<0> import "kelda/v1/schema.proto";')
         self.fails("0388e2d: kelda/v1/topic_service.proto imports kelda/v1/schema.proto")
 
+    def test_an_import_of_a_released_file_fails_unless_it_was_needed_already(self):
+        file = "proto/kelda/v1/consume_service.proto"
+        self.edit(file, "package kelda.v1;", r'\g<0> import "kelda/v1/group.proto";')
+        self.passes()
+        self.edit(file, "package kelda.v1;", r'\g<0> import "kelda/v1/topic_service.proto";')
+        self.fails("consume_service.proto imports kelda/v1/topic_service.proto", "imports kelda/v1/topic.proto")
+
     def test_a_removal_from_the_legacy_contract_fails(self):
         self.edit(LEGACY / "kelda/v1/consume_service.proto", r"rpc Fetch\([^;]*;")
         self.fails('302415a: .*RPC "Fetch" .* was deleted')

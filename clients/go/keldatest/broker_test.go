@@ -51,8 +51,8 @@ func TestTheAdminTellsTheFateOfARecordAndTheCostOfATrim(t *testing.T) {
 		return nil
 	}))
 	state := must(admin.DescribeRecord(ctx, &keldav1.DescribeRecordRequest{Group: "g", Topic: "t"})).State
-	trim := &keldav1.PartitionTrim{Records: &keldav1.PartitionTrim_BeforeOffset{BeforeOffset: 3}}
-	losses := must(admin.PreviewTrim(ctx, &keldav1.PreviewTrimRequest{Topic: "t", Partitions: []*keldav1.PartitionTrim{trim}}))
+	trim := &keldav1.PartitionTrimPreview{Records: &keldav1.PartitionTrimPreview_BeforeOffset{BeforeOffset: 3}}
+	losses := must(admin.PreviewTrim(ctx, &keldav1.PreviewTrimRequest{Topic: "t", Partitions: []*keldav1.PartitionTrimPreview{trim}}))
 	if state != keldav1.RecordState_RECORD_STATE_DONE || len(losses) != 1 || losses[0].Records != 2 {
 		t.Error(state, losses)
 	}

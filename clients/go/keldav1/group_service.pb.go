@@ -2541,7 +2541,7 @@ type PreviewTrimRequest struct {
 	// Topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// What would be deleted in each partition.
-	Partitions []*PartitionTrim `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*PartitionTrimPreview `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// See TopicService.
 	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2585,7 +2585,7 @@ func (x *PreviewTrimRequest) GetTopic() string {
 	return ""
 }
 
-func (x *PreviewTrimRequest) GetPartitions() []*PartitionTrim {
+func (x *PreviewTrimRequest) GetPartitions() []*PartitionTrimPreview {
 	if x != nil {
 		return x.Partitions
 	}
@@ -2599,6 +2599,102 @@ func (x *PreviewTrimRequest) GetTopicId() uint64 {
 	return 0
 }
 
+// The fields of a PartitionTrim, so that this file builds without those of TopicService.
+type PartitionTrimPreview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Partition.
+	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The records that would be deleted. Must be given.
+	//
+	// Types that are valid to be assigned to Records:
+	//
+	//	*PartitionTrimPreview_BeforeOffset
+	//	*PartitionTrimPreview_All
+	Records       isPartitionTrimPreview_Records `protobuf_oneof:"records"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionTrimPreview) Reset() {
+	*x = PartitionTrimPreview{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionTrimPreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionTrimPreview) ProtoMessage() {}
+
+func (x *PartitionTrimPreview) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionTrimPreview.ProtoReflect.Descriptor instead.
+func (*PartitionTrimPreview) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *PartitionTrimPreview) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionTrimPreview) GetRecords() isPartitionTrimPreview_Records {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *PartitionTrimPreview) GetBeforeOffset() int64 {
+	if x != nil {
+		if x, ok := x.Records.(*PartitionTrimPreview_BeforeOffset); ok {
+			return x.BeforeOffset
+		}
+	}
+	return 0
+}
+
+func (x *PartitionTrimPreview) GetAll() bool {
+	if x != nil {
+		if x, ok := x.Records.(*PartitionTrimPreview_All); ok {
+			return x.All
+		}
+	}
+	return false
+}
+
+type isPartitionTrimPreview_Records interface {
+	isPartitionTrimPreview_Records()
+}
+
+type PartitionTrimPreview_BeforeOffset struct {
+	// Those with lower offsets.
+	BeforeOffset int64 `protobuf:"varint,2,opt,name=before_offset,json=beforeOffset,proto3,oneof"`
+}
+
+type PartitionTrimPreview_All struct {
+	// All that are there now. Must be true.
+	All bool `protobuf:"varint,3,opt,name=all,proto3,oneof"`
+}
+
+func (*PartitionTrimPreview_BeforeOffset) isPartitionTrimPreview_Records() {}
+
+func (*PartitionTrimPreview_All) isPartitionTrimPreview_Records() {}
+
 // What a DeleteRecords would cost.
 type PreviewTrimResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2610,7 +2706,7 @@ type PreviewTrimResponse struct {
 
 func (x *PreviewTrimResponse) Reset() {
 	*x = PreviewTrimResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2718,7 @@ func (x *PreviewTrimResponse) String() string {
 func (*PreviewTrimResponse) ProtoMessage() {}
 
 func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2731,7 @@ func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimResponse.ProtoReflect.Descriptor instead.
 func (*PreviewTrimResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PreviewTrimResponse) GetLosses() []*GroupLoss {
@@ -2660,7 +2756,7 @@ type GroupLoss struct {
 
 func (x *GroupLoss) Reset() {
 	*x = GroupLoss{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2768,7 @@ func (x *GroupLoss) String() string {
 func (*GroupLoss) ProtoMessage() {}
 
 func (x *GroupLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2781,7 @@ func (x *GroupLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoss.ProtoReflect.Descriptor instead.
 func (*GroupLoss) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GroupLoss) GetGroup() string {
@@ -2720,7 +2816,7 @@ type ResetGroupsPartitionRequest struct {
 
 func (x *ResetGroupsPartitionRequest) Reset() {
 	*x = ResetGroupsPartitionRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2828,7 @@ func (x *ResetGroupsPartitionRequest) String() string {
 func (*ResetGroupsPartitionRequest) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2841,7 @@ func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResetGroupsPartitionRequest) GetPartition() int32 {
@@ -2764,7 +2860,7 @@ type ResetGroupsPartitionResponse struct {
 
 func (x *ResetGroupsPartitionResponse) Reset() {
 	*x = ResetGroupsPartitionResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2872,7 @@ func (x *ResetGroupsPartitionResponse) String() string {
 func (*ResetGroupsPartitionResponse) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,14 +2885,14 @@ func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\x1a\x1ckelda/v1/topic_service.proto\"\xb5\x02\n" +
+	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xb5\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -2985,14 +3081,19 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12B\n" +
-	"\vdescription\x18\x06 \x01(\v2 .kelda.v1.DescribeRecordResponseR\vdescription\"\x90\x01\n" +
+	"\vdescription\x18\x06 \x01(\v2 .kelda.v1.DescribeRecordResponseR\vdescription\"\x97\x01\n" +
 	"\x12PreviewTrimRequest\x12\x14\n" +
-	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12>\n" +
 	"\n" +
-	"partitions\x18\x02 \x03(\v2\x17.kelda.v1.PartitionTrimR\n" +
+	"partitions\x18\x02 \x03(\v2\x1e.kelda.v1.PartitionTrimPreviewR\n" +
 	"partitions\x12\x1e\n" +
 	"\btopic_id\x18\x03 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"B\n" +
+	"\t_topic_id\"z\n" +
+	"\x14PartitionTrimPreview\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12%\n" +
+	"\rbefore_offset\x18\x02 \x01(\x03H\x00R\fbeforeOffset\x12\x12\n" +
+	"\x03all\x18\x03 \x01(\bH\x00R\x03allB\t\n" +
+	"\arecords\"B\n" +
 	"\x13PreviewTrimResponse\x12+\n" +
 	"\x06losses\x18\x01 \x03(\v2\x13.kelda.v1.GroupLossR\x06losses\"d\n" +
 	"\tGroupLoss\x12\x14\n" +
@@ -3064,7 +3165,7 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kelda_v1_group_service_proto_goTypes = []any{
 	(MemberState)(0),                     // 0: kelda.v1.MemberState
 	(RecordState)(0),                     // 1: kelda.v1.RecordState
@@ -3099,24 +3200,24 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*ListGroupRecordsResponse)(nil),     // 30: kelda.v1.ListGroupRecordsResponse
 	(*GroupRecord)(nil),                  // 31: kelda.v1.GroupRecord
 	(*PreviewTrimRequest)(nil),           // 32: kelda.v1.PreviewTrimRequest
-	(*PreviewTrimResponse)(nil),          // 33: kelda.v1.PreviewTrimResponse
-	(*GroupLoss)(nil),                    // 34: kelda.v1.GroupLoss
-	(*ResetGroupsPartitionRequest)(nil),  // 35: kelda.v1.ResetGroupsPartitionRequest
-	(*ResetGroupsPartitionResponse)(nil), // 36: kelda.v1.ResetGroupsPartitionResponse
-	(*GroupTopics)(nil),                  // 37: kelda.v1.GroupTopics
-	(GroupMode)(0),                       // 38: kelda.v1.GroupMode
-	(*StartPosition)(nil),                // 39: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                  // 40: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),                 // 41: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                     // 42: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),                // 43: kelda.v1.GroupThrottle
-	(*Settlement)(nil),                   // 44: kelda.v1.Settlement
-	(*GroupOutcome)(nil),                 // 45: kelda.v1.GroupOutcome
-	(*GroupPosition)(nil),                // 46: kelda.v1.GroupPosition
-	(*GroupOffset)(nil),                  // 47: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),                 // 48: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                   // 49: kelda.v1.DeadLetter
-	(*PartitionTrim)(nil),                // 50: kelda.v1.PartitionTrim
+	(*PartitionTrimPreview)(nil),         // 33: kelda.v1.PartitionTrimPreview
+	(*PreviewTrimResponse)(nil),          // 34: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                    // 35: kelda.v1.GroupLoss
+	(*ResetGroupsPartitionRequest)(nil),  // 36: kelda.v1.ResetGroupsPartitionRequest
+	(*ResetGroupsPartitionResponse)(nil), // 37: kelda.v1.ResetGroupsPartitionResponse
+	(*GroupTopics)(nil),                  // 38: kelda.v1.GroupTopics
+	(GroupMode)(0),                       // 39: kelda.v1.GroupMode
+	(*StartPosition)(nil),                // 40: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                  // 41: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),                 // 42: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                     // 43: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),                // 44: kelda.v1.GroupThrottle
+	(*Settlement)(nil),                   // 45: kelda.v1.Settlement
+	(*GroupOutcome)(nil),                 // 46: kelda.v1.GroupOutcome
+	(*GroupPosition)(nil),                // 47: kelda.v1.GroupPosition
+	(*GroupOffset)(nil),                  // 48: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 49: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 50: kelda.v1.DeadLetter
 	(*ListDeadLettersRequest)(nil),       // 51: kelda.v1.ListDeadLettersRequest
 	(*PeekDeadLetterRequest)(nil),        // 52: kelda.v1.PeekDeadLetterRequest
 	(*RetryDeadLettersRequest)(nil),      // 53: kelda.v1.RetryDeadLettersRequest
@@ -3131,43 +3232,43 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*DiscardDeadLetterResponse)(nil),    // 62: kelda.v1.DiscardDeadLetterResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	37, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	38, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	39, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	40, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	41, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	42, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	43, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	44, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	45, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	38, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	37, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	40, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	38, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	39, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	40, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	41, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	42, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	43, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	44, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	45, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	46, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	39, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	38, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	41, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
 	8,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
 	8,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
 	14, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
 	15, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
 	13, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	43, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	44, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
 	0,  // 18: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	37, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	46, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	37, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	40, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	38, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	47, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	38, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	41, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
 	8,  // 23: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	47, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	47, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	39, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	48, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	48, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	40, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
 	26, // 27: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
 	26, // 28: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
 	1,  // 29: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	48, // 30: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	49, // 31: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	49, // 30: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	50, // 31: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
 	1,  // 32: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
 	31, // 33: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
 	28, // 34: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
-	50, // 35: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
-	34, // 36: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	33, // 35: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
+	35, // 36: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
 	2,  // 37: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
 	4,  // 38: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
 	6,  // 39: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
@@ -3178,7 +3279,7 @@ var file_kelda_v1_group_service_proto_depIdxs = []int32{
 	32, // 44: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
 	16, // 45: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
 	18, // 46: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	35, // 47: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	36, // 47: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
 	20, // 48: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
 	22, // 49: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
 	24, // 50: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
@@ -3195,10 +3296,10 @@ var file_kelda_v1_group_service_proto_depIdxs = []int32{
 	12, // 61: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
 	28, // 62: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
 	30, // 63: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
-	33, // 64: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	34, // 64: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
 	17, // 65: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
 	19, // 66: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	36, // 67: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	37, // 67: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
 	21, // 68: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
 	23, // 69: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
 	25, // 70: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
@@ -3225,7 +3326,6 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_position_proto_init()
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_subscribe_proto_init()
-	file_kelda_v1_topic_service_proto_init()
 	file_kelda_v1_group_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[14].OneofWrappers = []any{}
@@ -3237,14 +3337,18 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[30].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[33].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[31].OneofWrappers = []any{
+		(*PartitionTrimPreview_BeforeOffset)(nil),
+		(*PartitionTrimPreview_All)(nil),
+	}
+	file_kelda_v1_group_service_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

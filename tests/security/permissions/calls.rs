@@ -199,8 +199,8 @@ pub(super) fn commit(group: &str, topic: &str) -> v1::CommitOffsetsRequest {
     message!(CommitOffsetsRequest, group: group, offsets: [message!(GroupOffset, topic: topic)])
 }
 
-pub(super) fn trim_all() -> Vec<v1::PartitionTrim> {
-    vec![message!(PartitionTrim, records: v1::partition_trim::Records::All(true))]
+pub(super) fn trim_all() -> Vec<v1::PartitionTrimPreview> {
+    vec![v1::PartitionTrim::all(0).into()]
 }
 
 /// Waits for a lease.

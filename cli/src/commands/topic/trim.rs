@@ -59,7 +59,7 @@ impl Trim {
         }));
         let preview = PreviewTrimRequest {
             topic: self.name.clone(),
-            partitions: partitions.clone(),
+            partitions: partitions.iter().copied().map(Into::into).collect(),
             topic_id,
         };
         if self.dry_run {

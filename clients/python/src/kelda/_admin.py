@@ -137,10 +137,8 @@ class Admin:
     async def preview_trim(self, request: topics.DeleteRecordsRequest) -> list[groups.GroupLoss]:
         """Returns the records that each consumer group would lose by `delete_records`. It changes nothing."""
         require_type(request, topics.DeleteRecordsRequest, "request")
-        topic_id = request.topic_id if request.HasField("topic_id") else None
-        preview = groups.PreviewTrimRequest(
-            topic=request.topic, partitions=request.partitions, topic_id=topic_id
-        )
+        # The two requests have the same fields.
+        preview = groups.PreviewTrimRequest.FromString(request.SerializeToString())
         return list((await self._call(lambda node: node.groups.PreviewTrim, preview)).losses)
 
     async def list_groups(self, prefix: str = "") -> list[groups.ConsumerGroup]:

@@ -866,6 +866,12 @@ type GroupRecord = stubs.GroupRecord
 
 type PreviewTrimRequest = stubs.PreviewTrimRequest
 
+type PartitionTrimPreview = stubs.PartitionTrimPreview
+
+type PartitionTrimPreview_BeforeOffset = stubs.PartitionTrimPreview_BeforeOffset
+
+type PartitionTrimPreview_All = stubs.PartitionTrimPreview_All
+
 type PreviewTrimResponse = stubs.PreviewTrimResponse
 
 type GroupLoss = stubs.GroupLoss

@@ -171,7 +171,8 @@ pub(super) async fn preview_trim(
     request: PreviewTrimRequest,
 ) -> Result<PreviewTrimResponse, Error> {
     Checks::default().few("partitions", request.partitions.len())?;
-    let trims = trims(&request.partitions)?;
+    let partitions: Vec<_> = request.partitions.into_iter().map(Into::into).collect();
+    let trims = trims(&partitions)?;
     let losses = consumer_groups
         .preview_trim(proof, request.topic_id.map(TopicId), &trims)
         .await?;

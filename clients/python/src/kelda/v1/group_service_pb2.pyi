@@ -13,7 +13,6 @@ from kelda.v1 import group_pb2 as _group_pb2
 from kelda.v1 import position_pb2 as _position_pb2
 from kelda.v1 import record_pb2 as _record_pb2
 from kelda.v1 import subscribe_pb2 as _subscribe_pb2
-from kelda.v1 import topic_service_pb2 as _topic_service_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -1328,14 +1327,14 @@ class PreviewTrimRequest(_message.Message):
     topic_id: _builtins.int
     """See TopicService."""
     @_builtins.property
-    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[_topic_service_pb2.PartitionTrim]:
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionTrimPreview]:
         """What would be deleted in each partition."""
 
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
-        partitions: _abc.Iterable[_topic_service_pb2.PartitionTrim] | None = ...,
+        partitions: _abc.Iterable[Global___PartitionTrimPreview] | None = ...,
         topic_id: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
@@ -1347,6 +1346,38 @@ class PreviewTrimRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___PreviewTrimRequest: _TypeAlias = PreviewTrimRequest  # noqa: Y015
+
+@_typing.final
+class PartitionTrimPreview(_message.Message):
+    """The fields of a PartitionTrim, so that this file builds without those of TopicService."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITION_FIELD_NUMBER: _builtins.int
+    BEFORE_OFFSET_FIELD_NUMBER: _builtins.int
+    ALL_FIELD_NUMBER: _builtins.int
+    partition: _builtins.int
+    """Partition."""
+    before_offset: _builtins.int
+    """Those with lower offsets."""
+    all: _builtins.bool
+    """All that are there now. Must be true."""
+    def __init__(
+        self,
+        *,
+        partition: _builtins.int = ...,
+        before_offset: _builtins.int = ...,
+        all: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "before_offset", b"before_offset", "records", b"records"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "before_offset", b"before_offset", "partition", b"partition", "records", b"records"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_records: _TypeAlias = _typing.Literal["before_offset", "all"]  # noqa: Y015
+    _WhichOneofArgType_records: _TypeAlias = _typing.Literal["records", b"records"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_records) -> _WhichOneofReturnType_records | None: ...
+
+Global___PartitionTrimPreview: _TypeAlias = PartitionTrimPreview  # noqa: Y015
 
 @_typing.final
 class PreviewTrimResponse(_message.Message):
