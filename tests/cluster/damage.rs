@@ -250,6 +250,34 @@ async fn a_damaged_replica_with_the_longest_log_brings_its_successor_up_to_date(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_withholds_an_entry_says_so_and_the_third_replica_heals_it() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    settled(&cluster, 0, 3).await;
+    let (first, marked) = (cluster[0].address(), "<marked>.");
+    lead(&cluster, cluster.ids().await[0]).await;
+    cluster[1].terminate().await;
+    eventually("it is produced", async || {
+        ask::produce(first, marked).await.ok()
+    })
+    .await;
+    cluster[2].terminate().await;
+    cluster[0].terminate().await;
+    flip_payload(cluster[0].directory(), "<marked>");
+    cluster[0].start();
+    cluster[1].start();
+    eventually("the log names the cause", async || {
+        cluster[0].log().find("withholds a damaged entry")
+    })
+    .await;
+
+    cluster[2].start();
+    replaced(&cluster, 0).await;
+    sound(&cluster, 0).await;
+    assert_eq!(ask::all_values(first, 1).await[0], marked);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_that_is_damaged_at_the_leader_is_read_from_another_replica() {
     let small = ["--tail-bytes", "1MiB", "--cache-bytes", "1MiB"];
     let mut cluster = Cluster::start_with(&[small; 3]).await;

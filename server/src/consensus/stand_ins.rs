@@ -163,11 +163,6 @@ impl StandIns {
         };
         if entry.is_none() {
             self.withhold(index, last).await?;
-            let (mut state, now) = (self.state.locked(), Instant::now());
-            if state.next_reminder <= Some(now) {
-                state.next_reminder = Some(now + REMINDER_INTERVAL);
-                tracing::error!(raft_group = %self.store.id(), index, "a new replica waits for an entry that the only replica cannot read: mend the disk, trim the damaged records, or run kelda storage salvage");
-            }
         }
         Ok(entry)
     }
@@ -179,7 +174,16 @@ impl StandIns {
 
     pub(super) async fn withhold(&self, index: u64, last: EntryId) -> io::Result<()> {
         let (blank, _) = self.blank(index, last).await?;
-        self.state.locked().withheld = Some(encode::log_id(blank.id)?);
+        let (mut state, now) = (self.state.locked(), Instant::now());
+        state.withheld = Some(encode::log_id(blank.id)?);
+        if state.next_reminder <= Some(now) {
+            state.next_reminder = Some(now + REMINDER_INTERVAL);
+            if state.is_sole_voter {
+                tracing::error!(raft_group = %self.store.id(), index, "a new replica waits for an entry that the only replica cannot read: mend the disk, trim the damaged records, or run kelda storage salvage");
+            } else {
+                tracing::error!(raft_group = %self.store.id(), index, "the leader withholds a damaged entry, and a follower without it waits: start the nodes of all replicas");
+            }
+        }
         Ok(())
     }
 
