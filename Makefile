@@ -143,6 +143,7 @@ tool-tests:
 	@tools/install buf
 	python3 -B -m unittest discover -s tools/baseline
 	python3 -B tools/linting/test_lint.py
+	python3 -B .ci/test_cache.py
 	python3 -B -m unittest discover -s tools/runner
 	python3 -B -m unittest discover -s bench/report
 	python3 -B -m unittest discover -s bench/peers

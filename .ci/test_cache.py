@@ -1,0 +1,40 @@
+"""Runs a copy of .ci/cache on a small target folder: python3 .ci/test_cache.py"""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+COMPILED = bytes(100_000)
+
+
+class Cache(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for folder in (".ci", "tools", "vendor", "target/debug/deps"):
+            (self.root / folder).mkdir(parents=True)
+        for script in (".ci/cache", "tools/copy-dependencies"):
+            shutil.copy(ROOT / script, self.root / script)
+        self.library = self.root / "target/debug/deps/libbytes.rlib"
+        self.library.write_bytes(COMPILED)
+
+    def shell(self, command):
+        env = os.environ | {"XDG_CACHE_HOME": str(self.root / "cache")}
+        result = subprocess.run(command, shell=True, cwd=self.root, env=env, capture_output=True, check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        return result.stderr.decode()
+
+    def test_a_saved_dependency_comes_back(self):
+        self.shell(".ci/cache save && rm -r target && .ci/cache restore")
+        self.assertEqual(self.library.read_bytes(), COMPILED)
+
+    def test_a_failed_write_fails_no_run_and_leaves_no_partial_cache(self):
+        self.assertIn("the cache is not saved", self.shell("ulimit -f 8 && .ci/cache save"))
+        self.assertEqual(list((self.root / "cache").iterdir()), [])
+
+
+if __name__ == "__main__":
+    unittest.main()
