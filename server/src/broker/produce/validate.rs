@@ -255,13 +255,14 @@ async fn check_packed(
         .is_some_and(|it| it.takes_long(packed.records.len()));
     let (mut seen, mut values) = (std::mem::take(contexts), checker.take());
     let check = move || {
-        let mut pass = values.as_mut().map(|it| it.pass());
-        let summary = batch::check_each(&packed, &rules, |record| {
-            seen.see_encoded(record);
-            if let Some(pass) = &mut pass {
+        // Two loops, so that the records of an untyped topic pay nothing for schemas.
+        let summary = match values.as_mut().map(|it| it.pass()) {
+            Some(mut pass) => batch::check_each(&packed, &rules, |record| {
+                seen.see_encoded(record);
                 pass.check(batch::value_of(record));
-            }
-        });
+            }),
+            None => batch::check_each(&packed, &rules, |record| seen.see_encoded(record)),
+        };
         (summary, packed, seen, values)
     };
     let (summary, packed, seen, values) = if compressed || is_costly {
