@@ -243,6 +243,11 @@ impl Walk for Fields<'_> {
                 self.0 = rest;
                 Ok(u64::from(*byte))
             }
+            // The lengths of most records and values.
+            [low, high, rest @ ..] if *high < 0x80 => {
+                self.0 = rest;
+                Ok(u64::from(low & 0x7f) | (u64::from(*high) << 7))
+            }
             _ => self.long_varint(),
         }
     }
