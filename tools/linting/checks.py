@@ -84,8 +84,10 @@ def gofmt(files: list[Path]) -> bool:
 def go_vet(files: list[Path]) -> bool:
     if not install("go"):
         return False
+    # With the flags of `make kubernetes`, Go compiles the large API types once for both.
+    flags = "-gcflags=k8s.io/...=-N -l"
     results = [
-        run("go", "vet", *sorted({file.parent.resolve() for file in members}), cwd=module)
+        run("go", "vet", flags, *sorted({file.parent.resolve() for file in members}), cwd=module)
         for module, members in grouped(files, lambda file: folder_with("go.mod", file)).items()
     ]
     return all(results)
