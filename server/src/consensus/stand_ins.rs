@@ -181,7 +181,7 @@ impl StandIns {
             if state.is_sole_voter {
                 tracing::error!(raft_group = %self.store.id(), index, "a new replica waits for an entry that the only replica cannot read: mend the disk, trim the damaged records, or run kelda storage salvage");
             } else {
-                tracing::error!(raft_group = %self.store.id(), index, "the leader withholds a damaged entry, and a follower without it waits: start the nodes of all replicas");
+                tracing::error!(raft_group = %self.store.id(), index, "the leader withholds a damaged entry: if writes stall, start the nodes of all other replicas");
             }
         }
         Ok(())
