@@ -8,7 +8,6 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-COMPILED = bytes(100_000)
 
 
 class Cache(unittest.TestCase):
@@ -19,7 +18,7 @@ class Cache(unittest.TestCase):
         for script in (".ci/cache", "tools/copy-dependencies"):
             shutil.copy(ROOT / script, self.root / script)
         self.library = self.root / "target/debug/deps/libbytes.rlib"
-        self.library.write_bytes(COMPILED)
+        self.library.write_bytes(bytes(100_000))
 
     def shell(self, command):
         env = os.environ | {"XDG_CACHE_HOME": str(self.root / "cache")}
@@ -27,9 +26,11 @@ class Cache(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stderr)
         return result.stderr.decode()
 
-    def test_a_saved_dependency_comes_back(self):
+    def test_the_last_save_comes_back(self):
+        self.shell(".ci/cache save")
+        self.library.write_bytes(b"newer")
         self.shell(".ci/cache save && rm -r target && .ci/cache restore")
-        self.assertEqual(self.library.read_bytes(), COMPILED)
+        self.assertEqual(self.library.read_bytes(), b"newer")
 
     def test_a_failed_write_fails_no_run_and_leaves_no_partial_cache(self):
         self.assertIn("the cache is not saved", self.shell("ulimit -f 8 && .ci/cache save"))
