@@ -331,7 +331,7 @@ manifests: ## Regenerates deploy/kubernetes from the Helm chart.
 	@tools/install helm
 	tools/manifests
 
-# The API types are large: optimising and vetting them would take longer than the test.
+# The API types are large: optimising and vetting them would take longer than the test. tools/linting/checks.py shares the flags.
 kubernetes: tools ## Checks the Helm chart and its manifests, and updates running nodes under a real API server and controller manager.
 	@tools/install kubernetes
 	helm lint --strict --quiet deploy/helm/kelda
