@@ -1,4 +1,4 @@
-# The image of a node and of the command line; see docs/deploy.md.
+# The image of a node and of the command line; see docs/start/install.md.
 
 # "source" compiles the binary; "prebuilt" takes dist/kelda.
 ARG BINARY=source

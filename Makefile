@@ -57,7 +57,7 @@ run: ## Builds a broker quickly and runs it on this machine, with its data in ./
 	@echo "running target/$(PROFILE)/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
 	@exec target/$(PROFILE)/kelda dev $(ARGS)
 
-# The three tiers of docs/testing.md. tools/steps times each target, and runs those after a "|" beside those before it, at the
+# The three tiers of docs/internals/testing.md. tools/steps times each target, and runs those after a "|" beside those before it, at the
 # lowest priority: tests with real nodes mostly wait. Those targets must not depend on time or replace target/debug/kelda.
 check: tools ## Runs format, clippy and the unit tests; needs only Rust and a C compiler.
 	@tools/steps 'fmt-check lint unit-tests'
@@ -179,13 +179,13 @@ record-release: build ## Records all that later builds must keep of a new releas
 package: ## Builds the release binary, and puts a tarball, a Debian package and their checksums into dist/; needs no root.
 	tools/package
 
-generate: ## Regenerates the stubs of all clients from proto/, and docs/ten-tasks.md from their examples.
+generate: ## Regenerates the stubs of all clients from proto/, and docs/use/ten-tasks.md from their examples.
 	@tools/install clients
 	$(call EACH_CLIENT,generate)
 	tools/ten-tasks
 
 generate-check:
-	@tools/unchanged "$(MAKE) generate" clients gen docs/ten-tasks.md
+	@tools/unchanged "$(MAKE) generate" clients gen docs/use/ten-tasks.md
 
 clients: clients-check clients-smoke ## Checks each client, and runs its package with quick start and examples against a broker (CLIENTS=go for one).
 
@@ -215,17 +215,17 @@ conformance-table:
 	@sed -i -e '/^<!-- conformance: begin/r target/conformance.md' \
 		-e '/^<!-- conformance: begin/,/^<!-- conformance: end/{/^|/d}' clients/README.md
 
-cookbook: tools ## Runs the grpcurl commands of docs/cookbook.md word for word, and checks their output.
+cookbook: tools ## Runs the grpcurl commands of docs/use/grpc.md word for word, and checks their output.
 	@tools/install grpcurl jq
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/cookbook.sh
 
-http: tools ## Runs the curl commands of docs/http.md word for word, and checks their output.
+http: tools ## Runs the curl commands of docs/use/http.md word for word, and checks their output.
 	@tools/install curl jq
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/http.sh
 
-schemas: tools ## Runs the walk-through of docs/schemas.md word for word, and checks its output.
+schemas: tools ## Runs the walk-through of docs/use/typed-topics.md word for word, and checks its output.
 	@tools/install buf clients curl
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 600 tests/schemas.sh
@@ -269,7 +269,7 @@ examples: tools ## Runs the walk-through of examples/orders word for word.
 	@$(BINARY)
 	examples/orders/walkthrough.sh $(KELDA)
 
-python: tools ## Runs the Python of docs/clients.md against three nodes.
+python: tools ## Runs the Python of docs/use/clients.md against three nodes.
 	@tools/install grpcio
 	@$(BINARY)
 	tests/python.sh $(KELDA)
@@ -357,17 +357,17 @@ fuzz: tools ## Fuzzes every decoder for FUZZ_SECONDS each, where a nightly toolc
 fuzz-build: tools
 	tools/fuzz build
 
-bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and docs/benchmarks.md (BENCH=name for one of them).
+bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and docs/reference/benchmarks.md (BENCH=name for one of them).
 	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
 	python3 -B bench/report
 
-bench-peers: tools ## Measures nine cases beside NATS, Kafka, Redis and RabbitMQ, and writes bench/results/ and docs/benchmarks.md.
+bench-peers: tools ## Measures nine cases beside NATS, Kafka, Redis and RabbitMQ, and writes bench/results/ and docs/reference/benchmarks.md.
 	$(RELEASE)
 	python3 -B bench/peers --kelda target/release/kelda
 	python3 -B bench/report
 
-bench-console: console-tools ## Measures the console in Chromium, and writes bench/results/ and docs/benchmarks.md.
+bench-console: console-tools ## Measures the console in Chromium, and writes bench/results/ and docs/reference/benchmarks.md.
 	$(RELEASE)
 	KELDA=target/release/kelda node bench/console/main.js
 	python3 -B bench/report

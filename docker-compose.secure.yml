@@ -1,4 +1,4 @@
-# Adds TLS, authentication and permissions to docker-compose.yml; docs/deploy.md has the commands.
+# Adds TLS, authentication and permissions to docker-compose.yml; docs/start/install.md has the commands.
 
 x-node: &node
   environment:

@@ -1,4 +1,4 @@
-# Three nodes on 127.0.0.1:8081 to 8083; see docs/deploy.md. Works with Compose v2 and with docker-compose 1.29.
+# Three nodes on 127.0.0.1:8081 to 8083; see docs/start/install.md. Works with Compose v2 and with docker-compose 1.29.
 
 x-service: &service
   restart: unless-stopped

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs docs/cookbook.md, or another page, word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh [PAGE]
+# Runs docs/use/grpc.md, or another page, word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh [PAGE]
 #
 # Each block `sh` is a recipe. It must print the block `text` that follows it, or nothing. There, … is any text within a line.
 # No -e, -u or pipefail: the recipes run in this shell, and the shell of a reader has none of them.
-page_name=${1:-docs/cookbook.md}
+page_name=${1:-docs/use/grpc.md}
 page=$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../$page_name
 : "${KELDA_SERVER:?name the broker}"
 scratch=$(mktemp -d) && cd "$scratch" || exit 1

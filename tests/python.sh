@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the Python of docs/clients.md word for word against three nodes: tests/python.sh KELDA
+# Runs the Python of docs/use/clients.md word for word against three nodes: tests/python.sh KELDA
 #
 # It stands for all clients on gRPC's C core: Python, C++, Ruby and PHP.
 set -euo pipefail
@@ -22,11 +22,11 @@ finish() {
 }
 trap finish EXIT
 
-sed -n '/^```python$/,/^```$/{/^```/d;p}' docs/clients.md >"$work/clients.py"
-(($(wc -l <"$work/clients.py") > 5)) || { echo "python: docs/clients.md has lost its Python" >&2; exit 1; }
+sed -n '/^```python$/,/^```$/{/^```/d;p}' docs/use/clients.md >"$work/clients.py"
+(($(wc -l <"$work/clients.py") > 5)) || { echo "python: docs/use/clients.md has lost its Python" >&2; exit 1; }
 "$python" -m grpc_tools.protoc -I proto --python_out="$work" --grpc_python_out="$work" proto/kelda/v1/*.proto
 
-# Three ports in a row, as docs/clients.md has them, and three for the cluster, with those 1000 above.
+# Three ports in a row, as docs/use/clients.md has them, and three for the cluster, with those 1000 above.
 port=$(python3 -c '
 import random, socket
 while True:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs docs/schemas.md word for word against a new broker: tools/with-broker KELDA tests/schemas.sh
+# Runs docs/use/typed-topics.md word for word against a new broker: tools/with-broker KELDA tests/schemas.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -10,4 +10,4 @@ go build -C clients/go .
 GOTOOLCHAIN=$(go env -C clients/go GOVERSION)
 PATH=$(dirname "${TEST_KELDA_BINARY:?run this through tools/with-broker}"):$PWD/clients/python/build/venv/bin:$PWD/clients/go/build/bin:$PATH
 export GOTOOLCHAIN CLONE=$PWD PYTHONPATH=$PWD/clients/python/src
-exec tests/cookbook.sh docs/schemas.md
+exec tests/cookbook.sh docs/use/typed-topics.md

@@ -1,4 +1,4 @@
-# The three tiers of docs/testing.md, side by side. All that they do is in the Makefile, so a laptop runs the same.
+# The three tiers of docs/internals/testing.md, side by side. All that they do is in the Makefile, so a laptop runs the same.
 name: CI
 
 on:

@@ -1,4 +1,4 @@
-# Builds and tests the packages of a tag, and drafts its release; see docs/releasing.md.
+# Builds and tests the packages of a tag, and drafts its release; see docs/internals/testing.md.
 name: Release
 
 on:

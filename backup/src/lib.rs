@@ -1,7 +1,7 @@
 //! Backups of a running cluster in a directory or an S3 bucket: the work of `kelda backup`.
 //!
 //! This crate is a client of the public contract, and knows nothing of a node's files. `format` has the stored bytes, which
-//! `docs/backup-format.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
+//! `docs/internals/formats.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
 
 mod access;
 mod create;

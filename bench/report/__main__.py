@@ -1,4 +1,4 @@
-"""Generates docs/benchmarks.md, its chart and the README's figures from bench/results."""
+"""Generates docs/reference/benchmarks.md, its chart and the README's figures from bench/results."""
 
 import argparse
 import sys
@@ -21,7 +21,7 @@ def main() -> int:
     try:
         measured = results.load(root / "bench/results")
         texts = {
-            "docs/benchmarks.md": page.render(measured),
+            "docs/reference/benchmarks.md": page.render(measured),
             "bench/peers.svg": chart.render(measured),
             "README.md": readme.render((root / "README.md").read_text("utf-8"), measured),
         }

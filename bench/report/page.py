@@ -1,4 +1,4 @@
-"""Writes docs/benchmarks.md."""
+"""Writes docs/reference/benchmarks.md."""
 
 import re
 import textwrap

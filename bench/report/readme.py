@@ -48,12 +48,12 @@ def render(readme: str, results: dict[str, Result]) -> str:
     for case, measures, patterns in FIGURES:
         figures = [results[case].get(pattern) for pattern in patterns]
         values = ", ".join(f"{it.value} {it.unit}" for it in figures)
-        rows.append([measures, values, f"[{case}](docs/benchmarks.md#{case})"])
+        rows.append([measures, values, f"[{case}](docs/reference/benchmarks.md#{case})"])
         cores.add(results[case].runs[0]["machine"]["cores"])
     text = wrap(
         "The clients and all nodes share one machine with "
         f"{' or '.join(map(str, sorted(cores)))} cores and one disk. "
-        "[Benchmarks](docs/benchmarks.md) has the commands, the goals that are missed, "
+        "[Benchmarks](docs/reference/benchmarks.md) has the commands, the goals that are missed, "
         "and a chart beside NATS, Redis and Kafka."
     )
     figures_table = table(["measurement", "result", "case"], rows)

@@ -1,7 +1,7 @@
 //! The files of the web console of Kelda, as they stand in `web/`.
 //!
 //! Only the binary depends on this crate, and hands the files to its nodes, so a change of the console does not
-//! recompile the server. `docs/console.md` describes the modules.
+//! recompile the server. `docs/use/console.md` describes the modules.
 
 /// The name below `web/` and the content of each file.
 pub static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));

@@ -1,5 +1,5 @@
 # Generated from deploy/helm/kelda by `make manifests`.
-# The nodes. They need your image and a secret with their keys; see docs/kubernetes.md.
+# The nodes. They need your image and a secret with their keys; see docs/run/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# The Prometheus of docker-compose.yml; see docs/monitoring.md.
+# The Prometheus of docker-compose.yml; see docs/run/monitoring.md.
 global:
   # The data source of Grafana has the same interval.
   scrape_interval: 15s

@@ -149,10 +149,10 @@ the_cluster_goes_down_and_up() {
 a_volume_is_lost() {
     local old
     old=$(json 'next(node["id"] for node in it if node["name"] == "node1")' cluster nodes)
-    documented docs/deploy.md lose
+    documented docs/start/install.md lose
     wait_for "a node with an empty volume joins" containers_are_healthy
     wait_for "its predecessor is silent" is_silent "$old"
-    wait_for "its predecessor is removed" documented docs/deploy.md replace
+    wait_for "its predecessor is removed" documented docs/start/install.md replace
     is_whole "after the loss of a volume"
     expect "the new node has the replicas of the old one" "2 2 2" "$(json '*(node["replica_count"] for node in it)' cluster nodes)"
 }
@@ -167,8 +167,8 @@ is_refused() {
 }
 
 the_cluster_becomes_secure() {
-    documented docs/deploy.md secure
-    documented docs/deploy.md client
+    documented docs/start/install.md secure
+    documented docs/start/install.md client
     export KELDA_CA_FILE=credentials/ca.crt
     KELDA_TOKEN_FILE=credentials/app.token kelda consume orders | cmp - sent
     ok "a client with a token reads the old records"

@@ -1,4 +1,4 @@
-// Runs the scenarios of views/. docs/console.md has the variables that choose some of them.
+// Runs the scenarios of views/. docs/use/console.md has the variables that choose some of them.
 
 import { readdirSync } from "node:fs";
 import { runScenarios } from "./harness/index.js";

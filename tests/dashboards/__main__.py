@@ -92,7 +92,7 @@ def faults(stack):
 
 def check_rules(stack):
     rules = [rule for group in stack.api("rules")["groups"] for rule in group["rules"]]
-    runbook, cases = (ROOT / "docs/alerts.md").read_text(), "".join(path.read_text() for path in CASES)
+    runbook, cases = (ROOT / "docs/run/alerts.md").read_text(), "".join(path.read_text() for path in CASES)
     needed = set()
     for rule in rules:
         name = rule["name"]
@@ -103,7 +103,7 @@ def check_rules(stack):
         if rule["type"] == "recording":
             needed.add(name)
         else:
-            require(f"## {name}\n" in runbook, f"docs/alerts.md has no section on {name}")
+            require(f"## {name}\n" in runbook, f"docs/run/alerts.md has no section on {name}")
             require(f"- alertname: {name}\n" in cases, f"{name} has no case in which it fires")
     # These are absent by now if the faults have left a partition without a leader.
     measured = ("kelda_group_lag", "kelda_group_retention", "kelda_group_waiting")

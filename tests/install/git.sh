@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `cargo install --git` of docs/install.md on a repository outside the checkout: tests/install/git.sh [release]
+# Runs `cargo install --git` of docs/start/install.md on a repository outside the checkout: tests/install/git.sh [release]
 #
 # It compiles Kelda's own crates without optimisation, and takes the other crates from the build of the tests. With
 # `release`, it runs the command unchanged, which compiles everything.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Packages the binary KELDA, and installs both packages as docs/install.md says: tests/install/packages.sh KELDA
+# Packages the binary KELDA, and installs both packages as docs/start/install.md says: tests/install/packages.sh KELDA
 #
 # They are installed into an overlay of this machine's root filesystem, which keeps every change in memory and exists only
 # in namespaces of its own. So dpkg checks the dependencies against real packages, and the machine stays as it is.
@@ -16,7 +16,7 @@ tools/install ip
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 mkdir "$work"/{files,memory}
-cp -r --parents README.md docs/install.md tests/install tests/compose/support.sh "$work/files"
+cp -r --parents README.md docs/start/install.md tests/install tests/compose/support.sh "$work/files"
 tools/package "$kelda" "$work/files/dist" >/dev/null
 
 if command -v lintian >/dev/null; then

@@ -2,11 +2,11 @@
 # Functions for the scripts of this directory.
 source tests/compose/support.sh
 
-# documented NAME: runs the block after the mark NAME of docs/install.md word for word.
+# documented NAME: runs the block after the mark NAME of docs/start/install.md word for word.
 documented() {
     local commands
-    commands=$(sed -n "/^<!-- install-test: $1 -->/,/^\`\`\`$/p" "$REPOSITORY/docs/install.md" | sed '1,2d;$d')
-    [[ -n $commands ]] || fail "docs/install.md has lost the mark $1"
+    commands=$(sed -n "/^<!-- install-test: $1 -->/,/^\`\`\`$/p" "$REPOSITORY/docs/start/install.md" | sed '1,2d;$d')
+    [[ -n $commands ]] || fail "docs/start/install.md has lost the mark $1"
     eval "$commands"
 }
 

@@ -16,7 +16,7 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-// secure turns security on in a running release, in the phases of docs/kubernetes.md.
+// secure turns security on in a running release, in the phases of docs/run/kubernetes.md.
 func secure(t *testing.T, n *namespace) {
 	secrets, certificate := filepath.Join(t.TempDir(), "secrets"), filepath.Join(t.TempDir(), "certificate")
 	keys := n.write(t, "keys", strings.Repeat("a1", 32))

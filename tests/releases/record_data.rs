@@ -1,5 +1,5 @@
 //! Lets a release write small data directories, and keeps them with its own answers about them: `kelda-record-data COMMIT`.
-//! It never replaces an archive. See docs/releasing.md.
+//! It never replaces an archive. See docs/internals/testing.md.
 
 use std::{fs, net::Ipv4Addr, time::Duration};
 

@@ -80,12 +80,12 @@ fn the_table_of_errors_is_that_of_the_contract() {
         )
         .expect("a string");
     }
-    let path = &root().join("docs/errors.md");
+    let path = &root().join("docs/reference/errors.md");
     let written = fs::read_to_string(path).unwrap_or_default();
     if written != text {
         fs::write(path, &text).expect("the docs can be written");
         panic!(
-            "docs/errors.md did not fit the contract and was written anew: look at it and commit it"
+            "docs/reference/errors.md did not fit the contract and was written anew: look at it and commit it"
         );
     }
 }

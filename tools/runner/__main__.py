@@ -1,6 +1,6 @@
 """Runs the Rust tests, each in a process of its own and many at once: python3 tools/runner [--ignored] [NAME].
 
-Most tests with real nodes wait for timeouts, so `cargo test` leaves the cores idle. docs/testing.md has the rules.
+Most tests with real nodes wait for timeouts, so `cargo test` leaves the cores idle. docs/internals/testing.md has the rules.
 """
 
 import argparse

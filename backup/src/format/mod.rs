@@ -1,4 +1,4 @@
-//! The names and bytes of objects, as `docs/backup-format.md` specifies them. Nothing here does I/O, and no input may panic.
+//! The names and bytes of objects, as `docs/internals/formats.md` specifies them. Nothing here does I/O, and no input may panic.
 
 pub(crate) mod group;
 pub(crate) mod manifest;

@@ -46,7 +46,7 @@ pub(super) fn configure(
     if !CREDENTIALS.iter().any(|keys| keys.iter().all(is_set)) {
         return Err(Error::Setting {
             variable: "AWS_ACCESS_KEY_ID".to_owned(),
-            problem: "and AWS_SECRET_ACCESS_KEY must both be set for a bucket; for roles, see docs/backup.md",
+            problem: "and AWS_SECRET_ACCESS_KEY must both be set for a bucket; for roles, see docs/run/backup.md",
         });
     }
     let retry = RetryConfig {

@@ -87,9 +87,9 @@ async def compression(case):
 async def error_decoding(case):
     driver, vectors = await case.common_driver(), load("errors")
     documented = re.findall(
-        r"^\| ([A-Z_]+) \| ([A-Z_]+) \| (yes|no) \|", (HERE / "../../docs/errors.md").read_text("utf-8"), re.M
+        r"^\| ([A-Z_]+) \| ([A-Z_]+) \| (yes|no) \|", (HERE / "../../docs/reference/errors.md").read_text("utf-8"), re.M
     )
-    require(len(documented) > 40, "the table of docs/errors.md was not found")
+    require(len(documented) > 40, "the table of docs/reference/errors.md was not found")
     for reason, code, retry in documented:
         error = {"code": code, "reason": reason, "retryable": retry == "yes"}
         vectors.append({"name": reason, "status": b64(status(code, error_info(reason))), "error": error})

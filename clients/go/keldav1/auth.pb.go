@@ -78,7 +78,7 @@ func (ResourceKind) EnumDescriptor() ([]byte, []int) {
 	return file_kelda_v1_auth_proto_rawDescGZIP(), []int{0}
 }
 
-// The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/permissions.md lists the
+// The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/run/access.md lists the
 // permissions that each call needs.
 type Operation int32
 

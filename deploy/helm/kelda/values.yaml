@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to install and update. values.schema.json refuses unknown keys.
+# docs/run/kubernetes.md explains how to install and update. values.schema.json refuses unknown keys.
 
 # The name of all objects. Empty: the name of the release, with "-kelda" unless it contains "kelda".
 fullnameOverride: ""
@@ -52,7 +52,7 @@ storage:
   className: ""
 
 # OnDelete: deploy/update-pods replaces the pods. RollingUpdate: Kubernetes does, which can take a majority away; read
-# "Rolling updates" in docs/kubernetes.md first.
+# "Rolling updates" in docs/run/kubernetes.md first.
 updateStrategy: OnDelete
 # An update stops the next pod after all pods have been ready for this long.
 minReadySeconds: 30

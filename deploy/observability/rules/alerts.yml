@@ -1,4 +1,4 @@
-# docs/alerts.md has a section for each alert, and tests/ its cases.
+# docs/run/alerts.md has a section for each alert, and tests/ its cases.
 # Pods may share a job, so a cluster is known by job, namespace and app_kubernetes_io_name. The last two may be absent.
 groups:
   - name: kelda-alerts
@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions have no leader and take no records."
-          runbook: docs/alerts.md#keldanoleader
+          runbook: docs/run/alerts.md#keldanoleader
 
       - alert: KeldaUnderReplicated
         expr: job:kelda_under_replicated_partitions:sum > 0
@@ -17,7 +17,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions have too few replicas in sync."
-          runbook: docs/alerts.md#keldaunderreplicated
+          runbook: docs/run/alerts.md#keldaunderreplicated
 
       - alert: KeldaNodeDown
         expr: instance:kelda_up:bool == 0
@@ -25,7 +25,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook: docs/alerts.md#keldanodedown
+          runbook: docs/run/alerts.md#keldanodedown
 
       - alert: KeldaNodeNotReady
         expr: kelda_ready == 0
@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs but does not serve."
-          runbook: docs/alerts.md#keldanodenotready
+          runbook: docs/run/alerts.md#keldanodenotready
 
       # A node with a bad link blames all others, so all nodes must agree.
       - alert: KeldaMemberFlapping
@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} falls silent again and again."
-          runbook: docs/alerts.md#keldamemberflapping
+          runbook: docs/run/alerts.md#keldamemberflapping
 
       - alert: KeldaReplicasClosed
         expr: kelda_closed_replicas > 0
@@ -49,21 +49,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas on {{ $labels.instance }} are damaged or fail to run."
-          runbook: docs/alerts.md#keldareplicasclosed
+          runbook: docs/run/alerts.md#keldareplicasclosed
 
       - alert: KeldaScrubFoundDamage
         expr: increase(kelda_scrub_errors_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The scrub has found damaged data on {{ $labels.instance }}."
-          runbook: docs/alerts.md#keldascrubfounddamage
+          runbook: docs/run/alerts.md#keldascrubfounddamage
 
       - alert: KeldaScrubOverdue
         expr: kelda_scrub_age_seconds > 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The scrub has not finished a pass on {{ $labels.instance }} for 30 days."
-          runbook: docs/alerts.md#keldascruboverdue
+          runbook: docs/run/alerts.md#keldascruboverdue
 
       - alert: KeldaHighCpu
         expr: instance:kelda_cpu:ratio_rate5m > 0.8
@@ -71,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of its cores."
-          runbook: docs/alerts.md#keldahighcpu
+          runbook: docs/run/alerts.md#keldahighcpu
 
       # A single step, such as a cache that fills, leaves the window before the alert fires.
       - alert: KeldaMemoryGrowth
@@ -80,7 +80,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The memory of {{ $labels.instance }} grows by more than 100 MiB an hour."
-          runbook: docs/alerts.md#keldamemorygrowth
+          runbook: docs/run/alerts.md#keldamemorygrowth
 
       - alert: KeldaFsyncSlow
         expr: instance:kelda_storage_fsync_duration_seconds:p99_5m > 0.1
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 1 % of the commits of {{ $labels.instance }} spend over 100 ms in fsync."
-          runbook: docs/alerts.md#keldafsyncslow
+          runbook: docs/run/alerts.md#keldafsyncslow
 
       - alert: KeldaDiskNearFloor
         expr: |
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
-          runbook: docs/alerts.md#keldadisknearfloor
+          runbook: docs/run/alerts.md#keldadisknearfloor
 
       - alert: KeldaDiskFull
         expr: kelda_storage_writable == 0
@@ -106,7 +106,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no records because its disk is full."
-          runbook: docs/alerts.md#keldadiskfull
+          runbook: docs/run/alerts.md#keldadiskfull
 
       # The node with the wrong clock blames all others, so all nodes must agree.
       - alert: KeldaClockSkew
@@ -115,7 +115,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.peer }} is off by more than 2 seconds."
-          runbook: docs/alerts.md#keldaclockskew
+          runbook: docs/run/alerts.md#keldaclockskew
 
       - alert: KeldaClientsThrottled
         expr: |
@@ -125,7 +125,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "A quota on {{ $labels.kind }} by {{ $labels.scope }} slows clients down."
-          runbook: docs/alerts.md#keldaclientsthrottled
+          runbook: docs/run/alerts.md#keldaclientsthrottled
 
       - alert: KeldaOverloaded
         expr: rate(kelda_shed_total[5m]) > 0
@@ -133,7 +133,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $labels.kind }}s because it is overloaded."
-          runbook: docs/alerts.md#keldaoverloaded
+          runbook: docs/run/alerts.md#keldaoverloaded
 
       - alert: KeldaExportDropping
         expr: rate(kelda_otlp_dropped_total[5m]) > 0
@@ -141,7 +141,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops {{ $labels.signal }} that should go to the collector."
-          runbook: docs/alerts.md#keldaexportdropping
+          runbook: docs/run/alerts.md#keldaexportdropping
 
       # By time, not records: that also finds a stuck consumer of a topic with little traffic.
       - alert: KeldaGroupLagGrowing
@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.group }} falls further behind."
-          runbook: docs/alerts.md#keldagrouplaggrowing
+          runbook: docs/run/alerts.md#keldagrouplaggrowing
 
       # A paused consumer group counts, too: retention does not wait for it.
       - alert: KeldaGroupNearRetention
@@ -162,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The backlog of consumer group {{ $labels.group }} has used more than 80 % of its topic's retention."
-          runbook: docs/alerts.md#keldagroupnearretention
+          runbook: docs/run/alerts.md#keldagroupnearretention
 
       # increase() misses a series that first appears above 0, as after a change of coordinator. The second part finds it, and
       # compares with the hour before, so that a missed scrape does not report an old loss again.
@@ -178,7 +178,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Records were deleted before consumer group {{ $labels.group }} had processed them."
-          runbook: docs/alerts.md#keldagrouprecordslost
+          runbook: docs/run/alerts.md#keldagrouprecordslost
 
       # The range bridges a change of coordinator, during which no node shows the gauge.
       - alert: KeldaGroupDeadLettersWaiting
@@ -187,7 +187,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.group }} has dead letters that wait for an operator."
-          runbook: docs/alerts.md#keldagroupdeadletterswaiting
+          runbook: docs/run/alerts.md#keldagroupdeadletterswaiting
 
       - alert: KeldaGroupBreakerTripped
         expr: max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_paused{reason="breaker"}) == 1
@@ -195,7 +195,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumer group {{ $labels.group }} is paused because too many records died."
-          runbook: docs/alerts.md#keldagroupbreakertripped
+          runbook: docs/run/alerts.md#keldagroupbreakertripped
 
       - alert: KeldaCoordinatorNearLimit
         expr: max by (job, namespace, app_kubernetes_io_name, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
@@ -203,7 +203,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partition {{ $labels.partition }} of __groups is running out of room for consumer groups."
-          runbook: docs/alerts.md#keldacoordinatornearlimit
+          runbook: docs/run/alerts.md#keldacoordinatornearlimit
 
       - alert: KeldaCertificateExpiring
         expr: kelda_tls_certificate_expires_soon == 1
@@ -211,14 +211,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.instance }} expires soon."
-          runbook: docs/alerts.md#keldacertificateexpiring
+          runbook: docs/run/alerts.md#keldacertificateexpiring
 
       - alert: KeldaCertificateExpired
         expr: kelda_tls_certificate_expiry_timestamp_seconds{file="certificate"} < time()
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired."
-          runbook: docs/alerts.md#keldacertificateexpired
+          runbook: docs/run/alerts.md#keldacertificateexpired
 
       - alert: KeldaSecretReloadFailing
         expr: kelda_secret_reload_failing == 1 or label_replace(kelda_cluster_key_file_broken == 1, "file", "cluster_key", "", "")
@@ -226,7 +226,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its new {{ $labels.file }}."
-          runbook: docs/alerts.md#keldasecretreloadfailing
+          runbook: docs/run/alerts.md#keldasecretreloadfailing
 
       # Long before --auth-stale-timeout, from which the node refuses the token of Prometheus too.
       - alert: KeldaGrantsStale
@@ -234,11 +234,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not learn of revoked tokens and grants."
-          runbook: docs/alerts.md#keldagrantsstale
+          runbook: docs/run/alerts.md#keldagrantsstale
 
       - alert: KeldaAuditGap
         expr: increase(kelda_audit_dropped_events_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has dropped audit events."
-          runbook: docs/alerts.md#keldaauditgap
+          runbook: docs/run/alerts.md#keldaauditgap

@@ -1,4 +1,4 @@
-//! Checks and evaluates CEL at a bounded cost, for filters and rules. `docs/cel.md` states the subset.
+//! Checks and evaluates CEL at a bounded cost, for filters and rules. `docs/use/filters.md` states the subset.
 //!
 //! `parse` guards the parser of the `cel` crate, `check` turns its tree into typed nodes, and `evaluate` runs them. Values stay
 //! in the bytes of their record, where `data` reads them on demand. All work and all memory are paid for with [`Fuel`].

@@ -1,4 +1,4 @@
-//! HTTP routes that people can type: `docs/http.md` is their manual.
+//! HTTP routes that people can type: `docs/use/http.md` is their manual.
 //!
 //! Each route becomes a gRPC call on the client stack, with the caller's credentials. So permissions, quotas and budgets hold as
 //! for gRPC, and this crate keeps no state and decides nothing about records.

@@ -222,7 +222,7 @@ fn a_wrong_path_or_method_has_its_status() {
 
 #[test]
 fn the_openapi_document_and_the_manual_have_every_parameter() {
-    let manual = include_str!("../../../docs/http.md");
+    let manual = include_str!("../../../docs/use/http.md");
     let document: Value = serde_json::from_str(crate::OPENAPI).unwrap();
     let mut operations = 0;
     for (path, item) in document["paths"].as_object().unwrap() {

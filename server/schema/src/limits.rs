@@ -1,4 +1,4 @@
-//! Limits of a schema; `docs/schema-evolution.md` lists them. Stored schemas are loaded again, so a limit may only grow.
+//! Limits of a schema; `docs/use/typed-topics.md` lists them. Stored schemas are loaded again, so a limit may only grow.
 
 /// Size of a descriptor set as it is given, with comments and unrelated files.
 pub const INPUT_BYTES_MAX: usize = 32 << 20;

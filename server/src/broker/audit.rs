@@ -1,4 +1,4 @@
-//! Writes the audit events of this node to the topic `__audit`; docs/audit.md has the format.
+//! Writes the audit events of this node to the topic `__audit`; docs/run/access.md has the format.
 //!
 //! Administrative calls and refusals have a partition each, so that retention never deletes the first for a flood of the second.
 

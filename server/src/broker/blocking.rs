@@ -34,7 +34,7 @@ static SCAN_POOL: LazyLock<Runtime> = LazyLock::new(|| {
 // However much one client has to decompress, permits remain for others.
 const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
 
-// The help of `--answer-bytes` and `docs/configuration.md` name this sum.
+// The help of `--answer-bytes` and `docs/reference/configuration.md` name this sum.
 const _: () = assert!(DECOMPRESSED_AT_ONCE * DECOMPRESSED_BYTES_MAX == 80 << 20);
 
 /// Runs `work` on the blocking pool. It goes on if the caller is dropped.

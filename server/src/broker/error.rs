@@ -233,7 +233,7 @@ pub enum Error {
         damage: Damage,
     },
     #[error(
-        "partition {partition} of topic __groups is damaged, so its consumer groups cannot be used: `kelda storage salvage` on the stopped node keeps what can be read (see docs/recovery.md); `kelda group reset-partition {partition}` deletes these consumer groups, which then start over"
+        "partition {partition} of topic __groups is damaged, so its consumer groups cannot be used: `kelda storage salvage` on the stopped node keeps what can be read (see docs/run/recovery.md); `kelda group reset-partition {partition}` deletes these consumer groups, which then start over"
     )]
     GroupsDamaged { partition: PartitionNumber },
     #[error(

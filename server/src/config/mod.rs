@@ -55,7 +55,7 @@ const RAFT_PORT_OFFSET: i16 = 1000;
 
 /// Configuration of a node. Every field is a flag of `kelda serve` and `kelda dev`, a variable of the environment and a key
 /// of the TOML file, under the same name but for case and dashes, and with the same values. The comments are the help, the
-/// first paragraph of each a row of the table in docs/configuration.md.
+/// first paragraph of each a row of the table in docs/reference/configuration.md.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(mut_args(switch))]
 pub struct Config {
@@ -70,7 +70,7 @@ pub struct Config {
     pub port: u16,
     /// Port for programs that were written for the first release, 302415a; by default there is none
     ///
-    /// It serves the gRPC contract of that release, on --address. See docs/upgrading.md.
+    /// It serves the gRPC contract of that release, on --address. See docs/run/upgrading.md.
     #[arg(long, value_name = "PORT")]
     pub legacy_port: Option<u16>,
     /// Port for gossip; calls between nodes use this port + 1000; 0, the default of dev: the node runs alone
@@ -78,7 +78,7 @@ pub struct Config {
     pub cluster_port: u16,
     /// Address at which clients reach the node, as host:port, host or :port; by default --address and --port
     ///
-    /// For NAT and published ports of containers. The host may be a name. See docs/cluster.md.
+    /// For NAT and published ports of containers. The host may be a name. See docs/run/cluster.md.
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise_address: Option<Advertised>,
     /// Address at which other nodes reach --cluster-port, in the same forms; by default the host of --advertise-address
@@ -123,7 +123,7 @@ pub struct Config {
     pub ephemeral: bool,
     /// Start although a storage file is missing, unreadable or from another node, and serve the rest
     ///
-    /// Run `kelda storage check` first, and see docs/recovery.md. Damaged replicas are replaced from other nodes that have them.
+    /// Run `kelda storage check` first, and see docs/run/recovery.md. Damaged replicas are replaced from other nodes that have them.
     #[arg(long)]
     pub allow_damaged_storage: bool,
     /// Start only if the data directory belongs to this cluster
@@ -152,7 +152,7 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Directory from `kelda init`; turns on TLS, authentication and the cluster key
     ///
-    /// Changed files take effect within seconds, without a restart. See docs/security.md.
+    /// Changed files take effect within seconds, without a restart. See docs/run/security.md.
     #[arg(long, value_name = "DIR", help_heading = SECURITY)]
     pub secrets: Option<PathBuf>,
     /// TLS on the ports for clients: off, optional or required; by default required if there is a certificate
@@ -306,7 +306,7 @@ pub struct Config {
     pub members_interval: Duration,
     /// Read rate of the scrub, which verifies all stored data in the background; 0: no scrub
     ///
-    /// At 1MiB a pass takes 17 minutes for each GiB, and 12 days for each TiB. See docs/recovery.md.
+    /// At 1MiB a pass takes 17 minutes for each GiB, and 12 days for each TiB. See docs/run/recovery.md.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "1MiB", help_heading = BACKGROUND)]
     pub scrub_bytes_per_second: u64,
     /// Pause between two passes of the scrub

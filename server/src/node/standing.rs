@@ -1,5 +1,5 @@
 //! Whether the others take this node for the one that it says it is. A node cannot tell that its data directory was put
-//! back to an older state, or that another process runs on a copy of it: see `docs/adr/0018-peers-remember-how-far-a-node-was.md`.
+//! back to an older state, or that another process runs on a copy of it: see `docs/internals/adr/0018-peers-remember-how-far-a-node-was.md`.
 
 use std::{collections::BTreeSet, future::pending, iter, path::PathBuf, time::Duration};
 
@@ -37,7 +37,7 @@ const YOUNG: Duration = Duration::from_secs(300);
 pub enum Disowned {
     /// Its storage is older than it was.
     #[error(
-        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. Keep the directory. If most nodes are lost or run on copies, stop all and run `kelda cluster recover` on their directories. Otherwise only records of topics with one replica are at stake: save them with `kelda storage dump` or `kelda storage salvage` (see docs/recovery.md). Then start with a new --data-dir and --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
+        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. Keep the directory. If most nodes are lost or run on copies, stop all and run `kelda cluster recover` on their directories. Otherwise only records of topics with one replica are at stake: save them with `kelda storage dump` or `kelda storage salvage` (see docs/run/recovery.md). Then start with a new --data-dir and --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
     )]
     WentBack {
         /// This node.

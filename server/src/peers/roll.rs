@@ -4,7 +4,7 @@
 //! cannot tell, but the others can: with each message a node says how many transactions its storage has made, its *age*,
 //! and they remember the highest. Who starts with a lower one is not heard any more. Nor is a second process that runs
 //! on a copy of the directory, while the first one lives: of each node one start is heard at a time. See
-//! `docs/adr/0018-peers-remember-how-far-a-node-was.md`.
+//! `docs/internals/adr/0018-peers-remember-how-far-a-node-was.md`.
 
 use std::{
     collections::BTreeMap,

@@ -30,7 +30,7 @@ impl fmt::Display for Damage {
 }
 /// What to do about stored bytes that are wrong. Never go back to a copy where others have replicas: the node would have
 /// forgotten what it promised them.
-pub const RECOVERY: &str = "keep the data directory: `kelda storage check` shows what is damaged, and `kelda storage salvage` saves all that can be read. If other nodes have replicas of all its partitions, the node can also join again with an empty --data-dir and --seeds; see docs/recovery.md";
+pub const RECOVERY: &str = "keep the data directory: `kelda storage check` shows what is damaged, and `kelda storage salvage` saves all that can be read. If other nodes have replicas of all its partitions, the node can also join again with an empty --data-dir and --seeds; see docs/run/recovery.md";
 
 /// Why an operation on an open storage failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -222,7 +222,7 @@ pub enum OpenError {
     },
     /// A file is missing, unreadable or foreign. Nothing was changed, since that may pass.
     #[error(
-        "{} {problem}. Nothing was changed: check the disk and its mount, put the right file back, and start again. If that does not help, `kelda storage check` shows what it costs, `kelda storage salvage` saves the rest, and --allow-damaged-storage starts with what can be read, unless commits or both metadata files are lost; see docs/recovery.md",
+        "{} {problem}. Nothing was changed: check the disk and its mount, put the right file back, and start again. If that does not help, `kelda storage check` shows what it costs, `kelda storage salvage` saves the rest, and --allow-damaged-storage starts with what can be read, unless commits or both metadata files are lost; see docs/run/recovery.md",
         path.display()
     )]
     Unusable {
@@ -263,7 +263,7 @@ pub enum OpenError {
     },
     /// An upgrade failed before it replaced anything.
     #[error(
-        "cannot upgrade {} from format version {found}: {detail}. Its data are unchanged, and the kelda that wrote them still reads them; see docs/upgrading.md",
+        "cannot upgrade {} from format version {found}: {detail}. Its data are unchanged, and the kelda that wrote them still reads them; see docs/run/upgrading.md",
         path.display()
     )]
     Upgrade {

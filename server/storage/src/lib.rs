@@ -2,7 +2,7 @@
 //!
 //! Everything that a group writes goes through its writer's bounded, ordered queue; the thread takes what is waiting, makes one
 //! transaction, commits it (fsync), then fires every callback. The server never sees redb. Start reading at
-//! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/storage-format.md`.
+//! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/internals/formats.md`.
 
 mod backend;
 pub mod codec;

@@ -1,7 +1,7 @@
 //! Validates encoded messages against a schema and its protovalidate rules.
 //!
 //! Nothing is decoded into a tree. `structure` reads all bytes once, and proves that they are a message of the type. `rules` then
-//! visits only the fields that have rules. `docs/validation.md` states the rules and the limits.
+//! visits only the fields that have rules. `docs/use/typed-topics.md` states the rules and the limits.
 
 mod error;
 mod formats;

@@ -80,6 +80,6 @@ async fn the_docs_list_the_metrics_that_a_node_has_and_no_others() {
     })
     .await;
     let document =
-        fs::read_to_string(support::root().join("docs/metrics.md")).expect("it is there");
+        fs::read_to_string(support::root().join("docs/reference/metrics.md")).expect("it is there");
     assert_eq!(documented(&document), shown(&page));
 }

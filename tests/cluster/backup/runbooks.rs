@@ -1,4 +1,4 @@
-//! The commands of `docs/backup.md`, word for word.
+//! The commands of `docs/run/backup.md`, word for word.
 
 use std::{fs, path::Path};
 
@@ -8,7 +8,7 @@ use super::operator::{Operator, assert_same, items, text};
 
 /// All blocks of commands under a heading.
 fn blocks<const COUNT: usize>(heading: &str) -> [String; COUNT] {
-    let page = fs::read_to_string(support::root().join("docs/backup.md")).expect("it is there");
+    let page = fs::read_to_string(support::root().join("docs/run/backup.md")).expect("it is there");
     let (_, rest) = page.split_once(&format!("# {heading}\n")).expect(heading);
     let section = rest.split("\n##").next().expect("a text has a start");
     let blocks = section

@@ -1,4 +1,4 @@
-// nginx in front of a node, with the configuration that docs/console.md shows.
+// nginx in front of a node, with the configuration that docs/use/console.md shows.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { eventually, freePort, program, start, stop, temporaryFolder } from "./p
 /** Calls `use` with the address of the console. */
 export async function behindNginx(node, use) {
   const [folder, port] = [temporaryFolder(), await freePort()];
-  const manual = readFileSync(new URL("../../../docs/console.md", import.meta.url), "utf8");
+  const manual = readFileSync(new URL("../../../docs/use/console.md", import.meta.url), "utf8");
   const location = /```nginx\n(.*?)```/s.exec(manual)[1].replace(/https?:\/\/[\d.:]+/, node.url);
   const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
     (it) => `${it}_temp_path ${it};`,

@@ -18,7 +18,7 @@ CASES = 5600
 CASES_PER_RUN = 700
 CONFIG = json.dumps({"version": "v2", "breaking": {"use": ["WIRE_JSON"]}})
 BUF_FOUND_CHANGES = 100
-# All intended differences; docs/schema-evolution.md gives the reasons.
+# All intended differences; docs/use/typed-topics.md gives the reasons.
 ROOT = "differs: the root keeps its name"
 EXTENSION = "differs: an extension must not be deleted"
 UNREACHED = "differs: types that the root does not reach are free"

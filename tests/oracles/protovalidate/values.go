@@ -18,7 +18,7 @@ var (
 		7zZ3456789ABCDEFGHJKMNPQRS shop.v1.Order .shop._a :path Content-Type`),
 		"", strings.Repeat("a", 63), strings.Repeat("abc.", 63)+"a")
 
-	// IPv6 addresses and URIs on which protovalidate-go departs from the RFCs: see docs/validation.md.
+	// IPv6 addresses and URIs on which protovalidate-go departs from the RFCs: see docs/use/typed-topics.md.
 	departures = regexp.MustCompile(`:[[:xdigit:]]+:[%/]|:\d+(\.\d+){3}%|#(?s:.*)#`)
 )
 

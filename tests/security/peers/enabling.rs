@@ -1,4 +1,4 @@
-//! Two rolling restarts turn security on, and two turn it off, as docs/enabling-security.md says.
+//! Two rolling restarts turn security on, and two turn it off, as docs/run/security.md says.
 
 use kelda_proto::{
     internal::v1::{JoinRequest, peer_service_client::PeerServiceClient},

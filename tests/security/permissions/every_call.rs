@@ -177,12 +177,12 @@ fn the_table_and_the_manual_have_every_method_and_route() {
         different.is_empty(),
         "served or in table.rs, but not both: {different:?}"
     );
-    let manual = fs::read_to_string(support::root().join("docs/permissions.md")).unwrap();
+    let manual = fs::read_to_string(support::root().join("docs/run/access.md")).unwrap();
     for path in served.iter().filter(|it| !it.starts_with("/grpc.")) {
         let name = path.rsplit("Service/").next().unwrap();
         assert!(
             manual.contains(&format!("`{name}`")),
-            "docs/permissions.md lacks {name}"
+            "docs/run/access.md lacks {name}"
         );
     }
 }

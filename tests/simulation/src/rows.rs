@@ -17,7 +17,7 @@ use crate::{
     world::World,
 };
 
-/// Tables with rows of groups: see `docs/storage-format.md`.
+/// Tables with rows of groups: see `docs/internals/formats.md`.
 const TABLES: [&str; 6] = ["heads", "chunks", "offsets", "state", "meta", "extents"];
 const METADATA: &str = "kelda.redb";
 /// Why nothing fails here.

@@ -1,4 +1,4 @@
-//! The routes of `docs/http.md`.
+//! The routes of `docs/use/http.md`.
 
 mod guards;
 mod produce;

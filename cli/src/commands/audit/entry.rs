@@ -1,4 +1,4 @@
-//! A record of the audit topic; docs/audit.md has its fields.
+//! A record of the audit topic; docs/run/access.md has its fields.
 
 use std::collections::BTreeMap;
 

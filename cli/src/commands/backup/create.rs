@@ -81,7 +81,7 @@ impl Create {
         if backup.complete || self.allow_gaps {
             return Ok(());
         }
-        let advice = "see docs/backup.md#gaps, or accept that with --allow-gaps";
+        let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
         let message = format!("backup {} is saved, but incomplete: {advice}", backup.id);
         Err(Failure::new(Exit::Damaged, message))
     }

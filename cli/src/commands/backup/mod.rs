@@ -98,7 +98,7 @@ impl From<Error> for Failure {
                 return Self::from(*cause).context(format!("cannot {action}"));
             }
             Error::Damaged { .. } => {
-                let advice = "see docs/backup.md#damaged-objects";
+                let advice = "see docs/run/backup.md#damaged-objects";
                 return Self::new(Exit::Damaged, format!("{error}: {advice}"));
             }
             Error::Setting { .. } => Exit::Usage,

@@ -36,7 +36,7 @@ impl Verify {
         if verified.damaged.is_empty() {
             return Ok(());
         }
-        let message = "found damage: see docs/backup.md#damaged-objects";
+        let message = "found damage: see docs/run/backup.md#damaged-objects";
         Err(Failure::new(Exit::Damaged, message))
     }
 }

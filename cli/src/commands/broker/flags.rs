@@ -82,7 +82,7 @@ mod tests {
             let help = flag.get_help().expect("every flag has a help");
             table.push_str(&format!("| `--{name}` | {default} | {help} |\n"));
         }
-        let docs = include_str!("../../../../docs/configuration.md");
+        let docs = include_str!("../../../../docs/reference/configuration.md");
         assert!(docs.contains(&table), "it is to be:\n{table}");
     }
 }

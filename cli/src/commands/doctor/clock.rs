@@ -18,7 +18,7 @@ const FIX: &str = "synchronise all clocks by NTP, for example with timedatectl s
 const TIME_MS_MIN: i64 = 1_735_689_600_000;
 /// More than the error of the measurements.
 const SKEW_SECONDS_WARNING: f64 = 2.0;
-/// Beyond this, a leader distrusts its clock: see docs/time.md.
+/// Beyond this, a leader distrusts its clock: see docs/run/cluster.md.
 const SKEW_SECONDS_MAX: f64 = 10.0;
 
 pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Finding> {

@@ -39,7 +39,7 @@ impl Check {
         };
         Err(Failure::new(
             Exit::Damaged,
-            format!("{message}: see docs/recovery.md"),
+            format!("{message}: see docs/run/recovery.md"),
         ))
     }
 }

@@ -69,7 +69,7 @@ impl Dump {
         }
         if has_losses {
             let message =
-                "printed the readable records, but others may be lost: see docs/recovery.md";
+                "printed the readable records, but others may be lost: see docs/run/recovery.md";
             return Err(Failure::new(Exit::Damaged, message));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The walk-through of docs/security.md, in one shell.
+//! The walk-through of docs/run/security.md, in one shell.
 
 use std::{
     env,
@@ -45,7 +45,7 @@ fn script(document: &str) -> String {
 
 #[test]
 fn the_walk_through_works_word_for_word() {
-    let script = script(&fs::read_to_string("../docs/security.md").unwrap());
+    let script = script(&fs::read_to_string("../docs/run/security.md").unwrap());
     assert!(script.matches("\nexpect 'error: ").count() >= 5, "{script}");
     let site = Site::new();
     let log = File::create(site.path("log")).unwrap();

@@ -4,7 +4,7 @@
 {{- fail "the values under security have no effect without security.enabled=true" -}}
 {{- end -}}
 {{- $scheme := include "kelda.scrapesWithTLS" . | empty | ternary dict (dict "prometheus.io/scheme" "https") -}}
-# The nodes. They need your image and a secret with their keys; see docs/kubernetes.md.
+# The nodes. They need your image and a secret with their keys; see docs/run/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,7 +23,7 @@ spec:
     # Clears the default of an existing stateful set, which OnDelete does not allow.
     rollingUpdate: null
   {{- else if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
-  {{- fail "updateStrategy RollingUpdate needs Kubernetes 1.34 or newer: see docs/kubernetes.md" }}
+  {{- fail "updateStrategy RollingUpdate needs Kubernetes 1.34 or newer: see docs/run/kubernetes.md" }}
   {{- else }}
   updateStrategy:
     type: RollingUpdate

@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda}
             exp_annotations:
               summary: Partitions have no leader and take no records.
-              runbook: docs/alerts.md#keldanoleader
+              runbook: docs/run/alerts.md#keldanoleader
 
   - name: a node that is cut off counts only when no node is ready
     interval: 1m
@@ -33,7 +33,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda}
             exp_annotations:
               summary: Partitions have no leader and take no records.
-              runbook: docs/alerts.md#keldanoleader
+              runbook: docs/run/alerts.md#keldanoleader
 
   - name: replicas stay behind for longer than a restart
     interval: 1m
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda}
             exp_annotations:
               summary: Partitions have too few replicas in sync.
-              runbook: docs/alerts.md#keldaunderreplicated
+              runbook: docs/run/alerts.md#keldaunderreplicated
 
   - name: a node is down, and other jobs do not count
     interval: 1m
@@ -63,7 +63,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: Prometheus cannot scrape node1.
-              runbook: docs/alerts.md#keldanodedown
+              runbook: docs/run/alerts.md#keldanodedown
 
   - name: a node stays not ready
     interval: 1m
@@ -77,7 +77,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 runs but does not serve.
-              runbook: docs/alerts.md#keldanodenotready
+              runbook: docs/run/alerts.md#keldanodenotready
 
   - name: the third silence blames the node that all others miss
     interval: 1m
@@ -94,7 +94,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, peer: node3}
             exp_annotations:
               summary: node3 falls silent again and again.
-              runbook: docs/alerts.md#keldamemberflapping
+              runbook: docs/run/alerts.md#keldamemberflapping
 
   - name: a replica stays closed
     interval: 1m
@@ -108,7 +108,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: Replicas on node1 are damaged or fail to run.
-              runbook: docs/alerts.md#keldareplicasclosed
+              runbook: docs/run/alerts.md#keldareplicasclosed
 
   - name: damage that the scrub finds is reported for an hour
     interval: 1m
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The scrub has found damaged data on node1.
-              runbook: docs/alerts.md#keldascrubfounddamage
+              runbook: docs/run/alerts.md#keldascrubfounddamage
       - {alertname: KeldaScrubFoundDamage, eval_time: 75m}
 
   - name: a pass of the scrub takes more than 30 days
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The scrub has not finished a pass on node1 for 30 days.
-              runbook: docs/alerts.md#keldascruboverdue
+              runbook: docs/run/alerts.md#keldascruboverdue
 
   - name: the same load is high for two cores and not for three
     interval: 1m
@@ -154,7 +154,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 uses more than 80 % of its cores.
-              runbook: docs/alerts.md#keldahighcpu
+              runbook: docs/run/alerts.md#keldahighcpu
 
   - name: steady growth counts, a step or slow growth does not
     interval: 1m
@@ -170,7 +170,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The memory of node1 grows by more than 100 MiB an hour.
-              runbook: docs/alerts.md#keldamemorygrowth
+              runbook: docs/run/alerts.md#keldamemorygrowth
 
   - name: a slow disk counts, a fast or idle one does not
     interval: 1m
@@ -192,7 +192,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: More than 1 % of the commits of node1 spend over 100 ms in fsync.
-              runbook: docs/alerts.md#keldafsyncslow
+              runbook: docs/run/alerts.md#keldafsyncslow
 
   - name: a small disk is near the floor, unless deleted records left room
     interval: 1m
@@ -213,7 +213,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/alerts.md#keldadisknearfloor
+              runbook: docs/run/alerts.md#keldadisknearfloor
 
   - name: a large disk warns earlier
     interval: 1m
@@ -234,7 +234,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/alerts.md#keldadisknearfloor
+              runbook: docs/run/alerts.md#keldadisknearfloor
 
   - name: deleted records do not help below half of the floor
     interval: 1m
@@ -255,7 +255,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/alerts.md#keldadisknearfloor
+              runbook: docs/run/alerts.md#keldadisknearfloor
 
   - name: a disk is full
     interval: 1m
@@ -269,7 +269,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 takes no records because its disk is full.
-              runbook: docs/alerts.md#keldadiskfull
+              runbook: docs/run/alerts.md#keldadiskfull
 
   - name: the node that differs from all others is blamed
     interval: 1m
@@ -286,7 +286,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, peer: node3}
             exp_annotations:
               summary: The clock of node3 is off by more than 2 seconds.
-              runbook: docs/alerts.md#keldaclockskew
+              runbook: docs/run/alerts.md#keldaclockskew
 
   - name: streams wait
     interval: 1m
@@ -301,7 +301,7 @@ tests:
           - exp_labels: {severity: info, job: kelda, scope: topic, kind: bytes-in}
             exp_annotations:
               summary: A quota on bytes-in by topic slows clients down.
-              runbook: docs/alerts.md#keldaclientsthrottled
+              runbook: docs/run/alerts.md#keldaclientsthrottled
 
   - name: calls are refused
     interval: 1m
@@ -316,7 +316,7 @@ tests:
           - exp_labels: {severity: info, job: kelda, scope: address, kind: requests}
             exp_annotations:
               summary: A quota on requests by address slows clients down.
-              runbook: docs/alerts.md#keldaclientsthrottled
+              runbook: docs/run/alerts.md#keldaclientsthrottled
 
   - name: lasting overload counts, one burst does not
     interval: 1m
@@ -331,7 +331,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1, kind: call}
             exp_annotations:
               summary: node1 refuses calls because it is overloaded.
-              runbook: docs/alerts.md#keldaoverloaded
+              runbook: docs/run/alerts.md#keldaoverloaded
 
   - name: lasting drops count, a restart of the collector does not
     interval: 1m
@@ -346,7 +346,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1, signal: traces}
             exp_annotations:
               summary: node1 drops traces that should go to the collector.
-              runbook: docs/alerts.md#keldaexportdropping
+              runbook: docs/run/alerts.md#keldaexportdropping
 
   - name: lag grows across a change of coordinator; small, steady, falling or paused lag does not count
     interval: 1m
@@ -367,7 +367,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, group: slow}
             exp_annotations:
               summary: Consumer group slow falls further behind.
-              runbook: docs/alerts.md#keldagrouplaggrowing
+              runbook: docs/run/alerts.md#keldagrouplaggrowing
 
   - name: a backlog nears the retention; a smaller one and a spike do not count
     interval: 1m
@@ -383,7 +383,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, group: slow}
             exp_annotations:
               summary: The backlog of consumer group slow has used more than 80 % of its topic's retention.
-              runbook: docs/alerts.md#keldagroupnearretention
+              runbook: docs/run/alerts.md#keldagroupnearretention
 
   - name: one lost record alerts for an hour, also if its series first appears above 0 and ends soon
     interval: 1m
@@ -400,22 +400,22 @@ tests:
           - exp_labels: {severity: critical, job: kelda, group: rises}
             exp_annotations:
               summary: Records were deleted before consumer group rises had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
           - exp_labels: {severity: critical, job: kelda, group: appears}
             exp_annotations:
               summary: Records were deleted before consumer group appears had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
       - alertname: KeldaGroupRecordsLost
         eval_time: 68m
         exp_alerts:
           - exp_labels: {severity: critical, job: kelda, group: rises}
             exp_annotations:
               summary: Records were deleted before consumer group rises had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
           - exp_labels: {severity: critical, job: kelda, group: appears}
             exp_annotations:
               summary: Records were deleted before consumer group appears had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
       - {alertname: KeldaGroupRecordsLost, eval_time: 71m}
 
   - name: a new loss counts after a restart or a return; an old one does not after a restart or missed scrapes
@@ -434,11 +434,11 @@ tests:
           - exp_labels: {severity: critical, job: kelda, group: again}
             exp_annotations:
               summary: Records were deleted before consumer group again had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
           - exp_labels: {severity: critical, job: kelda, group: returns}
             exp_annotations:
               summary: Records were deleted before consumer group returns had processed them.
-              runbook: docs/alerts.md#keldagrouprecordslost
+              runbook: docs/run/alerts.md#keldagrouprecordslost
 
   - name: a dead letter waits across a change of coordinator; those that are retried soon do not count
     interval: 1m
@@ -454,7 +454,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, group: workers}
             exp_annotations:
               summary: Consumer group workers has dead letters that wait for an operator.
-              runbook: docs/alerts.md#keldagroupdeadletterswaiting
+              runbook: docs/run/alerts.md#keldagroupdeadletterswaiting
       - {alertname: KeldaGroupDeadLettersWaiting, eval_time: 26m}
 
   - name: a pause by the breaker counts, one by an operator does not
@@ -470,7 +470,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda, group: workers}
             exp_annotations:
               summary: Consumer group workers is paused because too many records died.
-              runbook: docs/alerts.md#keldagroupbreakertripped
+              runbook: docs/run/alerts.md#keldagroupbreakertripped
 
   - name: one coordinator fills up
     interval: 1m
@@ -486,4 +486,4 @@ tests:
           - exp_labels: {severity: warning, job: kelda, partition: "3"}
             exp_annotations:
               summary: Partition 3 of __groups is running out of room for consumer groups.
-              runbook: docs/alerts.md#keldacoordinatornearlimit
+              runbook: docs/run/alerts.md#keldacoordinatornearlimit

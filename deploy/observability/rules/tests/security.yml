@@ -15,7 +15,7 @@ tests:
           - exp_labels: {severity: warning, instance: node1, file: certificate}
             exp_annotations:
               summary: The certificate of node1 expires soon.
-              runbook: docs/alerts.md#keldacertificateexpiring
+              runbook: docs/run/alerts.md#keldacertificateexpiring
 
   - name: a certificate expires
     interval: 1m
@@ -29,7 +29,7 @@ tests:
           - exp_labels: {severity: critical, instance: node1, file: certificate}
             exp_annotations:
               summary: The certificate of node1 has expired.
-              runbook: docs/alerts.md#keldacertificateexpired
+              runbook: docs/run/alerts.md#keldacertificateexpired
 
   - name: files stay broken, unlike a pair that is being copied
     interval: 1m
@@ -44,11 +44,11 @@ tests:
           - exp_labels: {severity: warning, instance: node1, file: certificate}
             exp_annotations:
               summary: node1 cannot load its new certificate.
-              runbook: docs/alerts.md#keldasecretreloadfailing
+              runbook: docs/run/alerts.md#keldasecretreloadfailing
           - exp_labels: {severity: warning, instance: node1, file: cluster_key}
             exp_annotations:
               summary: node1 cannot load its new cluster_key.
-              runbook: docs/alerts.md#keldasecretreloadfailing
+              runbook: docs/run/alerts.md#keldasecretreloadfailing
 
   - name: a node loses the catalog
     interval: 1m
@@ -62,7 +62,7 @@ tests:
           - exp_labels: {severity: warning, instance: node1}
             exp_annotations:
               summary: node1 does not learn of revoked tokens and grants.
-              runbook: docs/alerts.md#keldagrantsstale
+              runbook: docs/run/alerts.md#keldagrantsstale
 
   - name: a new gap in the audit log counts, an old one does not
     interval: 1m
@@ -76,4 +76,4 @@ tests:
           - exp_labels: {severity: warning, instance: node1}
             exp_annotations:
               summary: node1 has dropped audit events.
-              runbook: docs/alerts.md#keldaauditgap
+              runbook: docs/run/alerts.md#keldaauditgap

@@ -1,7 +1,7 @@
 //! Whether a new version of a schema reads what an earlier one wrote, in binary and in JSON.
 //!
 //! The rules are those of buf's category `WIRE_JSON`, and carry its ids. They apply to the types that both roots reach.
-//! `docs/schema-evolution.md` lists the differences from buf, and `tests/oracles/buf` checks that there are no others.
+//! `docs/use/typed-topics.md` lists the differences from buf, and `tests/oracles/buf` checks that there are no others.
 
 mod enums;
 mod messages;

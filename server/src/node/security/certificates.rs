@@ -117,7 +117,7 @@ impl Certificates {
                 tracing::error!(
                     file,
                     subject,
-                    "a certificate has expired: replace it; see docs/tls.md"
+                    "a certificate has expired: replace it; see docs/run/security.md"
                 );
             } else {
                 let hours_left = left_ms / HOUR_MS;
@@ -125,7 +125,7 @@ impl Certificates {
                     file,
                     subject,
                     hours_left,
-                    "a certificate expires soon: replace it; see docs/tls.md"
+                    "a certificate expires soon: replace it; see docs/run/security.md"
                 );
             }
         }

@@ -73,7 +73,7 @@ class _OperationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Operation.V
     """Do everything in the cluster, and change its tokens and grants."""
 
 class Operation(_Operation, metaclass=_OperationEnumTypeWrapper):
-    """The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/permissions.md lists the
+    """The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/run/access.md lists the
     permissions that each call needs.
     """
 

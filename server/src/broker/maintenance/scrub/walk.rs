@@ -99,7 +99,7 @@ impl Walk<'_> {
             Ok(Some(Scrubbed::Damaged(error))) => {
                 // One line a replica: a lost volume has thousands of entries.
                 if !std::mem::replace(&mut self.has_found_damage, true) {
-                    tracing::error!(topic, partition, %raft_group, %error, "the scrub found damage: see docs/recovery.md");
+                    tracing::error!(topic, partition, %raft_group, %error, "the scrub found damage: see docs/run/recovery.md");
                 }
                 metrics.damaged();
                 0

@@ -222,7 +222,7 @@ export const ResourceKindSchema: GenEnum<ResourceKind> = /*@__PURE__*/
   enumDesc(file_kelda_v1_auth, 0);
 
 /**
- * The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/permissions.md lists the
+ * The things that grants allow. Every operation on a resource includes DESCRIBE on it. docs/run/access.md lists the
  * permissions that each call needs.
  *
  * @generated from enum kelda.v1.Operation

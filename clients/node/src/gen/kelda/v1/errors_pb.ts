@@ -63,7 +63,7 @@ export const ErrorOptionsSchema: GenMessage<ErrorOptions> = /*@__PURE__*/
  * It stands, without the prefix ERROR_REASON_, in the `reason` of the google.rpc.ErrorInfo that every status of a broker
  * has; `domain` is "kelda". Match on reasons, never on messages.
  *
- * The options say what the reason means for a client; docs/errors.md has them as a table. All reasons of one gRPC code are
+ * The options say what the reason means for a client; docs/reference/errors.md has them as a table. All reasons of one gRPC code are
  * retryable, or none is, so that retries by a gRPC service config can go by the code.
  * When a produce fails with UNAVAILABLE, DEADLINE_EXCEEDED or CANCELLED, its records may have been written: repeat it with
  * the same idempotency key, or the same producer session and sequence.
