@@ -140,6 +140,19 @@ impl Drop for Broker {
     }
 }
 
+/// The storage format that the binary writes, from the marker of a new data directory.
+pub(crate) fn storage_format(workspace: &Workspace) -> Result<u64> {
+    let directory = workspace.directory()?;
+    let broker = Broker::start(workspace, directory.path())?;
+    // A node that has created a topic has written its marker.
+    broker.client(workspace).create_topic("format")?;
+    let marker = fs::read(directory.path().join("data/kelda.marker"));
+    let marker: serde_json::Value =
+        serde_json::from_slice(&marker.context("cannot read the broker's marker")?)?;
+    let format = marker["format_version"].as_u64();
+    format.context("the broker's marker names no storage format")
+}
+
 /// A loopback address that nobody used a moment ago.
 pub(crate) fn free_address() -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;

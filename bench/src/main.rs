@@ -39,7 +39,7 @@ struct Arguments {
     /// The binary to measure [default: `kelda` beside this program]
     #[arg(long)]
     kelda: Option<PathBuf>,
-    /// An earlier binary, with which `regression`, `http` and `typed` compare --kelda
+    /// An earlier binary, with which `rates`, `regression`, `http` and `typed` compare --kelda
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// Where data is written: a directory on the disk that is to be measured
@@ -117,8 +117,10 @@ fn main() -> Result<()> {
         parts: arguments.part.clone(),
     };
     let machine = machine::describe(&arguments.disk).context("cannot describe this machine")?;
+    let storage_format = broker::storage_format(&plan.workspace)?;
     for case in arguments.case.each() {
-        if arguments.case == Case::All && case == Case::Regression && plan.earlier.is_none() {
+        let needs_earlier = matches!(case, Case::Rates | Case::Regression);
+        if arguments.case == Case::All && needs_earlier && plan.earlier.is_none() {
             continue;
         }
         eprintln!("== {}", case.name());
@@ -131,7 +133,13 @@ fn main() -> Result<()> {
         // At once, so that a later case that fails does not take these figures with it.
         if arguments.results.as_os_str() != "-" {
             let settings = arguments.settings(case);
-            let report = Report::new(case.name(), machine.clone(), &settings, measures)?;
+            let report = Report::new(
+                case.name(),
+                machine.clone(),
+                storage_format,
+                &settings,
+                measures,
+            )?;
             report.write(&arguments.results)?;
         }
     }
@@ -146,7 +154,10 @@ impl Arguments {
             .iter()
             .filter(|_| case == Case::Groups)
             .map(|part| format!(" --part {}", part.name()));
-        let compares = matches!(case, Case::Http | Case::Regression | Case::Typed);
+        let compares = matches!(
+            case,
+            Case::Http | Case::Rates | Case::Regression | Case::Typed
+        );
         // Its path would mean nothing on another machine.
         let earlier = if compares && self.earlier.is_some() {
             " --earlier BINARY"

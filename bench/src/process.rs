@@ -141,15 +141,15 @@ pub(crate) fn pin(pid: u32, core: usize) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` while so many threads spin, on `core` or anywhere.
-pub(crate) fn beside_busy<T>(threads: usize, core: Option<usize>, work: impl FnOnce() -> T) -> T {
+/// Runs `work` while so many threads spin, on `core`.
+pub(crate) fn beside_busy<T>(threads: usize, core: usize, work: impl FnOnce() -> T) -> T {
     // Dropped with a panic of `work` too.
     let working = Arc::new(());
     for _ in 0..threads {
         let working = Arc::downgrade(&working);
         thread::spawn(move || {
             // Where it cannot be pinned it runs anywhere, which is milder.
-            let _ = core.map(pin_this_thread);
+            let _ = pin_this_thread(core);
             while working.strong_count() > 0 {
                 std::hint::spin_loop();
             }

@@ -15,6 +15,8 @@ pub(crate) struct Report {
     date: String,
     command: String,
     machine: Machine,
+    /// Of the measured binary. The manual leaves out the figures of old formats.
+    storage_format: u64,
     measures: Vec<Measure>,
     /// Runs whose parts this one has not repeated. Each keeps its own command and machine.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -157,6 +159,7 @@ impl Report {
     pub(crate) fn new(
         name: &'static str,
         machine: Machine,
+        storage_format: u64,
         settings: &str,
         measures: Vec<Measure>,
     ) -> Result<Self> {
@@ -165,6 +168,7 @@ impl Report {
             date: today()?,
             command: format!("cargo run --release -p kelda-bench -- {settings}"),
             machine,
+            storage_format,
             measures,
             earlier: Vec::new(),
         })
@@ -290,7 +294,7 @@ mod tests {
                 .iter()
                 .map(|part| Measure::new(settings, "x", vec![1.0]).in_part((*part).to_owned()))
                 .collect();
-            let report = Report::new("groups", machine, settings, measures).expect("a date");
+            let report = Report::new("groups", machine, 7, settings, measures).expect("a date");
             report.write(directory.path()).expect("it is written");
             let text = fs::read_to_string(directory.path().join("groups.json")).expect("a file");
             serde_json::from_str(&text).expect("JSON")
@@ -307,6 +311,7 @@ mod tests {
         );
         assert_eq!(kept["measures"].as_array().map(Vec::len), Some(1));
         assert_eq!(kept["measures"][0]["part"], "idle");
+        assert_eq!(kept["storage_format"], 7);
         assert!(write("fourth", &["queue", "idle"])["earlier"].is_null());
     }
 

@@ -6,32 +6,20 @@ use super::{KIB, MIB, batch_options, raw::until, size};
 use crate::{
     Plan,
     broker::Broker,
-    process::beside_busy,
     raw::append_and_sync,
     report::{Goal, Measure},
 };
 
 /// Rates as multiples of what the raw disk did just before.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
-    measure_both(plan, "", [0.6, 1.0])
-}
-
-/// The same while a thread spins, for the raw disk too.
-pub(super) fn measure_busy(plan: &Plan) -> Result<Vec<Measure>> {
-    beside_busy(1, None, || {
-        measure_both(plan, ", one core busy", [0.8, 1.0])
-    })
-}
-
-fn measure_both(plan: &Plan, remark: &str, goals: [f64; 2]) -> Result<Vec<Measure>> {
     let mut measures = Vec::new();
-    for (bytes, goal) in [MIB, 64 * KIB].into_iter().zip(goals) {
-        measures.extend(measure_size(plan, bytes, remark, Goal::AtLeast(goal))?);
+    for (bytes, goal) in [(MIB, 0.6), (64 * KIB, 1.0)] {
+        measures.extend(measure_size(plan, bytes, Goal::AtLeast(goal))?);
     }
     Ok(measures)
 }
 
-fn measure_size(plan: &Plan, bytes: usize, remark: &str, goal: Goal) -> Result<Vec<Measure>> {
+fn measure_size(plan: &Plan, bytes: usize, goal: Goal) -> Result<Vec<Measure>> {
     let directory = plan.workspace.directory()?;
     let broker = Broker::start(&plan.workspace, directory.path())?;
     let client = broker.client(&plan.workspace);
@@ -50,7 +38,7 @@ fn measure_size(plan: &Plan, bytes: usize, remark: &str, goal: Goal) -> Result<V
         p99.push(load.latency()?.p99);
     }
     let peak = broker.memory()?.resident_peak as f64 / 1e6;
-    let name = format!("batches of {}{remark}", size(bytes));
+    let name = format!("batches of {}", size(bytes));
     Ok(vec![
         Measure::new(format!("{name}, rate"), "x raw", ratios).goal(goal),
         Measure::new(format!("{name}, rate"), "MB/s", rates),

@@ -1,20 +1,18 @@
 //! What is measured, one case a file. A case starts its own brokers on empty directories, and says what it aims at.
 
-mod awake;
 mod backup;
 mod batches;
 mod cluster_idle;
 mod consume;
 mod cpu_study;
 mod delay;
-mod door;
 mod failover;
 mod groups;
+mod http;
 mod idle;
 mod latency;
 mod nodes;
 mod overload;
-mod partitions;
 mod raw;
 mod regression;
 mod replicas;
@@ -26,11 +24,9 @@ mod space;
 mod start;
 mod storm;
 mod telemetry;
-mod topics;
 mod typed;
 mod unary;
 mod volumes;
-mod writers;
 
 use std::collections::BTreeMap;
 
@@ -59,14 +55,10 @@ pub(crate) enum Case {
     Raw,
     /// Packed batches of 1 MiB and 64 KiB beside the raw disk.
     Batches,
-    /// The same while one core has other work.
-    Busy,
     /// 200 producers that each send one record of 50 bytes a call.
     Unary,
     /// One producer with one record of 1 KiB in flight.
     Latency,
-    /// Small records beside NATS and Redis: one in flight, and 200 producers with a connection each.
-    Door,
     /// Small records over Connect and the plain route beside gRPC: see --earlier.
     Http,
     /// Reading what is stored.
@@ -85,16 +77,8 @@ pub(crate) enum Case {
     Volumes,
     /// Backup and restore beside consume and produce: see --backup-mib.
     Backup,
-    /// Two and four storage writers beside one.
-    Writers,
-    /// Rate and memory with 1,000 and 10,000 partitions beside 8.
-    Partitions,
-    /// Creating 10,000 topics.
-    Topics,
     /// CPU and memory of three nodes with 1,000 partitions that have nothing to do.
     ClusterIdle,
-    /// CPU and messages of three nodes with 10,000 partitions, of which 1,000 are written to.
-    Awake,
     /// From kill -9 of a node with a third of 1,000 leaders until all are writable.
     Failover,
     /// Packed batches to three replicas beside one.
@@ -121,6 +105,8 @@ pub(crate) enum Case {
     Nodes,
     /// Batches, replicas, failover and idle cost beside --earlier; `all` skips it without that.
     Regression,
+    /// Small records and batches on one node beside --earlier, in short rounds; `all` skips it without that.
+    Rates,
 }
 
 impl Case {
@@ -149,18 +135,13 @@ impl Case {
             Self::Telemetry => "telemetry",
             Self::Security => "security",
             Self::Typed => "typed",
-            Self::Busy => "busy",
-            Self::Door => "door",
             Self::Http => "http",
-            Self::Writers => "writers",
-            Self::Partitions => "partitions",
-            Self::Topics => "topics",
-            Self::Awake => "awake",
             Self::Delay => "delay",
             Self::Groups => "groups",
             Self::Scaling => "scaling",
             Self::Nodes => "nodes",
             Self::Regression => "regression",
+            Self::Rates => "rates",
         }
     }
 
@@ -204,18 +185,13 @@ impl Case {
             Self::Telemetry => telemetry::measure(plan),
             Self::Security => security::measure(plan),
             Self::Typed => typed::measure(plan),
-            Self::Busy => batches::measure_busy(plan),
-            Self::Door => door::measure(plan),
-            Self::Http => door::http::measure(plan),
-            Self::Writers => writers::measure(plan),
-            Self::Partitions => partitions::measure(plan),
-            Self::Topics => topics::measure(plan),
-            Self::Awake => awake::measure(plan),
+            Self::Http => http::measure(plan),
             Self::Delay => delay::measure(plan),
             Self::Groups => Ok(groups::measure(plan)),
             Self::Scaling => scaling::measure(plan),
             Self::Nodes => nodes::measure(plan),
             Self::Regression => regression::measure(plan),
+            Self::Rates => regression::measure_rates(plan),
         }
     }
 }

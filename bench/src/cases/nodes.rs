@@ -1,21 +1,26 @@
 //! 25 nodes beside 5, with the same number of partitions for each: what a node costs as its cluster grows.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashMap},
+    net::SocketAddr,
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use kelda_proto::v1::ProduceRequest;
+use tokio::time::sleep_until;
 
 use super::{
-    awake, block_on,
+    block_on,
     cluster_idle::{PATIENCE, each, messages},
     failover::{self, TOPIC},
 };
 use crate::{
     Plan,
     cluster::{Cluster, Node},
+    grpc::{self, Connection},
     process::{self, CpuTimer},
     report::{Figures, Goal, Measure},
 };
@@ -23,6 +28,8 @@ use crate::{
 const SIZES: [u32; 2] = [5, 25];
 /// Partitions of three replicas that each node leads.
 const NODE_PARTITIONS: u32 = 20;
+const RECORD_BYTES: usize = 100;
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Each cluster is formed once, since that and its first balancing take most of the time.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
@@ -48,8 +55,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         }
 
         let (leaders, before) = (client.leaders(TOPIC)?, cluster.cpu()?);
-        let spread = Duration::from_secs(1);
-        block_on(awake::write(&cluster, TOPIC, &leaders, plan.run, spread))?;
+        block_on(write(&cluster, &leaders, plan.run))?;
         let cpu = (cluster.cpu()? - before).div_duration_f64(plan.run * size);
         figures.note(
             &name("CPU of a node with the records, % of a core"),
@@ -97,16 +103,43 @@ fn mean(cluster: &Cluster, of: impl Fn(&Node) -> Result<f64>) -> Result<f64> {
     Ok(values.iter().sum::<f64>() / values.len() as f64)
 }
 
+/// Writes one record a second to each partition at its leader. The partitions take turns within the second.
+async fn write(cluster: &Cluster, leaders: &[SocketAddr], time: Duration) -> Result<()> {
+    let addresses = cluster.nodes().iter().map(Node::address);
+    let connect = async |address| anyhow::Ok((address, Connection::open(address).await?));
+    let connections: HashMap<_, _> = try_join_all(addresses.map(&connect))
+        .await?
+        .into_iter()
+        .collect();
+    let started = Instant::now();
+    let partitions = u32::try_from(leaders.len())?;
+    let writers = (0..partitions).zip(leaders).map(|(partition, leader)| {
+        let connection = connections[leader].clone();
+        let request = ProduceRequest {
+            partition: Some(partition.cast_signed()),
+            ..grpc::append(TOPIC, vec![grpc::record(None, RECORD_BYTES)])
+        };
+        tokio::spawn(async move {
+            let mut due = started + SECOND * partition / partitions;
+            while due < started + time {
+                sleep_until(due.into()).await;
+                connection.unary::<()>(grpc::PRODUCE, &request).await?;
+                due += SECOND;
+            }
+            anyhow::Ok(())
+        })
+    });
+    let results = try_join_all(writers).await?;
+    sleep_until((started + time).into()).await;
+    results.into_iter().collect()
+}
+
 /// Each partition has a record for each second of the run, then the two of the failover, and no other.
 fn verify(plan: &Plan, cluster: &Cluster, partitions: u32) -> Result<()> {
     let seconds = plan.run.as_secs();
     let mut missing = BTreeSet::new();
     for offset in 0..seconds + 2 {
-        let value = "x".repeat(if offset < seconds {
-            awake::RECORD_BYTES
-        } else {
-            1
-        });
+        let value = "x".repeat(if offset < seconds { RECORD_BYTES } else { 1 });
         missing.extend((0..partitions).map(|partition| format!("{partition} {offset} {value}")));
     }
     let records = cluster

@@ -5,7 +5,7 @@ use std::thread;
 use anyhow::{Context as _, Result};
 
 use super::{
-    KIB, UNCHANGED, batch_options,
+    KIB, UNARY_OPTIONS, UNCHANGED, batch_options,
     cluster_idle::{PARTITIONS, PATIENCE, each},
     failover::{self, TOPIC},
 };
@@ -35,8 +35,34 @@ struct Round<'a> {
     figures: &'a mut Figures,
 }
 
-/// The binaries take turns at going first, since the second finds a disk that has just worked.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
+    rounds(plan, |binaries, round| {
+        let rates = both(|at| one_replica(plan, binaries[at]))?;
+        round.compare("batches of 64 KiB", "MB/s", Better::Higher, rates);
+        let rates = both(|at| three_replicas(plan, binaries[at]))?;
+        round.compare("the same to three replicas", "MB/s", Better::Higher, rates);
+        idle_and_failover(plan, binaries, round)
+    })
+}
+
+/// No round waits for a cluster, so many rounds fit into a few minutes, and their median shows a small difference.
+pub(super) fn measure_rates(plan: &Plan) -> Result<Vec<Measure>> {
+    rounds(plan, |binaries, round| {
+        let runs = both(|at| small_records(plan, binaries[at]))?;
+        let (rates, cpu) = (runs.map(|(rate, _)| rate), runs.map(|(_, cpu)| cpu));
+        round.compare("200 producers of 50 B", "records/s", Better::Higher, rates);
+        round.compare("broker's CPU for such a record", "us", Better::Lower, cpu);
+        let rates = both(|at| one_replica(plan, binaries[at]))?;
+        round.compare("batches of 64 KiB", "MB/s", Better::Higher, rates);
+        Ok(())
+    })
+}
+
+/// The binaries take turns at going first, since the second finds a disk that has just worked.
+fn rounds(
+    plan: &Plan,
+    run: impl Fn(Pair<&Workspace>, &mut Round<'_>) -> Result<()>,
+) -> Result<Vec<Measure>> {
     let earlier = plan
         .earlier
         .as_ref()
@@ -50,14 +76,21 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
             is_earlier_first: number.is_multiple_of(2),
             figures: &mut figures,
         };
-        let binaries = round.order([earlier, &plan.workspace]);
-        let rates = both(|at| one_replica(plan, binaries[at]))?;
-        round.compare("batches of 64 KiB", "MB/s", Better::Higher, rates);
-        let rates = both(|at| three_replicas(plan, binaries[at]))?;
-        round.compare("the same to three replicas", "MB/s", Better::Higher, rates);
-        idle_and_failover(plan, binaries, &mut round)?;
+        run(round.order([earlier, &plan.workspace]), &mut round)?;
     }
     Ok(figures.into())
+}
+
+/// Records a second, and the broker's microseconds of CPU time for each.
+fn small_records(plan: &Plan, binary: &Workspace) -> Result<(f64, f64)> {
+    let directory = binary.directory()?;
+    let broker = Broker::start(binary, directory.path())?;
+    let client = broker.client(&plan.workspace);
+    client.create_topic(TOPIC)?;
+    let before = broker.cpu()?;
+    let load = client.load(TOPIC, plan.run, &UNARY_OPTIONS)?;
+    let cpu_us = (broker.cpu()? - before).as_secs_f64() * 1e6;
+    Ok((load.records_per_second, cpu_us / load.records_total as f64))
 }
 
 fn one_replica(plan: &Plan, binary: &Workspace) -> Result<f64> {

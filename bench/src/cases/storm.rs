@@ -39,7 +39,7 @@ fn measure_with(plan: &Plan, partitions: u32) -> Result<Vec<Measure>> {
         let directory = plan.workspace.directory()?;
         let cluster = Cluster::start(&plan.workspace, directory.path(), &[])?;
         let core = cluster.pin_to_one_core()?;
-        process::beside_busy(BUSY_THREADS, Some(core), || {
+        process::beside_busy(BUSY_THREADS, core, || {
             let begun = Instant::now();
             let client = cluster.client(&plan.workspace);
             let created = client.create_placed("many", partitions, 3);

@@ -23,7 +23,7 @@ const RECORDS: u64 = 1_500_000;
 const OTHER_TOPIC: &str = "other";
 
 pub(super) fn measure(plan: &Plan, figures: &mut Figures) -> Result<()> {
-    output(Command::new("make").args(["-s", "-C", "bench/clients", "python-kelda"]))?;
+    output(Command::new("make").args(["-s", "-C", "bench/peers", "python-kelda"]))?;
     let directory = plan.workspace.directory()?;
     let broker = Broker::start(&plan.workspace, directory.path())?;
     let client = broker.client(&plan.workspace);
@@ -105,8 +105,8 @@ fn scan(broker: &Broker, goes_on: impl Fn() -> bool) -> Result<f64> {
 
 /// Records a second that a Python reader gets through.
 fn python(broker: &Broker, filter: &str) -> Result<f64> {
-    let mut command = Command::new("bench/clients/target/python-kelda/bin/python");
-    command.arg("bench/clients/python/filtering.py");
+    let mut command = Command::new("bench/peers/target/python-kelda/bin/python");
+    command.arg("bench/peers/python/filtering.py");
     command.args([&broker.address().to_string(), TOPIC, filter]);
     let (matches, seconds): (u64, f64) = serde_json::from_slice(&output(&mut command)?)?;
     ensure!(matches * 100 == RECORDS, "Python found {matches} records");

@@ -1,12 +1,13 @@
 //! A small produce over Connect and the plain route beside gRPC, and gRPC beside an earlier binary.
+//!
+//! The client sends bare frames and costs next to nothing, so the ratios are those of the node.
+
+mod load;
+mod wire;
 
 use anyhow::{Result, ensure};
 
-use super::{
-    PRODUCERS, RECORD_BYTES, Server, TOPIC,
-    load::Load,
-    wire::{Body, Protocol},
-};
+use self::wire::{Body, Protocol};
 use crate::{
     Plan,
     broker::Broker,
@@ -15,13 +16,17 @@ use crate::{
     workspace::Workspace,
 };
 
+const TOPIC: &str = "http";
+const PRODUCERS: usize = 200;
+const RECORD_BYTES: usize = 50;
+
 /// Every other turn is gRPC, and a ratio is to the mean of the turns before and after.
-pub(crate) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
+pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let mut figures = Figures::default();
-    let mut before = turn(plan, &plan.workspace, Protocol::Kelda)?;
+    let mut before = turn(plan, &plan.workspace, Protocol::Grpc)?;
     let mut beside_grpc = |workspace: &Workspace, protocol, figures: &mut Figures| {
         let rate = turn(plan, workspace, protocol)?;
-        let after = turn(plan, &plan.workspace, Protocol::Kelda)?;
+        let after = turn(plan, &plan.workspace, Protocol::Grpc)?;
         figures.note("gRPC", "records/s", after);
         let ratio = rate / before.midpoint(after);
         before = after;
@@ -35,7 +40,7 @@ pub(crate) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
             }
         }
         if let Some(earlier) = &plan.earlier {
-            let ratio = beside_grpc(earlier, Protocol::Kelda, &mut figures)?.recip();
+            let ratio = beside_grpc(earlier, Protocol::Grpc, &mut figures)?.recip();
             figures.judge("gRPC beside the earlier binary", "x", ratio, UNCHANGED);
         }
     }
@@ -48,18 +53,7 @@ fn turn(plan: &Plan, workspace: &Workspace, protocol: Protocol) -> Result<f64> {
     let broker = Broker::start(workspace, directory.path())?;
     let client = broker.client(workspace);
     client.create_topic(TOPIC)?;
-    // HTTP/1.1 has one request in flight on a connection.
-    let load = Load {
-        connections: PRODUCERS,
-        in_flight: 1,
-        record_bytes: RECORD_BYTES,
-        time: plan.run,
-    };
-    let done = load.run(&Server {
-        protocol,
-        address: broker.address(),
-        pid: broker.pid(),
-    })?;
+    let done = load::run(broker.address(), protocol, plan.run)?;
     // The client takes any response for an ack, and refusals are fast.
     let partitions = client.partitions(TOPIC)?;
     let stored: i64 = partitions.iter().filter_map(|it| it.end_offset).sum();

@@ -1,11 +1,8 @@
-//! The bytes of an append and of its ack: HTTP/2 frames (RFC 9113) or HTTP/1.1 for Kelda, and the text protocols of NATS and Redis.
+//! The bytes of an append and of its ack: HTTP/2 frames (RFC 9113) or HTTP/1.1.
 
-use std::{
-    fmt,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::fmt;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use prost::Message as _;
 use serde_json::json;
@@ -34,17 +31,11 @@ const FIELDS: [u8; 3] = [4, 1, 31];
 const INDEXED: [u8; 3] = [0xc0, 0xbf, 0xbe];
 const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
 
-/// Numbers the subjects on which NATS answers.
-static INBOXES: AtomicU64 = AtomicU64::new(0);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
-    /// Over gRPC.
-    Kelda,
+    Grpc,
     Http1(Body),
     Http2(Body),
-    Nats,
-    Redis,
 }
 
 /// The forms of a produce over HTTP.
@@ -56,8 +47,8 @@ pub(super) enum Body {
 }
 
 impl Protocol {
-    fn is_http2(self) -> bool {
-        matches!(self, Self::Kelda | Self::Http2(_))
+    fn is_http1(self) -> bool {
+        matches!(self, Self::Http1(_))
     }
 
     /// The values of [`FIELDS`].
@@ -69,7 +60,7 @@ impl Protocol {
                 Body::Protobuf => (PRODUCE, "application/proto"),
                 Body::Plain => (route.as_str(), "application/octet-stream"),
             },
-            _ => (PRODUCE, "application/grpc"),
+            Self::Grpc => (PRODUCE, "application/grpc"),
         };
         [path, "localhost", content_type].map(str::to_owned)
     }
@@ -87,13 +78,11 @@ impl Body {
 
 impl fmt::Display for Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Kelda => "Kelda",
-            Self::Http1(body) => return write!(f, "{}: HTTP/1.1", body.name()),
-            Self::Http2(body) => return write!(f, "{}: HTTP/2", body.name()),
-            Self::Nats => "NATS",
-            Self::Redis => "Redis",
-        })
+        match self {
+            Self::Grpc => f.write_str("gRPC"),
+            Self::Http1(body) => write!(f, "{}: HTTP/1.1", body.name()),
+            Self::Http2(body) => write!(f, "{}: HTTP/2", body.name()),
+        }
     }
 }
 
@@ -120,7 +109,7 @@ impl Wire {
             Body::Plain => value.as_bytes().to_vec(),
         };
         let (unsent, request) = match protocol {
-            Protocol::Kelda => (http2_greeting(), framed(&append)),
+            Protocol::Grpc => (http2_greeting(), framed(&append)),
             Protocol::Http2(body) => (http2_greeting(), encode(body)),
             Protocol::Http1(body) => {
                 let ([path, host, content_type], body) = (protocol.fields(), encode(body));
@@ -129,17 +118,6 @@ impl Wire {
                     body.len()
                 );
                 (Vec::new(), [head.into_bytes(), body].concat())
-            }
-            Protocol::Nats => {
-                let inbox = format!("inbox{}", INBOXES.fetch_add(1, Ordering::Relaxed));
-                let greeting = format!("CONNECT {{\"verbose\":false}}\r\nSUB {inbox} 1\r\n");
-                let request = format!("PUB {TOPIC} {inbox} {record_bytes}\r\n{value}\r\n");
-                (greeting.into(), request.into())
-            }
-            Protocol::Redis => {
-                let words = ["XADD", TOPIC, "*", "v", &value];
-                let words = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
-                (Vec::new(), format!("*5\r\n{}", words.concat()).into())
             }
         };
         Self {
@@ -152,7 +130,7 @@ impl Wire {
 
     /// Queues an append.
     pub(super) fn request(&mut self) {
-        if !self.protocol.is_http2() {
+        if self.protocol.is_http1() {
             return self.unsent.extend(&self.request);
         }
         let mut head = POST.to_vec();
@@ -170,7 +148,7 @@ impl Wire {
         self.next_stream += 2;
     }
 
-    /// Takes the whole frames or lines of `unread`, and counts the acks among them. Fails if an append was refused, except
+    /// Takes the whole frames or responses of `unread`, and counts the acks among them. Fails if an append was refused, except
     /// over HTTP.
     pub(super) fn acks(&mut self, unread: &mut Vec<u8>) -> Result<usize> {
         let (mut rest, mut acks) = (&unread[..], 0);
@@ -184,11 +162,8 @@ impl Wire {
     }
 
     fn length(&self, bytes: &[u8]) -> Option<usize> {
-        if let Protocol::Http1(_) = self.protocol {
+        if self.protocol.is_http1() {
             return response_length(bytes);
-        }
-        if !self.protocol.is_http2() {
-            return Some(bytes.iter().position(|byte| *byte == b'\n')? + 1);
         }
         let [high, middle, low] = *bytes.first_chunk()?;
         let length = FRAME_HEAD_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
@@ -196,23 +171,9 @@ impl Wire {
     }
 
     fn is_ack(&mut self, next: &[u8]) -> Result<bool> {
-        if let Protocol::Http1(_) = self.protocol {
+        if self.protocol.is_http1() {
             return Ok(true);
         }
-        if self.protocol.is_http2() {
-            return self.is_answer(next);
-        }
-        let line = String::from_utf8_lossy(next);
-        let is_error = line.starts_with('-') || line.contains("\"error\"");
-        ensure!(!is_error, "{} refuses: {line}", self.protocol);
-        if line.starts_with("PING") {
-            self.unsent.extend(b"PONG\r\n");
-        }
-        // The id of an entry of Redis, or the body of an ack of NATS.
-        Ok(next[0].is_ascii_digit() || next[0] == b'{')
-    }
-
-    fn is_answer(&mut self, next: &[u8]) -> Result<bool> {
         let (head, payload) = next.split_at(FRAME_HEAD_BYTES);
         match (head[3], head[4]) {
             (DATA, _) => return Ok(!payload.is_empty()),
