@@ -1,10 +1,80 @@
-"""Starts the runner, which shares the brokers and the form of its results with bench/clients."""
+"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes peers.json or clients.json of bench/results."""
 
+import argparse
+import os
+import shutil
+import signal
 import sys
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "clients"))
-
+import libraries
+import report
 import runner
+from loads import LOADS, SYSTEMS
+from programs import CLIENTS, HERE, TARGET
+from servers import KAFKA_SETTINGS, Servers
 
-sys.exit(runner.main())
+# The data of one run is deleted before the next. No broker here writes faster than this.
+BYTES_PER_SECOND_MAX = 2e9
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python3 -B bench/peers", description=__doc__)
+    cases = sorted({load.case for load in LOADS})
+    parser.add_argument("--kelda", type=Path, required=True, metavar="BINARY", help="a release build of kelda")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--case", type=int, choices=cases, nargs="+", action="extend", help="default: all")
+    kind.add_argument(
+        "--libraries",
+        choices=report.LANGUAGES,
+        nargs="*",
+        help="measure the client libraries of these languages, or of all, in place of the cases",
+    )
+    parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
+    parser.add_argument("--seconds", type=float, default=3, help="of each run; backlogs grow with it (default: 3)")
+    parser.add_argument("--repeat", type=int, default=3, help="runs of each figure (default: 3)")
+    parser.add_argument("--jvm-warm-ups", type=int, default=5, help="uncounted runs of a load on Kafka (default: 5)")
+    parser.add_argument("--disk", type=Path, default=TARGET, help="directory on the disk to measure")
+    parser.add_argument("--results", default=HERE.parent / "results", help="directory of the result; - only prints")
+    arguments = parser.parse_args()
+    if arguments.seconds <= 0 or arguments.repeat < 1:
+        parser.error("--seconds and --repeat must be above 0")
+    if not arguments.kelda.is_file():
+        parser.error(f"{arguments.kelda} does not exist: run `cargo build --release -p kelda-cli`")
+    TARGET.mkdir(exist_ok=True)
+    needed = BYTES_PER_SECOND_MAX * (1 + arguments.seconds)
+    if not arguments.disk.is_dir() or shutil.disk_usage(arguments.disk).free < needed:
+        parser.error(f"--disk must be a directory with {needed / 1e9:.0f} GB of free space")
+    systems = arguments.system or SYSTEMS
+    if arguments.libraries is None:
+        loads = [load for load in LOADS if load.case in (arguments.case or cases)]
+        arguments.turns = [(load, system) for load in loads for system in load.systems if system in systems]
+    else:
+        languages = arguments.libraries or report.LANGUAGES
+        arguments.turns = [client for client in CLIENTS if client.language in languages and client.system in systems]
+    if not arguments.turns:
+        parser.error("none of these systems takes part in these cases")
+    return arguments
+
+
+def main() -> int:
+    """Returns 1 if a system has failed. A missed goal is no failure."""
+    arguments = parse_arguments()
+    # The broker runs with its defaults, whatever the shell has set.
+    for name in [name for name in os.environ if name.startswith(("KELDA_", "OTEL_"))]:
+        del os.environ[name]
+    # Unwinding ends the brokers and deletes their data.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    has_cases = arguments.libraries is None
+    # The libraries are also measured with Kafka's defaults, so there only a topic asks for the fsync.
+    with Servers(arguments.kelda.resolve(), arguments.disk.resolve(), KAFKA_SETTINGS if has_cases else "") as servers:
+        storage_format = servers.storage_format()
+        measures, faults = runner.run(servers, arguments) if has_cases else libraries.run(servers, arguments)
+    print(*map(report.line, measures), *(f"FAILED: {it}" for it in faults), sep="\n")
+    if arguments.results != "-" and measures:
+        report.write(arguments, storage_format, measures, faults)
+    return int(bool(faults))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

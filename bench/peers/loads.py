@@ -32,7 +32,7 @@ class Load:
     # Each is a row of the table.
     figures: dict[str, Goal | None]
     peers: tuple[str, ...]
-    # Of bench/clients/go/peers.
+    # Of the program in go/peers.
     flags: str
     # The commands of `kelda bench`, if it can make this load. The last one counts.
     bench: tuple[str, ...] = ()

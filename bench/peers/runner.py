@@ -1,55 +1,18 @@
-"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes bench/results/peers.json."""
+"""Runs the nine cases on all systems, through their Go clients."""
 
 import argparse
 import json
-import os
-import shutil
-import signal
 import subprocess
 import sys
-from pathlib import Path
+from typing import Any
 
 import summary
-from loads import LOADS, SYSTEMS, Load
-from programs import HERE, TARGET, Failure
-from report import line, number
+from loads import SYSTEMS, Load
+from programs import FAILURES, HERE, TARGET, Failure
+from report import number
 from servers import MAKE_TARGETS, Command, Server, Servers
 
-FAILURES = (Failure, OSError, subprocess.SubprocessError)
-# The data of one run is deleted before the next. No broker here writes faster than this.
-BYTES_PER_SECOND_MAX = 2e9
 INSTALL_SECONDS_MAX = 1200
-
-
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python3 -B bench/peers", description=__doc__)
-    cases = sorted({load.case for load in LOADS})
-    parser.add_argument("--kelda", type=Path, required=True, metavar="BINARY", help="a release build of kelda")
-    parser.add_argument("--case", type=int, choices=cases, nargs="+", action="extend", help="default: all")
-    parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
-    parser.add_argument("--seconds", type=float, default=3, help="of each run; backlogs grow with it (default: 3)")
-    parser.add_argument("--repeat", type=int, default=3, help="runs of each figure (default: 3)")
-    parser.add_argument("--jvm-warm-ups", type=int, default=5, help="uncounted runs of a load on Kafka (default: 5)")
-    parser.add_argument("--disk", type=Path, default=TARGET, help="directory on the disk to measure")
-    parser.add_argument("--results", default=HERE.parent / "results", help="directory of peers.json; - only prints")
-    arguments = parser.parse_args()
-    if arguments.seconds <= 0 or arguments.repeat < 1:
-        parser.error("--seconds and --repeat must be above 0")
-    if not arguments.kelda.is_file():
-        parser.error(f"{arguments.kelda} does not exist: run `cargo build --release -p kelda-cli`")
-    TARGET.mkdir(exist_ok=True)
-    needed = BYTES_PER_SECOND_MAX * (1 + arguments.seconds)
-    if not arguments.disk.is_dir() or shutil.disk_usage(arguments.disk).free < needed:
-        parser.error(f"--disk must be a directory with {needed / 1e9:.0f} GB of free space")
-    arguments.turns = [
-        (load, system)
-        for load in LOADS
-        for system in load.systems
-        if load.case in (arguments.case or cases) and system in (arguments.system or SYSTEMS)
-    ]
-    if not arguments.turns:
-        parser.error("none of these systems takes part in these cases")
-    return arguments
 
 
 def output_of(command: Command, timeout: float) -> str:
@@ -125,20 +88,10 @@ class Benchmark:
         return {name: figures[name] for name in load.figures}
 
 
-def main() -> int:
-    """Returns 1 if a system has failed. A missed goal is no failure."""
-    arguments = parse_arguments()
-    # The broker runs with its defaults, whatever the shell has set.
-    for name in [name for name in os.environ if name.startswith(("KELDA_", "OTEL_"))]:
-        del os.environ[name]
-    # Unwinding ends the brokers and deletes their data.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with Servers(arguments.kelda.resolve(), arguments.disk.resolve()) as servers:
-        benchmark = Benchmark(servers, arguments)
-        print("installing", file=sys.stderr)
-        benchmark.install()
-        benchmark.run()
-    print(*map(line, summary.rows(benchmark.runs)), *(f"FAILED: {it}" for it in benchmark.faults), sep="\n")
-    if arguments.results != "-" and benchmark.runs:
-        summary.write(arguments, benchmark.runs, benchmark.faults)
-    return int(bool(benchmark.faults))
+def run(servers: Servers, arguments: argparse.Namespace) -> tuple[list[dict[str, Any]], list[str]]:
+    """Returns the figures, and the runs that have failed."""
+    benchmark = Benchmark(servers, arguments)
+    print("installing", file=sys.stderr)
+    benchmark.install()
+    benchmark.run()
+    return [*summary.rows(benchmark.runs), *summary.costs(benchmark.runs)], benchmark.faults

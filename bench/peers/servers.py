@@ -1,16 +1,18 @@
-"""Starts the brokers: one node each, on loopback, with an fsync before each ack."""
+"""Starts the brokers: one node each, on loopback, with an fsync before each ack unless the caller says otherwise."""
 
 import contextlib
+import json
 import os
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from brokers import TOPIC, Kafka, free_port, listening
+from brokers import TOPIC, Kafka, create_stream, free_port, listening, wait_until
 from programs import TARGET
 
-# In the Makefile of bench/clients.
+# In the Makefile beside this file.
 MAKE_TARGETS = {
     "nats": "target/nats-server",
     "kafka": "target/kafka/installed",
@@ -44,9 +46,9 @@ class Server:
 class Servers(contextlib.ExitStack):
     """Gives each run a new broker. Only Kafka stays, so that its JVM stays warm."""
 
-    def __init__(self, binary: Path, disk: Path) -> None:
+    def __init__(self, binary: Path, disk: Path, kafka_settings: str) -> None:
         super().__init__()
-        self.binary, self.disk = binary, disk
+        self.binary, self.disk, self.kafka_settings = binary, disk, kafka_settings
         self.kafka: Kafka | None = None
 
     def start(self, system: str) -> contextlib.AbstractContextManager[Server]:
@@ -55,9 +57,34 @@ class Servers(contextlib.ExitStack):
         return self._kafka() if system == "kafka" else self._new(system)
 
     @contextlib.contextmanager
+    def topic(self, system: str, fsync: bool) -> Iterator[tuple[str, str]]:
+        """Gives an address and a new topic, for the programs that create none. Kelda always fsyncs."""
+        os.sync()
+        if system == "kafka":
+            self.kafka = self.kafka or Kafka(self, self.disk, self.kafka_settings)
+            with self.kafka.topic(fsync) as place:
+                yield place
+            return
+        with self._new(system, fsync) as server:
+            if system == "nats":
+                create_stream(int(server.address.rpartition(":")[2]))
+            else:
+                command: Command = [self.binary, "topic", "create", TOPIC, "--server", server.address]
+                subprocess.run(command, check=True, capture_output=True)
+            yield server.address, TOPIC
+
+    def storage_format(self) -> int:
+        """The format that the binary writes, from the marker of a new data directory."""
+        with tempfile.TemporaryDirectory(dir=self.disk) as directory:
+            marker, port = Path(directory, "kelda.marker"), free_port()
+            with listening(kelda(self.binary, Path(directory), port), port):
+                wait_until(marker.exists, "Kelda has written its marker")
+                return int(json.loads(marker.read_text())["format_version"])
+
+    @contextlib.contextmanager
     def _kafka(self) -> Iterator[Server]:
         try:
-            self.kafka = self.kafka or Kafka(self, self.disk, KAFKA_SETTINGS)
+            self.kafka = self.kafka or Kafka(self, self.disk, self.kafka_settings)
             topic = f"{TOPIC}{next(self.kafka.numbers)}"
             yield Server(f"127.0.0.1:{self.kafka.port}", self.kafka.process.pid, topic)
             self.kafka.delete(topic)
@@ -68,23 +95,28 @@ class Servers(contextlib.ExitStack):
             raise
 
     @contextlib.contextmanager
-    def _new(self, system: str) -> Iterator[Server]:
+    def _new(self, system: str, fsync: bool = True) -> Iterator[Server]:
         with contextlib.ExitStack() as stack:
             directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))), free_port()
             if system == "nats":
-                command = nats(directory, port)
+                command = nats(directory, port, fsync)
             elif system == "redis":
                 command = redis(directory, port)
             elif system == "rabbitmq":
                 command = rabbitmq(directory, port, stack.enter_context(port_mapper()))
             else:
-                command = [self.binary, "dev", "--port", str(port), "--data-dir", directory]
+                command = kelda(self.binary, directory, port)
             yield Server(f"127.0.0.1:{port}", stack.enter_context(listening(command, port)).pid)
 
 
-def nats(directory: Path, port: int) -> Command:
+def kelda(binary: Path, directory: Path, port: int) -> Command:
+    return [binary, "dev", "--port", str(port), "--data-dir", directory]
+
+
+def nats(directory: Path, port: int, fsync: bool) -> Command:
     config = directory / "nats.conf"
-    config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}", sync_interval: always }}\n')
+    sync = ", sync_interval: always" if fsync else ""
+    config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}"{sync} }}\n')
     return [TARGET / "nats-server", "--config", config]
 
 

@@ -1,10 +1,6 @@
 """Run with `python3 -B -m unittest discover -s bench/peers`."""
 
-import sys
 import unittest
-from pathlib import Path
-
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "clients"))
 
 import summary
 from loads import LOADS, UNITS

@@ -14,14 +14,22 @@ from programs import HERE
 
 LANGUAGES = {"rust": "Rust", "go": "Go", "java": "Java", "python": "Python", "typescript": "TypeScript"}
 BROKERS = {"kafka": "Kafka", "nats": "NATS"}
-# The files that pin the rivals, and how each names a version.
+# For each result, the files that pin its rivals, and how each names a version.
+KAFKA_PIN = {"java/pom.xml": r"(kafka)_2.13</artifactId>\s*<version>([\d.]+)"}
 PINS = {
-    "java/pom.xml": r"(kafka)_2.13</artifactId>\s*<version>([\d.]+)",
-    "Makefile": r"(nats-server)/v2@v([\d.]+)",
-    "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
-    "python/requirements-kafka.txt": r"(.+)==(.+)",
-    "python/requirements-nats.txt": r"(.+)==(.+)",
-    "node/package.json": r'"(kafkajs)": "([\d.]+)',
+    "peers": {
+        **KAFKA_PIN,
+        "Makefile": r"(\w+-server)(?:/v2@v|=)([\d.]+)",
+        "go/go.mod": r"/(franz-go|nats\.go|go-redis|amqp091-go)(?:/v9)? v([\d.]+)",
+    },
+    "clients": {
+        **KAFKA_PIN,
+        "Makefile": r"(nats-server)/v2@v([\d.]+)",
+        "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
+        "python/requirements-kafka.txt": r"(.+)==(.+)",
+        "python/requirements-nats.txt": r"(.+)==(.+)",
+        "node/package.json": r'"(kafkajs)": "([\d.]+)',
+    },
 }
 
 
@@ -110,15 +118,25 @@ def describe_machine(disk):
     }
 
 
-def write(arguments, figures, missing):
-    """Replaces clients.json."""
-    date = datetime.datetime.now(datetime.timezone.utc).date().isoformat()
-    languages = "".join(f" --language {language}" for language in arguments.language or [])
-    settings = f"{languages} --seconds {arguments.seconds:g} --repeat {arguments.repeat}"
-    command = f"python3 -B bench/clients --kelda target/release/kelda{settings}"
-    machine = describe_machine(arguments.disk)
-    rivals = dict(pin for file, pattern in PINS.items() for pin in re.findall(pattern, (HERE / file).read_text()))
-    whole = {"name": "clients", "date": date, "command": command, "machine": machine}
-    whole |= {"rivals": rivals, "missing": missing, "measures": figures}
-    arguments.results.mkdir(parents=True, exist_ok=True)
-    (arguments.results / "clients.json").write_text(json.dumps(whole, indent=2) + "\n")
+def write(arguments, storage_format, figures, faults):
+    """Replaces peers.json, or clients.json after a run of the libraries."""
+    name = "peers" if arguments.libraries is None else "clients"
+    words = ["python3 -B bench/peers --kelda target/release/kelda"]
+    for option in ("case", "libraries", "system"):
+        if (chosen := getattr(arguments, option)) is not None:
+            words += [f"--{option}", *map(str, chosen)]
+    words.append(f"--seconds {arguments.seconds:g} --repeat {arguments.repeat} --jvm-warm-ups {arguments.jvm_warm_ups}")
+    pins = PINS[name].items()
+    whole = {
+        "name": name,
+        "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
+        "command": " ".join(words),
+        "machine": describe_machine(arguments.disk),
+        "storage_format": storage_format,
+        "rivals": dict(pin for file, pattern in pins for pin in re.findall(pattern, (HERE / file).read_text())),
+        "faults": faults,
+        "measures": figures,
+    }
+    directory = Path(arguments.results)
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / f"{name}.json").write_text(json.dumps(whole, indent=2) + "\n")

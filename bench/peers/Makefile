@@ -23,7 +23,6 @@ target/kafka/installed: java/pom.xml
 target/nats-server:
 	GOBIN=$(abspath target) go install github.com/nats-io/nats-server/v2@v2.15.3
 
-# These two and go-peers are for bench/peers.
 target/redis/installed: PACKAGE := redis-server=8.8.0
 target/rabbitmq/installed: PACKAGE := rabbitmq-server=4.2.5
 target/redis/installed target/rabbitmq/installed:

@@ -29,6 +29,9 @@ class Failure(Exception):
     """A program or a broker did not do its part."""
 
 
+FAILURES = (Failure, OSError, subprocess.SubprocessError)
+
+
 @dataclass(frozen=True)
 class Client:
     language: str

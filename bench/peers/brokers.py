@@ -59,30 +59,6 @@ def listening(command, port):
         yield process
 
 
-@contextlib.contextmanager
-def kelda(binary, disk):
-    """A new node of Kelda with a topic; gives the address and the topic."""
-    port = free_port()
-    address = f"127.0.0.1:{port}"
-    with tempfile.TemporaryDirectory(dir=disk) as directory:
-        with listening([binary, "dev", "--port", str(port), "--data-dir", directory], port):
-            subprocess.run([binary, "topic", "create", TOPIC, "--server", address], check=True, capture_output=True)
-            yield address, TOPIC
-
-
-@contextlib.contextmanager
-def nats(disk, fsync):
-    """A new nats-server with a stream in files; gives the address and the subject."""
-    port = free_port()
-    with tempfile.TemporaryDirectory(dir=disk) as directory:
-        config = Path(directory, "nats.conf")
-        sync = ", sync_interval: always" if fsync else ""
-        config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}"{sync} }}\n')
-        with listening([TARGET / "nats-server", "--config", config], port):
-            create_stream(port)
-            yield f"127.0.0.1:{port}", TOPIC
-
-
 def create_stream(port):
     body = json.dumps({"name": TOPIC, "subjects": [TOPIC], "storage": "file"})
     request = f"PUB $JS.API.STREAM.CREATE.{TOPIC} answer {len(body)}\r\n{body}\r\n"
