@@ -23,7 +23,7 @@ export async function startBroker() {
   const adminToken = readFileSync(join(cwd, "secrets/operator/admin.token"), "utf8").trim();
   const { pid } = start(
     kelda,
-    ["dev", `--port=${port}`, "--admin-hash-file=secrets/admin.sha256"],
+    ["dev", `--port=${port}`, "--data-dir=data", "--admin-hash-file=secrets/admin.sha256"],
     options,
   );
   const url = `http://127.0.0.1:${port}`;
@@ -48,7 +48,9 @@ export async function startBroker() {
   }
 
   await eventually(() => call("TopicService/ListTopics", {}));
-  return { nodes: [{ url }], adminToken, call, produce, cpuSeconds };
+  const marker = JSON.parse(readFileSync(join(cwd, "data/kelda.marker"), "utf8"));
+  const storageFormat = marker.format_version;
+  return { nodes: [{ url }], adminToken, storageFormat, call, produce, cpuSeconds };
 }
 
 /** Each consumer group lags behind a topic of its own. The first is a queue with dead letters. */

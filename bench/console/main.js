@@ -58,8 +58,8 @@ await measureTail(rig);
 
 const flags = Object.entries(settings).map(([name, value]) => `--${name} ${value}`);
 const command = `node bench/console/main.js ${flags.join(" ")}`;
-if (results !== "-")
-  report.write(results, command, `Chromium ${browser.version()}, without a GPU.`);
+const note = `Chromium ${browser.version()}, without a GPU.`;
+if (results !== "-") report.write(results, { command, storageFormat: broker.storageFormat, note });
 await browser.close();
 // The harness stops the node on exit.
 process.exit();

@@ -16,7 +16,7 @@ export class Report {
     console.log(`${name}: ${Number(median.toPrecision(3))} ${unit}${verdict}`);
   }
 
-  write(directory, command, note) {
+  write(directory, { command, storageFormat, note }) {
     const machine = {
       cores: os.availableParallelism(),
       processor: os.cpus()[0].model,
@@ -24,7 +24,15 @@ export class Report {
       kernel: `${os.type()} ${os.release()}`,
     };
     const date = new Date().toISOString().slice(0, 10);
-    const whole = { name: "console", date, command, machine, note, measures: this.#measures };
+    const whole = {
+      name: "console",
+      date,
+      command,
+      machine,
+      storage_format: storageFormat,
+      note,
+      measures: this.#measures,
+    };
     writeFileSync(join(directory, "console.json"), `${JSON.stringify(whole, null, 2)}\n`);
   }
 }

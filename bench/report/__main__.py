@@ -1,19 +1,20 @@
-"""Generates docs/reference/benchmarks.md, its chart and the README's figures from bench/results."""
+"""Generates the manual's page, the full tables, their chart and the README's figures from bench/results."""
 
 import argparse
 import sys
 from pathlib import Path
 
 import chart
-import page
+import manual
 import readme
 import results
+import tables
 
 PROGRAM = "python3 -B bench/report"
 
 
 def main() -> int:
-    """Writes or checks the three files; returns the exit code."""
+    """Writes or checks the four files; returns the exit code."""
     parser = argparse.ArgumentParser(prog=PROGRAM, description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing, and fail if one is stale")
     check = parser.parse_args().check
@@ -21,8 +22,9 @@ def main() -> int:
     try:
         measured = results.load(root / "bench/results")
         texts = {
-            "docs/reference/benchmarks.md": page.render(measured),
-            "bench/peers.svg": chart.render(measured),
+            "docs/reference/benchmarks.md": manual.render(measured),
+            "bench/results.md": tables.render(measured),
+            "bench/peers.svg": chart.render(results.current(measured)),
             "README.md": readme.render((root / "README.md").read_text("utf-8"), measured),
         }
     except results.ReportError as error:

@@ -1,4 +1,4 @@
-"""What the page says about each case. Figures that a run overwrites do not belong here."""
+"""What bench/results.md says about each case. Figures that a run overwrites do not belong here."""
 
 from dataclasses import dataclass, field
 
@@ -24,32 +24,28 @@ class Case:
 
 
 IDLE = ("--idle-seconds",)
-BATCHES = r"^(?P<row>batches of \d+ \w+), (?:one core busy, )?(?P<column>rate|ack p\d+)"
+BATCHES = r"^(?P<row>batches of \d+ \w+), (?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
     "1": "each record is a Raft entry. The Raft threads take 46 % of the node's CPU time and storage 38 %, spread "
-    "over many functions (`perf`). A wider window and cheaper entries gain less than a third.",
+    "over many functions (`perf`).",
     "2": "the CPU, of which the Go client takes nearly as much as the node. The gRPC threads take two thirds of the "
-    "node's share, and no function has 3 % (`perf`). Neither fewer polls and allocations nor a single gRPC "
-    "thread help.",
+    "node's share, and no function has 3 % (`perf`).",
     "3": "a delivery waits for two syncs in a row, of the record and of its lease ([ADR "
-    "0049](adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % of the CPU time (`perf`). "
-    "Fewer thread hops, and acks that share the next lease's commit, remove neither.",
-    "4": "a checkpoint begins twice a second, and shares cores and disk with 2 % of the commits or more (`perf`). "
-    "Neither incremental syncs nor a lower priority would close the gap "
-    "([ADR 0048](adr/0048-checkpoints-run-beside-the-commits.md)). The p50 has the bound of row 9.",
-    "5": "the CPU, of which the Go client takes as much as the node. After bitmap indexes and delivery without "
-    "decoding, the node's largest costs are copies, the map of unsettled records, and their rows (`perf`).",
+    "0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % "
+    "of the CPU time (`perf`).",
+    "4": "a checkpoint begins twice a second, and shares cores and disk with 2 % of the commits or more (`perf`; "
+    "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). The p50 has the bound of row 9.",
+    "5": "the CPU, of which the Go client takes as much as the node. The node's "
+    "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
-    "60 % of the node's CPU time, with no hot spot (`perf`). One commit for an ack and the next lease, and fewer "
-    "wake-ups, do not close the gap.",
+    "60 % of the node's CPU time, with no hot spot (`perf`).",
     "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
     "while Kelda verifies each checksum. The Go reader spends a quarter of its time on copies and a fifth on "
-    "garbage collection. Fuller packets gain about 7 %, and fewer copies in the reader do not close the gap.",
-    "8": "the writer fills the page cache and then syncs, in turn. An early start of the writeback gains nothing.",
-    "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`). "
-    "Fewer timers and allocations gain nothing measurable, and half as many wake-ups at most 5 %.",
+    "garbage collection.",
+    "8": "the writer fills the page cache and then syncs, in turn.",
+    "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`).",
 }
 
 COMPARISONS = (
@@ -71,6 +67,12 @@ COMPARISONS = (
         grids=(BY_COLON,),
         options=IDLE,
     ),
+    Case(
+        "rates",
+        "Small records and batches on one node, in turns with an earlier broker under the same client. A gain "
+        "above 1 is an improvement.",
+        grids=(BY_COLON,),
+    ),
 )
 
 ONE_NODE = (
@@ -83,23 +85,9 @@ ONE_NODE = (
     ),
     Case(
         "unary",
-        "200 producers that each send one record of 50 bytes a call. They share the "
-        "connections of two client threads; [door](#door) also gives each its own.",
+        "200 producers that each send one record of 50 bytes a call. They share the connections of two client threads.",
         "the CPU. Broker and clients together keep both cores nearly busy.",
         also="p50|CPU",
-    ),
-    Case(
-        "door",
-        "Small records beside NATS JetStream and Redis Streams, all with an fsync "
-        "before each ack. The client sends bare frames, and costs next to nothing. The "
-        "200 producers each send one record of 50 bytes a call.",
-        "with one in flight, the same as in [latency](#latency). With 200 "
-        "connections, gRPC: its threads take 80 % of the node's CPU, a third of that "
-        "in the kernel, at 3.5 system calls a request (`perf`).",
-        grids=(
-            r"^(?P<row>1 KiB, one in flight, p50) of (?P<column>.+) \[",
-            r"^(?P<row>200 producers on \d+ connections), (?P<column>\w+(?:, CPU)?) \[",
-        ),
     ),
     Case(
         "raw",
@@ -110,14 +98,6 @@ ONE_NODE = (
     Case(
         "batches",
         "Packed batches of 1 KiB records, several in flight, beside the raw disk.",
-        grids=(BATCHES,),
-    ),
-    Case(
-        "busy",
-        "The same while a thread spins, for the raw disk too.",
-        "the CPU. The node needs most of a core, and shares the free one with the "
-        "client. Volumes of 1 GiB are faster, but a start after a crash verifies one "
-        "volume and should take a second.",
         grids=(BATCHES,),
     ),
     Case(
@@ -139,9 +119,7 @@ ONE_NODE = (
 STORAGE = (
     Case(
         "size",
-        "Whether a node gets slower as it stores more. Old volumes become holes, so the disk can be smaller. "
-        "These figures are of storage format 6; [latency](#latency) has today's small commit.",
-        "for one record of 1 KiB in flight, redb's commit. None is known for the batches.",
+        "Whether a node gets slower as it stores more. Old volumes become holes, so the disk can be smaller.",
         grids=(r"^(?P<row>\d+ GiB stored), (?:1 KiB, one in flight, )?(?P<column>.+) \[",),
         options=("--stored-gib",),
     ),
@@ -156,8 +134,6 @@ STORAGE = (
         "volumes",
         "Reading many volumes with a cold page cache, deleting a large topic, and the "
         "disk space of topics with different retention.",
-        "for the deletion, syncs. The figure is the time that a client sees; the "
-        "writer spends 0.54 s in system calls, nearly all in syncs (`strace -T`).",
         also="written",
     ),
     Case(
@@ -170,22 +146,9 @@ STORAGE = (
         also=".",
         options=("--backup-mib",),
     ),
-    Case(
-        "writers",
-        "Two and four storage writers beside one, on one disk.",
-        grids=(r"^(?P<row>.+), (?P<column>\d writers beside 1)",),
-    ),
 )
 
 MANY = (
-    Case(
-        "partitions",
-        "The load of [unary](#unary) over 1,000 and 10,000 partitions of one node, "
-        "beside 8, and the memory of a partition.",
-        "with 8 partitions many records share a Raft entry; with 1,000 each is one. "
-        "openraft allocates 50 KB for each partition, much of it for rings.",
-        also="records/s",
-    ),
     Case(
         "scaling",
         "One node with ten times the partitions, consumer groups, members or backlog, and ten times the work. Each "
@@ -194,21 +157,6 @@ MANY = (
         "in mode `LOG`, each rebalance considers all members and partitions. The run with 1,000 partitions ends "
         "before its first checkpoint; apart from the checkpoints, a partition costs the same in both (`perf`).",
         grids=(r"^(?P<row>each of .+?): (?P<column>.+) \[", BY_COLON),
-    ),
-    Case(
-        "topics",
-        "Creating 10,000 topics with the default settings.",
-        "the disk. One at a time, a topic waits for a dozen syncs in a row.",
-    ),
-    Case(
-        "awake",
-        "Three nodes with 10,000 partitions of three replicas, of which 1,000 get a record each second.",
-        "every node takes part in every write, which is two appends, two notices of "
-        "the commit, and four responses. Joining Raft messages saves no CPU unless "
-        "they wait for each other, and that delays acks. Records that are written "
-        "together share commits.",
-        grids=(r"^.* awake, (?P<row>written .+), (?P<column>.+) \[",),
-        also="memory",
     ),
     Case(
         "cluster-idle",
@@ -252,7 +200,7 @@ REPLICATION = (
         "25 nodes beside 5 on one machine, each with 20 partitions of three replicas to lead. Every partition gets a "
         "record a second, a node is killed, and all records are read and compared. Costs are those of the mean node.",
         "each pair of nodes exchanges heartbeats, so the idle cost of a node grows with their number; see "
-        "[scaling.md](scaling.md).",
+        "[the manual](../docs/run/cluster.md).",
         grids=(BY_COLON,),
     ),
     Case(
@@ -328,8 +276,8 @@ CLIENTS = (
 WEB = (
     Case(
         "http",
-        "200 producers with a connection each send one record of 50 bytes a call, in turns with gRPC. The client is "
-        "that of [door](#door), so the ratios are those of the node.",
+        "200 producers with a connection each send one record of 50 bytes a call, in turns with gRPC. The client "
+        "sends bare frames and costs next to nothing, so the ratios are those of the node.",
         grids=(BY_COLON,),
         also="^gRPC",
     ),
@@ -349,8 +297,6 @@ SCHEMAS = (
         "Records of 200 bytes and ten fields, in packed batches of about 64 KiB. The five rules are a UUID, an email "
         "address, a length and two bounds. The filter compares one field and matches 1 % of the records. The rate of "
         "one core counts all of the broker's CPU time. The other client has one record in flight.",
-        "the runs of an untyped topic differ by ten times the goal's margin. Such a topic pays a few branches for "
-        "each batch, and the profiles of both builds are alike (`perf`).",
         grids=(BY_COLON,),
         also="^scanned|^Python|^another",
     ),

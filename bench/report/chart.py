@@ -1,7 +1,7 @@
-"""Draws Kelda beside its peers, from the cases `door` and `clients`."""
+"""Draws Kelda beside its peers, from the case `peers`."""
 
 import math
-from collections.abc import Sequence
+import re
 from dataclasses import dataclass
 from html import escape
 
@@ -9,54 +9,53 @@ from results import Figure, Result, number
 
 PANEL_WIDTH, ROW_HEIGHT, MARGIN = 310, 172, 16
 # Within a panel: where the values end, and where the bars begin.
-VALUE_END, BAR_START, BAR_WIDTH = 96, 102, 176
+VALUE_END, BAR_START, BAR_WIDTH = 116, 122, 156
 BAR_HEIGHT, BAR_STEP = 14, 21
-KELDA, PEER, PEER_WITHOUT_FSYNC, INK = "#0b6bcb", "#7d8791", "#d3d8dd", "#1f2328"
+KELDA, PEER, INK = "#0b6bcb", "#7d8791", "#1f2328"
+# By the heading of their row: the title of each panel, the end of its figures' names, its unit and its peers.
+PANELS = {
+    "Producers and readers": (
+        ("1 KiB, one in flight, p50", "one record in flight, p50", "ms", ("NATS",)),
+        ("one producer, batches", "one producer, default batches", "MB/s", ("Kafka",)),
+        ("one reader", "one reader, from the page cache", "MB/s", ("Kafka",)),
+    ),
+    "Many callers, and delivery": (
+        ("200 connections, 50 B", "200 connections, 50 B", "records/s", ("Redis",)),
+        ("200 callers, 1,000 partitions", "1,000 partitions in turn", "records/s", ("NATS", "Redis")),
+        ("produce to delivery, p99", "mode LOG, p99", "ms", ("NATS",)),
+    ),
+    "Queues": (
+        ("8 workers that hold 256 each", "256 each, 1 KiB", "records/s", ("Kafka",)),
+        ("8 workers that hold 1 each", "1 each, 100 B", "records/s", ("Redis", "RabbitMQ")),
+        ("produce to delivery, p99", "mode QUEUE, p99", "ms", ("NATS", "RabbitMQ")),
+    ),
+}
 
 
 @dataclass(frozen=True)
 class Panel:
-    """One load on three systems. A figure is None if its system was not measured."""
+    """One load on several systems. A figure is None if its system was not measured."""
 
     title: str
     unit: str
     bars: dict[str, Figure | None]
-    peers_fsync: bool = True
 
 
 def rows(results: dict[str, Result]) -> dict[str, list[Panel]]:
     """The panels, by the heading of their row."""
-    door, clients = results["door"], results["clients"]
-
-    def small(title: str, unit: str, pattern: str) -> Panel:
-        systems = ("Kelda", "NATS", "Redis")
-        return Panel(title, unit, {it: door.find(pattern.format(it)) for it in systems})
-
-    def library(language: str, title: str, own: str, peers: str) -> Panel:
-        bars = {"Kelda": clients.find(rf"^{language}, Kelda, {own} \[MB/s")}
-        for peer in ("Kafka", "NATS"):
-            bars[peer] = clients.find(rf"^{language}, \S+ on {peer}, {peers} \[MB/s")
-        return Panel(title, "MB/s", bars, peers_fsync=peers != "producer by default")
-
-    panels = {
-        "Single records, one node; all with an fsync before each ack": [
-            small("1 KiB, one in flight", "ms (p50)", r"p50 of {} \["),
-            small("200 producers, 200 connections", "records/s", r" 200 conn.*, {} \["),
-            small("200 producers, 2 connections", "records/s", r" 2 conn.*, {} \["),
+    peers = results.get("peers", Result([], []))
+    return {
+        heading: [
+            Panel(title, unit, {it: peers.find(re.escape(f"{name}: {it} [{unit}]")) for it in ("Kelda", *systems)})
+            for title, name, unit, systems in panels
         ]
+        for heading, panels in PANELS.items()
     }
-    for it in ("Go", "Python"):
-        panels[f"Client libraries for {it}, records of 1 KiB, one node"] = [
-            library(it, "producer, all with fsync", "producer", "producer with fsync"),
-            library(it, "producer, only Kelda with fsync", "producer", "producer by default"),
-            library(it, "reader", "reader", "reader"),
-        ]
-    return panels
 
 
-def axis_end(panels: Sequence[Panel], unit: str) -> float:
-    """A round number above all runs. Panels of one unit share it, so bars compare."""
-    figures = [it for one in panels if one.unit == unit for it in one.bars.values() if it]
+def axis_end(panel: Panel) -> float:
+    """A round number above all runs."""
+    figures = [it for it in panel.bars.values() if it]
     most = max((it.spread[1] if it.spread else it.median for it in figures), default=1)
     power = 10.0 ** math.floor(math.log10(most))
     return next(it * power for it in (1, 1.5, 2, 3, 4, 5, 6, 8, 10) if it * power >= most)
@@ -65,7 +64,6 @@ def axis_end(panels: Sequence[Panel], unit: str) -> float:
 def render(results: dict[str, Result]) -> str:
     """The chart as SVG."""
     all_rows = rows(results)
-    panels = [panel for row in all_rows.values() for panel in row]
     width, height = 3 * PANEL_WIDTH + MARGIN, len(all_rows) * ROW_HEIGHT + 2 * MARGIN
     shapes = [
         (
@@ -73,7 +71,7 @@ def render(results: dict[str, Result]) -> str:
             f'viewBox="0 0 {width} {height}" font-family="DejaVu Sans, sans-serif" '
             f'font-size="12" fill="{INK}">'
         ),
-        "<title>Kelda beside NATS, Redis and Kafka</title>",
+        "<title>Kelda beside NATS, Kafka, Redis and RabbitMQ</title>",
         # Without a ground of its own it cannot be read on a dark page.
         f'<rect width="{width}" height="{height}" fill="white"/>',
     ]
@@ -83,10 +81,10 @@ def render(results: dict[str, Result]) -> str:
         for column, panel in enumerate(row):
             left = MARGIN + column * PANEL_WIDTH
             shapes.append(f'<g transform="translate({left} {top + 36})">')
-            shapes += [*draw(panel, axis_end(panels, panel.unit)), "</g>"]
+            shapes += [*draw(panel, axis_end(panel)), "</g>"]
     legend = (
         "Bars are medians; lines go from the lowest to the highest run. "
-        "Pale bars: the peer's default, which acknowledges before the fsync."
+        "Each system has one node, and fsyncs before each ack."
     )
     shapes += [_text(MARGIN, height - MARGIN, legend), "</svg>"]
     return "\n".join(shapes) + "\n"
@@ -114,11 +112,10 @@ def draw(panel: Panel, end: float) -> list[str]:
         if figure is None:
             shapes.append(_text(BAR_START + 4, y + 11, "not measured"))
             continue
-        peer = PEER if panel.peers_fsync else PEER_WITHOUT_FSYNC
         shapes.append(_text(VALUE_END, y + 11, figure.value, 'text-anchor="end"'))
         shapes.append(
             f'<rect x="{BAR_START}" y="{y}" width="{x(figure.median) - BAR_START:.1f}" '
-            f'height="{BAR_HEIGHT}" fill="{KELDA if system == "Kelda" else peer}"/>'
+            f'height="{BAR_HEIGHT}" fill="{KELDA if system == "Kelda" else PEER}"/>'
         )
         if figure.spread:
             low, high = map(x, figure.spread)

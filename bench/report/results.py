@@ -7,6 +7,8 @@ from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
+# The manual and the README leave out the figures of older storage formats.
+OLDEST_FORMAT = 7
 
 
 class ReportError(Exception):
@@ -104,14 +106,30 @@ def load(directory: Path) -> dict[str, Result]:
 
 def parse(case: str, whole: Json) -> Result:
     """The content of one file. The tests of faults have forms of their own."""
+    runs = [whole, *whole.get("earlier", [])]
+    if not all(isinstance(run.get("storage_format"), int) for run in runs):
+        raise ReportError(f"{case}.json does not record the storage_format that it was measured on")
     if case == "chaos":
         return Result([whole], _chaos(whole))
     if case == "chaos-groups":
         return Result([whole], _chaos_groups(whole))
     if case in ("simulation", "simulation-large"):
         options = "SEEDS={seeds} FAULTS={faults} FROM={from}".format_map(whole)
-        return Result([{"command": f"make simulation {options}"}], _simulation(whole))
-    runs = [whole, *whole.get("earlier", [])]
+        return Result([whole | {"command": f"make simulation {options}"}], _simulation(whole))
+    return _of_runs(runs)
+
+
+def current(results: dict[str, Result]) -> dict[str, Result]:
+    """The results without the runs on an old storage format."""
+    kept = {}
+    for case, result in results.items():
+        runs = [run for run in result.runs if run["storage_format"] >= OLDEST_FORMAT]
+        if runs:
+            kept[case] = result if runs == result.runs else _of_runs(runs)
+    return kept
+
+
+def _of_runs(runs: list[Json]) -> Result:
     return Result(runs, [_figure(one) for run in runs for one in run["measures"]])
 
 
@@ -119,8 +137,7 @@ def _figure(measure: Json) -> Figure:
     goal = None
     for kind, bound in (measure["goal"] or {}).items():
         goal = Goal(kind == "at_least", bound)
-    # A figure that was copied from a report has a range in place of its runs.
-    runs = measure.get("runs") or measure["range"]
+    runs = measure["runs"]
     spread = (min(runs), max(runs)) if len(runs) > 1 else None
     return Figure(measure["name"], measure["unit"], measure["median"], goal, spread)
 

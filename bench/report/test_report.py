@@ -6,12 +6,15 @@ import unittest
 from pathlib import Path
 
 import chart
-import page
+import manual
 import readme
+import tables
 from cases import CHAPTERS, Case
-from results import Figure, Goal, Json, ReportError, Result, load, number, parse
+from results import OLDEST_FORMAT, Figure, Goal, Json, ReportError, Result, load, number, parse
+from sections import SECTIONS
 
 RESULTS = Path(__file__).resolve().parents[1] / "results"
+CURRENT = {"storage_format": OLDEST_FORMAT}
 
 
 def measure(name: str, runs: list[float], goal: Json | None = None) -> Json:
@@ -21,7 +24,16 @@ def measure(name: str, runs: list[float], goal: Json | None = None) -> Json:
 
 def section(case: Case, whole: Json) -> str:
     """The section of a case whose file has this content."""
-    return "\n".join(page.section(case, parse(case.name, whole), page.Machines([])))
+    return "\n".join(tables.section(case, parse(case.name, CURRENT | whole), tables.Machines([])))
+
+
+def on_format(storage_format: int) -> dict[str, Result]:
+    """The stored results, as if all had been measured on this format."""
+    results = load(RESULTS)
+    for result in results.values():
+        for run in result.runs:
+            run["storage_format"] = storage_format
+    return results
 
 
 class Numbers(unittest.TestCase):
@@ -74,7 +86,7 @@ class Page(unittest.TestCase):
         self.assertNotIn("disk", text)
 
     def test_the_parts_of_an_earlier_run_keep_their_command(self) -> None:
-        old = {"command": "old", "measures": [measure("rest", [5], {"at_most": 9}) | {"part": "idle"}]}
+        old = CURRENT | {"command": "old", "measures": [measure("rest", [5], {"at_most": 9}) | {"part": "idle"}]}
         text = section(Case("groups", ""), {"command": "new", "measures": [], "earlier": [old]})
         self.assertIn("`old`, for the parts idle.", text)
         self.assertIn("| rest | 5 ms | ≤ 9: met |", text)
@@ -82,7 +94,7 @@ class Page(unittest.TestCase):
     def test_recoveries_of_consumer_groups_are_summed_up(self) -> None:
         kind = {"fault": "f", "rounds": 1, "records": 1, "allowed_duplicates": 0, "violations": 2}
         times = {"recoveries_ms": [10, 20, 3001], "unmoved_gaps_ms": [50, 201, 60]}
-        result = parse("chaos-groups", {"kinds": [kind | times]})
+        result = parse("chaos-groups", CURRENT | {"kinds": [kind | times]})
         self.assertEqual(result.get("p50").median, 20)
         self.assertEqual([it.median for it in result.figures if it.missed], [2, 3001, 201])
 
@@ -93,32 +105,65 @@ class Chart(unittest.TestCase):
     def test_bars_begin_at_zero_and_are_as_long_as_their_figure(self) -> None:
         bars = {"Kelda": Figure("", "", 50), "NATS": Figure("", "", 25, spread=(20, 90)), "Redis": None}
         panel = chart.Panel("", "MB/s", bars)
-        self.assertEqual(chart.axis_end([panel], "MB/s"), 100)
+        self.assertEqual(chart.axis_end(panel), 100)
         svg = "".join(chart.draw(panel, 100))
         self.assertRegex(svg, f'width="{chart.BAR_WIDTH / 2}" [^>]*{chart.KELDA}')
         self.assertRegex(svg, f'width="{chart.BAR_WIDTH / 4}" [^>]*{chart.PEER}')
         self.assertIn("not measured", svg)
 
-    def test_peers_are_pale_exactly_where_they_do_not_fsync(self) -> None:
+    def test_each_bar_is_the_figure_of_its_system(self) -> None:
         for row in chart.rows(load(RESULTS)).values():
             for panel in row:
+                self.assertIsNotNone(panel.bars["Kelda"], panel.title)
                 for system, figure in panel.bars.items():
-                    if figure and system != "Kelda":
-                        self.assertIn(system, figure.name)
-                        self.assertEqual("by default" in figure.name, not panel.peers_fsync)
+                    if figure:
+                        self.assertTrue(figure.key.endswith(f": {system} [{panel.unit}]"))
+
+
+class Manual(unittest.TestCase):
+    """The page for users."""
+
+    def test_no_figure_of_an_old_format_appears(self) -> None:
+        old = on_format(OLDEST_FORMAT - 1)
+        text = manual.render(old)
+        self.assertEqual(text.lower().count(manual.NOT_MEASURED), len(SECTIONS))
+        self.assertNotIn("| result |", text)
+        self.assertEqual(readme.render(readme.START + readme.END, old).count(manual.NOT_MEASURED), 5)
+        self.assertIn("**Out of date:**", tables.render(old))
+
+    def test_a_new_run_of_one_part_does_not_bring_the_old_parts_along(self) -> None:
+        old = {"command": "old", "storage_format": 6, "measures": [measure("3 nodes, QUEUE, 8 members", [111])]}
+        new = CURRENT | {"command": "new", "measures": [measure("takeover of 9 from kill -9", [222])], "earlier": [old]}
+        text = manual.render({"groups": parse("groups", new)})
+        self.assertIn("| 222 ms |", text)
+        self.assertNotIn("111", text)
+
+    def test_a_result_without_its_format_is_refused(self) -> None:
+        with self.assertRaisesRegex(ReportError, "storage_format"):
+            parse("latency", {"command": "run", "measures": []})
+
+    def test_each_row_finds_its_figure(self) -> None:
+        results = load(RESULTS)
+        for it in (it for it in SECTIONS if it.case in results):
+            for pattern in [*it.rows.values(), *(rf"{row}: Kelda \[" for row in it.comparison.values())]:
+                with self.subTest(it.case, pattern=pattern):
+                    self.assertIsNotNone(results[it.case].find(pattern))
+
+    def test_the_page_stays_short_when_all_is_measured(self) -> None:
+        self.assertLessEqual(len(manual.render(on_format(OLDEST_FORMAT)).split()), 2500)
 
 
 class Readme(unittest.TestCase):
     """The five figures."""
 
     def test_only_the_text_between_the_marks_changes(self) -> None:
-        results = load(RESULTS)
+        results = on_format(OLDEST_FORMAT)
         rates = [Figure("rate", "MB/s", 1), Figure("rate", "records/s", 12345)]
         results["unary"] = Result(results["unary"].runs, rates)
         text = readme.render(f"a{readme.START}stale{readme.END}z", results)
         self.assertTrue(text.startswith(f"a{readme.START}") and text.endswith(f"{readme.END}z"))
         self.assertNotIn("stale", text)
-        self.assertIn("| 12,345 records/s | [unary]", text)
+        self.assertIn("#unary) | 12,345 records/s |", text)
         with self.assertRaises(ReportError):
             readme.render("no marks", results)
 
@@ -128,24 +173,24 @@ class StoredResults(unittest.TestCase):
 
     def test_the_page_shows_every_verdict_of_the_benchmarks(self) -> None:
         for case in (case for chapter in CHAPTERS.values() for case in chapter):
-            whole = json.loads((RESULTS / f"{case.name}.json").read_text("utf-8"))
+            file = RESULTS / f"{case.name}.json"
+            whole = json.loads(file.read_text("utf-8")) if file.exists() else {}
             if "measures" not in whole:
                 continue
             runs = [whole, *whole.get("earlier", [])]
             verdicts = [it["met"] for run in runs for it in run["measures"]]
-            machines = page.Machines(run["machine"] for run in runs)
-            text = "\n".join(page.section(case, parse(case.name, whole), machines))
+            machines = tables.Machines(run["machine"] for run in runs)
+            text = "\n".join(tables.section(case, parse(case.name, whole), machines))
             with self.subTest(case.name):
                 self.assertEqual(text.count(": met |"), verdicts.count(True))
                 self.assertEqual(text.count(": **missed** |"), verdicts.count(False))
 
-    def test_a_case_without_a_file_is_refused(self) -> None:
+    def test_a_case_without_a_file_says_so(self) -> None:
         results = load(RESULTS)
         del results["security"]
-        with self.assertRaisesRegex(ReportError, "security"):
-            page.render(results)
+        self.assertRegex(tables.render(results), r"### security\n\n[^#]*This case has no result")
 
     def test_a_file_without_a_case_is_refused(self) -> None:
         results = load(RESULTS)
         with self.assertRaisesRegex(ReportError, "old-latency"):
-            page.render(results | {"old-latency": results["latency"]})
+            tables.render(results | {"old-latency": results["latency"]})

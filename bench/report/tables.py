@@ -1,26 +1,22 @@
-"""Writes docs/reference/benchmarks.md."""
+"""Writes bench/results.md, which has the tables, goals and bounds of all cases."""
 
 import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
 from cases import CHAPTERS, Case
-from results import Figure, Json, ReportError, Result, number
+from results import OLDEST_FORMAT, Figure, Json, ReportError, Result, number
 
 INTRODUCTION = """\
 <!-- Generated from bench/results by `python3 -B bench/report`; the text is in its cases.py. -->
-# Benchmarks
+# All results, goals and bounds
 
+[The manual](../docs/reference/benchmarks.md) has the main figures, and [README.md](README.md) says how to run a case.
 A figure is the median of its runs. A column *result* adds the lowest and the highest, unless there was only one.
-Kelda's acks are always fsynced here. Clients and all nodes share one machine and one disk, and runs of one
-build differ by a tenth and more. So compare ratios, and absolute figures only within a case. Where a case
-names no bound, none is known. [bench/README.md](../bench/README.md) has the method and how to run a case;
-[bench/results](../bench/results) has all figures.
+Runs of one build differ by a tenth and more, so compare ratios, and absolute figures only within a case.
+A *bound* says what limits a figure. Where a case names no bound, none is known.
 
-![Kelda beside NATS, Redis and Kafka: the figures of the cases door and clients](../bench/peers.svg)
-
-The chart shows [door](#door), and of [clients](#clients) the two languages that are measured on both Kafka
-and NATS."""
+![Kelda beside NATS, Kafka, Redis and RabbitMQ: nine rows of the case peers](peers.svg)"""
 # kelda-bench records all of its options, also those that a case does not read.
 RARE_OPTIONS = ("--idle-seconds", "--restart-mib", "--backup-mib", "--stored-gib")
 WIDTH = 140
@@ -29,16 +25,15 @@ WIDTH = 140
 def render(results: dict[str, Result]) -> str:
     """The whole page."""
     cases = [case for chapter in CHAPTERS.values() for case in chapter]
-    if odd := {case.name for case in cases} ^ set(results):
-        names = ", ".join(sorted(odd))
-        raise ReportError(f"only one of bench/results and cases.py has: {names}")
-    runs = [run for case in cases for run in results[case.name].runs]
+    if odd := set(results) - {case.name for case in cases}:
+        raise ReportError(f"cases.py lacks these cases of bench/results: {', '.join(sorted(odd))}")
+    runs = [run for case in cases if case.name in results for run in results[case.name].runs]
     machines = Machines(run["machine"] for run in runs if "machine" in run)
     blocks = [INTRODUCTION, _contents(results)]
     for title, chapter in CHAPTERS.items():
         blocks.append(f"## {title}")
         for case in chapter:
-            blocks += section(case, results[case.name], machines)
+            blocks += section(case, results.get(case.name), machines)
     blocks += ["## Machines", machines.table()]
     return "\n\n".join(blocks) + "\n"
 
@@ -48,7 +43,7 @@ class Machines:
 
     def __init__(self, machines: Iterable[Json]) -> None:
         self.kinds: list[Json] = []
-        # The longest descriptions first: bench/clients does not describe the disk.
+        # The longest descriptions first: bench/peers does not describe the disk.
         for machine in sorted(machines, key=len, reverse=True):
             if not any(machine.items() <= kind.items() for kind in self.kinds):
                 self.kinds.append(machine)
@@ -79,10 +74,18 @@ def wrap(text: str) -> str:
     return textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
 
 
-def section(case: Case, result: Result, machines: Machines) -> list[str]:
+def section(case: Case, result: Result | None, machines: Machines) -> list[str]:
     """The paragraphs and tables of a case."""
     blocks = [f"### {case.name}", wrap(case.measures)]
-    blocks += [wrap(_origin(case, run, machines)) for run in result.runs]
+    if result is None:
+        return [*blocks, "This case has no result."]
+    for run in result.runs:
+        sentences = [origin(case, run, machines)]
+        if "earlier_build" in run:
+            sentences.append(f"The earlier build is that of {run['earlier_build']}.")
+        if run["storage_format"] < OLDEST_FORMAT:
+            sentences.append(f"**Out of date:** measured on storage format {run['storage_format']}.")
+        blocks.append(wrap(" ".join(sentences)))
     rest = result.figures
     if case.systems and (matched := [it for it in rest if it.name.partition(": ")[2] in (*case.systems, "ratio")]):
         blocks.append(_comparison(case.systems, matched))
@@ -106,14 +109,15 @@ def _contents(results: dict[str, Result]) -> str:
         return ", ".join(
             f"[{case.name}](#{case.name})"
             for case in chapter
-            if any(it.missed for it in results[case.name].figures) == missed
+            if case.name in results and any(it.missed for it in results[case.name].figures) == missed
         )
 
     rows = [[name, links(it, False), links(it, True)] for name, it in CHAPTERS.items()]
     return table(["cases", "no goal missed", "a goal missed"], rows)
 
 
-def _origin(case: Case, run: Json, machines: Machines) -> str:
+def origin(case: Case, run: Json, machines: Machines) -> str:
+    """The command, machine and circumstances of a run."""
     command = run["command"].replace("cargo run --release -p kelda-bench --", "kelda-bench")
     for option in RARE_OPTIONS:
         if option not in case.options:
@@ -121,6 +125,8 @@ def _origin(case: Case, run: Json, machines: Machines) -> str:
     text = f"`{command}`"
     if "machine" in run:
         text += f" on machine [{machines.letter(run['machine'])}](#machines)"
+    if "date" in run:
+        text += f", {run['date']}"
     if parts := [it["part"] for it in run.get("measures", []) if "part" in it]:
         text += f", for the parts {', '.join(dict.fromkeys(parts))}"
     if "rivals" in run:
@@ -128,7 +134,6 @@ def _origin(case: Case, run: Json, machines: Machines) -> str:
     sentences = [f"{text}."]
     if "note" in run:
         sentences.append(run["note"])
-    sentences += [f"Not measured: {line}." for line in run.get("missing", [])]
     sentences += [f"**Failed:** {line}." for line in run.get("faults", [])]
     return " ".join(sentences)
 
