@@ -4,18 +4,20 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-kelda=$(realpath "${1:-target/release/kelda}")
+kelda=${1:-target/release/kelda}
+[[ $kelda == /* ]] || kelda=$PWD/$kelda
 [[ -x $kelda ]] || { echo "no $kelda: run cargo build --release -p kelda-cli, or name another kelda binary" >&2; exit 2; }
 work=$(mktemp -d)
 cd "$work"
 # The developer may have a context for these ports.
 export KELDA_CONTEXT=none
-declare -A nodes=()
+# Process ids, by the number of the node.
+nodes=()
 steps=0
 
 finish() {
     local status=$?
-    for node in "${nodes[@]}"; do kill -9 "$node" 2>/dev/null || true; done
+    for node in ${nodes[@]+"${nodes[@]}"}; do kill -9 "$node" 2>/dev/null || true; done
     wait 2>/dev/null || true
     if ((status != 0)); then
         echo "FAILED after $steps steps; the ends of the logs:" >&2
@@ -30,13 +32,16 @@ ok() {
     echo "ok: $1"
 }
 
+# expect NUMBER ACTUAL. The bash 3.2 of macOS goes on after a failed [[ ]] in spite of `set -e`, and its wc pads numbers.
+expect() { (($2 == $1)) || { echo "FAILED: expected $1, got $2" >&2; exit 1; }; }
+
 # start N: node N, which joins node 1 if it is another one.
 start() {
     local n=$1 seeds=()
     ((n == 1)) || seeds=(--seeds 127.0.0.1:7966)
     "$kelda" serve --node-id "node$n" --port $((8080 + n)) --cluster-port $((7965 + n)) --address 127.0.0.1 \
-        --data-dir "data-node$n" "${seeds[@]}" >>"node$n.log" 2>&1 &
-    nodes[$n]=$!
+        --data-dir "data-node$n" ${seeds[@]+"${seeds[@]}"} >>"node$n.log" 2>&1 &
+    nodes[n]=$!
 }
 
 # wait_for WHAT COMMAND...: until it succeeds, for at most half a minute.
@@ -91,7 +96,7 @@ use() {
 use 2
 "$kelda" topic create orders --partitions 2 --replication-factor 1 --server 127.0.0.1:8082
 seq 1 1000 | "$kelda" produce orders --server 127.0.0.1:8082
-[[ $("$kelda" consume orders --server 127.0.0.1:8081 | sort -n | uniq | wc -l) == 1000 ]]
+expect 1000 "$("$kelda" consume orders --server 127.0.0.1:8081 | sort -n | uniq | wc -l)"
 ok "what one of two nodes takes, the other gives"
 stop_all
 
@@ -99,7 +104,7 @@ use 3
 servers=127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083
 "$kelda" topic create orders --partitions 1 --replication-factor 3 --server 127.0.0.1:8083
 seq 1 1000 | "$kelda" produce orders --server 127.0.0.1:8082
-[[ $("$kelda" consume orders --server 127.0.0.1:8081 | wc -l) == 1000 ]]
+expect 1000 "$("$kelda" consume orders --server 127.0.0.1:8081 | wc -l)"
 ok "records at one of three nodes are read at another"
 
 # The leader dies while records come in.
@@ -121,7 +126,7 @@ kill -9 "${nodes[$killed]}"
 wait "${nodes[$killed]}" 2>/dev/null || true
 unset "nodes[$killed]"
 wait "$load" || { echo "FAILED: not every record was acknowledged" >&2; cat produced.json >&2; exit 1; }
-[[ $(field acknowledged <produced.json) == 5000 ]]
+expect 5000 "$(field acknowledged <produced.json)"
 ok "a load goes on while its leader, node $killed, is killed"
 other=$((killed % 3 + 1))
 "$kelda" consume orders --server "127.0.0.1:$((8080 + other))" >after

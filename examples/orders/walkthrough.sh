@@ -6,7 +6,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-kelda=$(realpath "${1:-target/release/kelda}")
+kelda=${1:-target/release/kelda}
+[[ $kelda == /* ]] || kelda=$PWD/$kelda
 [[ -x $kelda ]] || { echo "walkthrough: there is no $kelda: build it with 'cargo build --release -p kelda-cli'" >&2; exit 1; }
 
 work=$(mktemp -d)
@@ -26,7 +27,7 @@ mkdir "$work/bin" "$work/tmp"
 ln -s "$kelda" "$work/bin/kelda"
 {
     echo 'set -euo pipefail'
-    sed -n '/<!-- walk-through: begin -->/,/<!-- walk-through: end -->/p' examples/orders/README.md | sed -n '/^```sh$/,/^```$/{/^```/d;p}'
+    sed -n '/<!-- walk-through: begin -->/,/<!-- walk-through: end -->/p' examples/orders/README.md | sed -n '/^```sh$/,/^```$/{/^```/d;p;}'
 } >"$work/script"
 (($(wc -l <"$work/script") > 10)) || { echo "walkthrough: examples/orders/README.md has lost its marks" >&2; exit 1; }
 
