@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import resource
 import signal
 import subprocess
 import tempfile
@@ -22,6 +23,8 @@ SLOTS_PER_CORE = 4
 # The tests with this in their path put nodes under load. They take more slots, and start first.
 HEAVY = ("beside::", "cancelled::", "crashes::killed::", "moving::", "quiet::", "storage_files::", "survival::")
 HEAVY_SLOTS = 2
+# Linux allows a process this many open files by default, and macOS only 256.
+OPEN_FILES_MIN = 1024
 
 
 @dataclass(frozen=True)
@@ -47,9 +50,12 @@ class Running:
         self._timeout_seconds = timeout_seconds
         self._output = tempfile.TemporaryFile()  # noqa: SIM115 - `end` closes it
         self._started = time.monotonic()
+        self._cpu_seconds = 0.0
         self._process = subprocess.Popen(
             [test.binary, test.name, "--exact", "--include-ignored", "--show-output"],
             cwd=test.directory,
+            # On macOS the path has a symbolic link, and tests compare paths with those that a node has resolved.
+            env={**os.environ, "TMPDIR": os.path.realpath(tempfile.gettempdir())},
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=subprocess.STDOUT,
@@ -57,33 +63,50 @@ class Running:
             preexec_fn=os.setpgrp,
         )
 
-    def _has_exited(self) -> bool:
-        # It stays a zombie, so that no other process gets its id before `end` has killed its group.
-        return os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+    def _kill_group(self) -> None:
+        # macOS refuses the signal if the group has only zombies.
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGKILL)
+
+    def _has_exited(self, wait_options: int = os.WNOHANG) -> bool:
+        if self._process.returncode is None:
+            pid, status, usage = os.wait4(self._process.pid, wait_options)
+            if pid != 0:
+                # At once, since the id of the group may be given to another process once the group is empty.
+                self._kill_group()
+                self._process.returncode = os.waitstatus_to_exitcode(status)
+                self._cpu_seconds = usage.ru_utime + usage.ru_stime
+        return self._process.returncode is not None
 
     def is_over(self) -> bool:
         return self._has_exited() or time.monotonic() - self._started > self._timeout_seconds
 
     def end(self) -> Outcome:
         timed_out = not self._has_exited()
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self._process.pid, signal.SIGKILL)
-        before = children_cpu_seconds()
-        status = self._process.wait()
-        cpu_seconds = children_cpu_seconds() - before
+        if timed_out:
+            self._kill_group()
+            self._has_exited(wait_options=0)
         with self._output as file:
             file.seek(0)
             output = file.read().decode(errors="replace")
         if timed_out:
             output += f"\nthe test did not end within {self._timeout_seconds:.0f} s"
         # A process that exits with 0 in the middle of its test has not passed.
-        passed = status == 0 and "test result: ok. 1 passed" in output
-        return Outcome(self.test, passed, time.monotonic() - self._started, cpu_seconds, output)
+        passed = self._process.returncode == 0 and "test result: ok. 1 passed" in output
+        return Outcome(self.test, passed, time.monotonic() - self._started, self._cpu_seconds, output)
 
 
-def children_cpu_seconds() -> float:
-    times = os.times()
-    return times.children_user + times.children_system
+def cores() -> int:
+    """Returns the number of cores that this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+def allow_enough_open_files() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < OPEN_FILES_MIN:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(OPEN_FILES_MIN, hard), hard))
 
 
 def slots(test: Test) -> int:
@@ -94,7 +117,8 @@ def run(
     tests: list[Test], report: Callable[[Outcome], None], timeout_seconds: float = TIMEOUT_SECONDS
 ) -> list[Outcome]:
     """Runs each test once, and reports it when it ends."""
-    capacity = SLOTS_PER_CORE * len(os.sched_getaffinity(0))
+    allow_enough_open_files()
+    capacity = SLOTS_PER_CORE * cores()
     waiting = deque(sorted(tests, key=lambda test: -slots(test)))
     running: list[Running] = []
     outcomes = []
