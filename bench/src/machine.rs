@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     thread,
 };
@@ -35,7 +34,7 @@ pub(crate) fn describe(directory: &Path) -> Result<Machine> {
         .unwrap_or(0.0);
     let processors = fs::read_to_string("/proc/cpuinfo")?;
     let name = rustix::system::uname();
-    let device = fs::metadata(directory)?.dev();
+    let device = rustix::fs::stat(directory)?.st_dev;
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
     Ok(Machine {
         cores: thread::available_parallelism()?.get(),

@@ -4,6 +4,9 @@
 //! turns, so that a disk that gets slower gets slower for both. Only ratios travel from one machine to another.
 //! Start reading at `cases/mod.rs`.
 
+// It reads /proc and pins threads to cores. Elsewhere the crate is empty, so that the tests of the workspace still build.
+#![cfg(target_os = "linux")]
+
 mod attacks;
 mod broker;
 mod cases;
