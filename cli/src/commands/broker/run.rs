@@ -74,7 +74,8 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
 /// Raises the soft limit of open files to the hard one. The usual 1,024 is far below `--connections-max`.
 fn allow_all_files() {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // The hard limit of macOS is infinite, and it accepts no more than its OPEN_MAX.
+    limit.current = limit.maximum.or(limit.current.max(Some(10_240)));
     // The node then serves fewer connections, and logs when it has too many.
     let _ = setrlimit(Resource::Nofile, limit);
 }
