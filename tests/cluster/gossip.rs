@@ -39,6 +39,7 @@ async fn hears(cluster: &Cluster, asked: usize, alive: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn who_lives_is_heard_by_all_and_found_again_without_seeds() {
     let directory = tempfile::tempdir().expect("a directory");
     let keys = format!("# the only one\n{}\n", "5e".repeat(32));

@@ -97,6 +97,7 @@ async fn a_batch_that_fails_its_checksum_moves_as_a_lost_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_move_waits_for_a_read_error_to_pass_and_loses_nothing() {
     // The mark has a block of its own, far from the head.
     let marked = format!("{0}{MARK}{0}", "x".repeat(150_000));

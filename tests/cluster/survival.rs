@@ -92,6 +92,7 @@ async fn a_leader_whose_replica_is_damaged_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_leader_whose_disk_cannot_read_its_log_loses_nothing() {
     survive(Kind::ReadError, 1).await;
 }

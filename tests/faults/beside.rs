@@ -87,6 +87,7 @@ async fn rested(node: SocketAddr) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn an_honest_client_stays_quick_memory_is_bounded_and_the_node_comes_to_rest() {
     for attack in Attack::ALL {
         let parts = if VAST.contains(&attack) { PARTS } else { WHOLE };

@@ -34,6 +34,7 @@ fn hello_and_append() -> [ProduceStreamRequest; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn idle_streams_keep_no_buffer_of_their_largest_message() {
     let cluster = Cluster::start_with(&[["--tail-bytes", "4MiB", "--cache-bytes", "4MiB"]]).await;
     cluster.create_topic(TOPIC, 1, 1).await;

@@ -36,6 +36,7 @@ fn writes_who_it_is() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn who_a_node_is_survives_a_power_cut_once_it_is_written() {
     let parent = tempfile::tempdir().expect("a directory");
     let parent = parent.path().canonicalize().expect("it is there");

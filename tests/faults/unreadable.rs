@@ -48,6 +48,7 @@ async fn produce(node: &NodeProcess, topic: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_block_that_cannot_be_read_costs_its_records_and_nothing_else() {
     let directory = tempfile::tempdir().expect("a directory");
     let library = calls::library(directory.path());

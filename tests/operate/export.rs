@@ -42,6 +42,7 @@ async fn spans_arrive(collector: &Collector, node: &Node) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_export_is_off_until_the_flag_is_given_and_a_stop_sends_the_rest() {
     let collector = Collector::start().await;
     let variables = [

@@ -53,6 +53,7 @@ async fn a_value_that_is_not_supported_gets_one_warning_and_the_others_hold() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_wrong_endpoint_stops_the_start_only_in_keldas_own_setting() {
     let mut cluster = Cluster::empty();
     for (at, wrong) in [

@@ -36,6 +36,7 @@ fn one_of_two() -> Cluster {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_call_waits_for_a_node_that_only_has_a_slow_disk() {
     let directory = tempfile::tempdir().expect("a directory");
     let library = calls::library(directory.path());

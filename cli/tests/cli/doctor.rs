@@ -64,6 +64,7 @@ fn cluster_ports() -> (u16, TcpListener, TcpListener) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn low_limits_are_warnings_with_a_fix_and_fail_only_if_strict() {
     let sound = doctor("--strict -o json");
     assert_eq!(
@@ -101,6 +102,7 @@ fn the_disk_is_measured_and_nothing_is_left_on_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/shm")]
 fn a_directory_in_memory_without_room_or_below_a_file_fails() {
     let directory = tempfile::tempdir_in("/dev/shm").expect("a directory");
     let ended = doctor(&format!("{} --free-floor-bytes 1000TiB", on(&directory)));
@@ -150,6 +152,7 @@ fn each_cluster_port_that_is_taken_is_named() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.8")]
 fn a_new_node_needs_one_seed_with_both_ports_open() {
     let (port, _gossip, _raft) = cluster_ports();
     let with = |seeds: &str| doctor(&format!("-o json --cluster-port 2 --seeds {seeds}"));

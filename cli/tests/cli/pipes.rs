@@ -55,6 +55,7 @@ fn an_interrupt_ends_consume_although_nobody_reads_what_it_writes() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the poll of Linux")]
 fn a_command_that_goes_on_ends_with_its_reader_although_nothing_happens() {
     let broker = Broker::ephemeral();
     broker.ok(&["topic", "create", "lines"]);

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use crate::support::{Broker, KELDA, PATIENCE};
+use crate::support::{Broker, KELDA, PATIENCE, TIMEOUT};
 
 #[test]
 fn the_quick_start_works_word_for_word() {
@@ -18,7 +18,7 @@ fn the_quick_start_works_word_for_word() {
     let built = Path::new(KELDA).parent().unwrap();
     std::os::unix::fs::symlink(built, checkout.path().join("target/local")).unwrap();
     let broker = Broker::ephemeral();
-    let ended = Command::new("timeout")
+    let ended = Command::new(TIMEOUT)
         .arg(PATIENCE.as_secs().to_string())
         .args(["sh", "-ec", block])
         .current_dir(checkout.path())

@@ -13,6 +13,8 @@ use rustix::process::Pid;
 use serde_json::Value;
 
 pub(crate) const KELDA: &str = env!("CARGO_BIN_EXE_kelda");
+/// Runs a command with a time limit, as `timeout` does.
+pub(crate) const TIMEOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/support/timeout");
 /// Longest wait for anything: a machine under load is slow, a hang is a fault.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -1,4 +1,4 @@
-//! Runs the binary in a pseudo-terminal of 80 x 24, which `script` of util-linux makes, and reads its screen.
+//! Runs the binary in a pseudo-terminal of 80 x 24, which `script` makes, and reads its screen.
 
 use std::{
     io::{Read as _, Write as _},
@@ -28,8 +28,13 @@ impl Terminal {
 
     /// Runs a line of the shell, in which `$BINARY` is the binary.
     pub(crate) fn shell(line: &str) -> Self {
+        let arguments: &[&str] = if cfg!(target_os = "linux") {
+            &["-qfc", line, "/dev/null"]
+        } else {
+            &["-q", "/dev/null", "/bin/sh", "-c", line]
+        };
         let mut script = Command::new("script")
-            .args(["-qfc", line, "/dev/null"])
+            .args(arguments)
             .env("SHELL", "/bin/sh")
             .env("BINARY", env!("CARGO_BIN_EXE_kelda"))
             .stdin(Stdio::piped())

@@ -56,6 +56,7 @@ fn assert_first_frame_has_all_nodes(broker: &Broker) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn top_shows_load_and_throttling_in_a_terminal_and_q_ends_it() {
     // On a disk, so that it has free space.
     let directory = tempfile::tempdir().expect("a directory");
@@ -85,6 +86,7 @@ fn top_shows_load_and_throttling_in_a_terminal_and_q_ends_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
     let [first, second, third] = cluster();
     first.ok(&["cluster", "health", "--wait", "--timeout", "1m"]);
@@ -148,6 +150,7 @@ fn top_ends_with_its_terminal_although_sighup_is_ignored() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn top_prints_once_into_a_pipe_although_a_server_is_dead() {
     let broker = Broker::ephemeral();
     let ended = run(&format!("127.0.0.1:1,{}", broker.address), &["top"], b"");

@@ -57,6 +57,7 @@ fn documented(document: &str) -> BTreeMap<&str, &str> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_docs_list_the_metrics_that_a_node_has_and_no_others() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = TestNode::start(config(Some(directory.path()))).await;

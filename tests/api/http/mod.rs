@@ -126,6 +126,7 @@ async fn other_pages_and_methods_are_refused_in_words() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn metrics_have_the_names_and_types_that_dashboards_use_and_they_move() {
     let node = TestNode::ephemeral().await;
     node.create_topic("orders", 1).await;

@@ -48,6 +48,7 @@ async fn the_status_of_the_cluster_is_a_page() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn metrics_count_what_clients_do() {
     let node = node().await;
     let channel = channel(&node).await;

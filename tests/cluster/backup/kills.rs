@@ -42,6 +42,7 @@ pub(super) async fn begin_restore(operator: &Operator, options: &str) -> Running
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_backup_and_a_restore_survive_kills_at_random_points() {
     let mut operator = Operator::with_orders().await;
     operator.add_everything();

@@ -76,7 +76,7 @@ impl Operator {
     pub(super) fn produce(&self, topic: &str, key: &str, count: usize) {
         // The node joins waiting batches, unless they are compressed. Base64 of random bytes keeps its size all the same.
         self.script(&format!(
-            "head -c {} /dev/urandom | base64 -w 1000 >input
+            "(head -c {} /dev/urandom | base64 | tr -d '\\n' | fold -w 1000; echo) >input
             kelda produce {topic} --file input --key {key} --batch-bytes 5kB --compression lz4",
             count * 750
         ));
@@ -217,7 +217,8 @@ impl Operator {
     pub(super) fn script(&self, script: &str) -> String {
         // Unlike a kill of the shell, this also ends its children.
         let limit = (2 * PATIENCE).as_secs().to_string();
-        let running = self.spawn(Command::new("timeout").args([&limit, "sh", "-exc", script]));
+        let timeout = support::root().join("tests/support/timeout");
+        let running = self.spawn(Command::new(timeout).args([&limit, "sh", "-exc", script]));
         running.wait().exited(0).stdout
     }
 

@@ -1,6 +1,6 @@
 //! What a prune deletes, and when it must not.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use serde_json::json;
 
@@ -15,7 +15,7 @@ async fn a_prune_deletes_only_what_no_kept_backup_needs() {
     let [second, _] = [(); 2].map(|()| operator.json("backup create b"));
     let unfinished = operator.files("b/segments")[0].with_extension("segment#1");
     fs::write(&unfinished, "").unwrap();
-    operator.script("touch -d 2020-01-01 b/manifests/notes.json b/segments/notes b/groups/notes");
+    operator.script("touch -t 202001010000 b/manifests/notes.json b/segments/notes b/groups/notes");
     let before = operator.files("b");
     let planned = operator.json("backup prune b --keep 2 --dry-run");
     assert_eq!(operator.files("b"), before);
@@ -35,6 +35,7 @@ async fn a_prune_deletes_only_what_no_kept_backup_needs() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_objects_of_an_unfinished_backup_stay_while_it_runs_and_for_a_day() {
     let operator = Operator::with_orders().await;
     operator.ok("topic create empty");
@@ -66,6 +67,9 @@ async fn a_backup_waits_for_a_prune_on_another_machine_until_its_lock_expires() 
         .until_it_says("waiting for kelda backup prune")
         .await;
     assert!(operator.files("b/segments").is_empty());
-    operator.script(&format!("touch -d '6 minutes ago' {lock}"));
+    let file = fs::File::open(operator.path(lock)).unwrap();
+    let written = file.metadata().unwrap().modified().unwrap();
+    let expired = written - Duration::from_secs(6 * 60);
+    file.set_modified(expired).unwrap();
     running.wait().exited(0);
 }

@@ -52,6 +52,7 @@ async fn publish(node: &Node, outside: &Ports) -> Published {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn a_cluster_forms_and_restarts_behind_published_ports_with_host_names() {
     let outside = [(); 3].map(|()| Ports::cluster());
     let named = |port: Option<u16>| format!("localhost:{}", port.expect("of a cluster"));

@@ -85,6 +85,7 @@ pub(super) async fn assert_refused(node: &mut Node, words: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_kill_after_any_sync_or_rename_of_the_upgrade_loses_nothing() {
     let (mut cluster, answers) = old_node();
     let scratch = tempfile::tempdir().unwrap();
@@ -148,6 +149,7 @@ async fn the_upgrade_is_logged_and_runs_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn each_stage_of_the_upgrade_is_durable_before_the_next() {
     let (mut cluster, _) = old_node();
     let scratch = tempfile::tempdir().unwrap();

@@ -16,6 +16,7 @@ fn old_node() -> (Cluster, Answers) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_kill_after_any_sync_of_the_conversion_loses_nothing() {
     let (mut cluster, answers) = old_node();
     let scratch = tempfile::tempdir().unwrap();

@@ -23,6 +23,7 @@ async fn a_node_that_is_killed_three_times_under_load_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn nodes_with_three_writers_on_two_disks_that_are_killed_together_lose_nothing() {
     let disks = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
     let flags = disks.each_ref().map(|disk| {

@@ -243,6 +243,7 @@ async fn a_running_node_a_used_target_and_wrong_names_are_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn no_node_starts_on_an_interrupted_salvage() {
     let mut site = Site::with(&images().await.stopped);
     let library = ("LD_PRELOAD", calls::library(&site.path("")).into());

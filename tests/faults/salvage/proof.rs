@@ -40,6 +40,7 @@ struct Case {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn damage_at_random_places_costs_only_the_batches_there() {
     let number = |name| {
         env::var(name)

@@ -173,6 +173,7 @@ async fn refusals_and_waits_count_for_the_quota_that_caused_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_cpu_times_of_the_components_add_up_to_that_of_the_process() {
     let cluster = Cluster::start(1).await;
     let at = cluster[0].address();

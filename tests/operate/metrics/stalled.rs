@@ -12,6 +12,7 @@ use support::{
 };
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_stalled_disk_fills_the_budget_and_waits_count_even_if_their_callers_give_up() {
     let directory = tempfile::tempdir().expect("a directory");
     let (library, stalled) = (

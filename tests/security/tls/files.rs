@@ -14,6 +14,17 @@ use super::{DAY_MS, days, who};
 
 const BY_ROOT: &str = "-CA ca.crt -CAkey operator/ca.key";
 
+/// Skips the test unless `openssl` has the options of OpenSSL 3. That of macOS is LibreSSL.
+fn has_openssl_3() -> bool {
+    let version = Command::new("openssl").arg("version").output();
+    let version = version.expect("openssl is installed").stdout;
+    let is_older = version.starts_with(b"LibreSSL") || version.starts_with(b"OpenSSL 1.");
+    if is_older {
+        support::skip("needs OpenSSL 3");
+    }
+    !is_older
+}
+
 /// Runs it in the directory, and returns what it prints.
 fn openssl(secrets: &Secrets, arguments: &str) -> String {
     let mut command = Command::new("openssl");
@@ -36,6 +47,9 @@ fn info(issued: &Issued) -> CertificateInfo {
 
 #[tokio::test]
 async fn keys_of_all_common_kinds_and_formats_are_served() {
+    if !has_openssl_3() {
+        return;
+    }
     for generate in [
         "genrsa -traditional 2048",
         "genrsa 2048",
@@ -57,6 +71,9 @@ async fn keys_of_all_common_kinds_and_formats_are_served() {
 
 #[tokio::test]
 async fn chains_work_for_nodes_in_any_order_and_for_clients() {
+    if !has_openssl_3() {
+        return;
+    }
     let secrets = Secrets::generate();
     let ca = "req -x509 -addext basicConstraints=critical,CA:TRUE";
     let root = openssl(
@@ -118,6 +135,9 @@ fn a_file_is_the_same_however_it_was_saved() {
 
 #[tokio::test]
 async fn a_file_that_cannot_be_used_stops_the_start_with_its_name_and_without_its_text() {
+    if !has_openssl_3() {
+        return;
+    }
     let other = Secrets::generate();
     let (ca, key) = (other.ca(), other.authority.pem().key.clone());
     let encrypt = "pkey -in tls.key -aes128 -passout pass:test";
@@ -155,6 +175,9 @@ async fn a_file_that_cannot_be_used_stops_the_start_with_its_name_and_without_it
 
 #[test]
 fn a_client_is_named_by_its_spiffe_id_common_name_uri_or_dns_name() {
+    if !has_openssl_3() {
+        return;
+    }
     let secrets = Secrets::generate();
     for (subject, names, expected) in [
         (
@@ -180,6 +203,9 @@ fn a_client_is_named_by_its_spiffe_id_common_name_uri_or_dns_name() {
 
 #[test]
 fn issued_certificates_pass_the_strict_rules_of_python_and_apple() {
+    if !has_openssl_3() {
+        return;
+    }
     let secrets = Secrets::generate();
     let client = secrets.certified("app", &["a", "b"]).certificate.unwrap();
     assert_eq!(info(&client).organizations, ["a", "b"]);

@@ -52,8 +52,12 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// None without a C compiler.
+    /// None without Linux or a C compiler.
     pub fn make() -> Option<Self> {
+        if !cfg!(target_os = "linux") {
+            crate::skip("needs LD_PRELOAD");
+            return None;
+        }
         let directory = tempfile::tempdir().expect("a directory");
         let source = directory.path().join("clock.c");
         fs::write(&source, CLOCK).expect("written");

@@ -22,6 +22,7 @@ fn first_line(worker: &mut Child) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_command_and_its_descendants_die_with_a_killed_worker() {
     let broker = with_jobs("quick\nhangs\n");
     let line = format!(
@@ -51,6 +52,7 @@ fn a_hung_command_is_killed_and_fails_its_attempt() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_command_is_killed_when_its_record_is_lost() {
     let broker = with_jobs("a\n");
     let mut worker = broker.spawn(&words(&format!("{QUEUE} --exec {HANGS}")));
@@ -159,6 +161,7 @@ fn a_command_learns_why_its_record_comes_again() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn only_a_worker_that_follows_outlasts_an_outage() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Broker::on(directory.path());

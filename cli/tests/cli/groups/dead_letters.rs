@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 use serde_json::json;
 
 use super::{asked, assert_shows, fails, letters, notes, ok, with_jobs};
-use crate::support::{Broker, KELDA, PATIENCE};
+use crate::support::{Broker, KELDA, PATIENCE, TIMEOUT};
 
 #[test]
 fn the_walk_through_of_the_readme_works_word_for_word() {
@@ -15,7 +15,7 @@ fn the_walk_through_of_the_readme_works_word_for_word() {
     let broker = Broker::ephemeral();
     let directory = Path::new(KELDA).parent().unwrap().display();
     let path = format!("{directory}:{}", std::env::var("PATH").unwrap());
-    let ended = Command::new("timeout")
+    let ended = Command::new(TIMEOUT)
         .arg(PATIENCE.as_secs().to_string())
         .args(["sh", "-ec", block.strip_prefix("sh\n").unwrap()])
         .env("PATH", path)

@@ -11,7 +11,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::Site;
-use crate::support::KELDA;
+use crate::support::{KELDA, TIMEOUT};
 
 /// Runs a command, and keeps its output and its exit code for `expect`.
 const FUNCTIONS: &str = r#"
@@ -50,13 +50,18 @@ fn the_walk_through_works_word_for_word() {
     let site = Site::new();
     let log = File::create(site.path("log")).unwrap();
     let built = Path::new(KELDA).parent().unwrap().display();
-    // The ports are fixed, so each run has a loopback address of its own.
+    // The ports are fixed, so each run has a loopback address of its own, where the system has more than one.
     let [_, a, b, c] = process::id().to_be_bytes();
+    let ip = if cfg!(target_os = "linux") {
+        format!("127.{}.{b}.{c}", a | 128)
+    } else {
+        "127.0.0.1".to_owned()
+    };
     let mut shell = site
-        .program("timeout")
+        .program(TIMEOUT)
         .args(["240", "sh", "-ec", &script])
         .env("PATH", format!("{built}:{}", env::var("PATH").unwrap()))
-        .env("IP", format!("127.{}.{b}.{c}", a | 128))
+        .env("IP", ip)
         .env("KELDA_FREE_FLOOR_BYTES", "1MiB")
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())

@@ -54,11 +54,14 @@ async fn it_changes_nothing_without_a_yes_or_after_a_mistake() {
             "MiB free",
         );
     }
-    let answer = |word| {
-        operator.script(&format!(
-            "echo {word} | script -qc 'kelda {recover} --to new --node-id other' /dev/null"
-        ))
+    let line = format!("kelda {recover} --to new --node-id other");
+    let in_terminal = if cfg!(target_os = "linux") {
+        format!("script -qc '{line}' /dev/null")
+    } else {
+        // The script of BSD passes the exit code on.
+        format!("script -q /dev/null {line} || true")
     };
+    let answer = |word| operator.script(&format!("echo {word} | {in_terminal}"));
     let asked = answer("n");
     let (report, _) = asked.split_once("[y/N]").expect("it asks");
     assert!(report.contains("offsets from 600"), "{asked}");
@@ -76,6 +79,7 @@ async fn it_changes_nothing_without_a_yes_or_after_a_mistake() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn after_a_kill_the_originals_are_unchanged_and_the_same_command_succeeds() {
     let mut operator = Operator::with_orders().await;
     operator.add_everything();
