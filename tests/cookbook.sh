@@ -2,6 +2,7 @@
 # Runs docs/use/grpc.md, or another page, word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh [PAGE]
 #
 # Each block `sh` is a recipe. It must print the block `text` that follows it, or nothing. There, … is any text within a line.
+# Blocks `diagram` and `proto` are not run. Any other kind is an error, so that no recipe is skipped by mistake.
 # No -e, -u or pipefail: the recipes run in this shell, and the shell of a reader has none of them.
 page_name=${1:-docs/use/grpc.md}
 page=$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../$page_name
@@ -17,8 +18,8 @@ awk '
     $0 == "```text" { file = recipe ".shown" }
 ' "$page" || exit 1
 recipes=(*.sh)
-((${#recipes[@]} == $(grep -c '^```' "$page") / 2 - $(grep -cx '```text' "$page"))) ||
-    { echo "FAILED: $page_name has a block that is neither sh nor text" >&2; exit 1; }
+((${#recipes[@]} == $(grep -c '^```' "$page") / 2 - $(grep -cxE '```(text|diagram|proto)' "$page"))) ||
+    { echo "FAILED: $page_name has a block that is not sh, text, diagram or proto" >&2; exit 1; }
 
 # matches SHOWN PRINTED
 matches() {
