@@ -2,7 +2,7 @@
 //!
 //! Random bytes never make a certificate or a signed token, so the input is an edit of a valid sample.
 
-#[path = "../../server/src/middleware/auth/parse.rs"]
+#[path = "../../server/admission/src/auth/parse.rs"]
 mod parse;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};

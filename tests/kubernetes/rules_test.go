@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// A node that stops waits for HAND_OVER_TIMEOUT of server/src/broker/mod.rs twice.
+// A node that stops waits for HAND_OVER_TIMEOUT of server/broker/src/lib.rs twice.
 const handOver = 2 * 5 * time.Second
 
 type requirement func(holds bool, mistake string)

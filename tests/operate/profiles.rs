@@ -140,7 +140,7 @@ async fn profiles_of_a_busy_node_name_its_threads_and_functions() {
             run(node, here, "cpu --seconds 1 -o flame.svg", (0, "wrote")).await;
             let svg = fs::read_to_string(here.join("flame.svg")).expect("written");
             assert!(svg.starts_with("<svg "), "{svg}");
-            svg.contains("kelda_server::rpc::").then_some(())
+            svg.contains("kelda_grpc::").then_some(())
         })
         .await;
         eventually("a worker and its system calls are seen", async || {
@@ -152,7 +152,7 @@ async fn profiles_of_a_busy_node_name_its_threads_and_functions() {
                 let stack = profile.stack(sample);
                 assert_eq!(sample.values[1] / sample.values[0], 1_000_000_000 / 99);
                 assert!(!stack.contains("trace_unsynchronized"), "{stack}");
-                worker |= stack.starts_with("[kelda-rpc") && stack.contains("kelda_server::rpc::");
+                worker |= stack.starts_with("[kelda-rpc") && stack.contains("kelda_grpc::");
                 system |= stack.starts_with("[not sampled");
             }
             (worker && system).then_some(())
@@ -166,6 +166,7 @@ async fn profiles_of_a_busy_node_name_its_threads_and_functions() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn one_profile_runs_at_a_time_and_ends_with_its_client_or_its_node() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = start(directory.path()).await;
@@ -193,6 +194,7 @@ async fn one_profile_runs_at_a_time_and_ends_with_its_client_or_its_node() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn the_metric_and_the_heap_profile_show_the_allocator() {
     let directory = tempfile::tempdir().expect("a directory");
     let cluster = start(directory.path()).await;

@@ -1,11 +1,10 @@
-//! Keeps the floor plan: which room may import which, where each library lives, how long a file may be.
+//! Keeps the rules that Cargo cannot: where each library lives, who makes a status, how long a file may be.
 //!
 //! The rules read sources as text, in tokens: fast, and blind to what a macro makes. `planted.rs` breaks every
 //! rule on purpose, because a rule that cannot fail is worth nothing.
 
 pub(crate) mod planted;
 mod proofs;
-pub(crate) mod rooms;
 pub(crate) mod rules;
 pub(crate) mod source;
 pub(crate) mod tokens;
@@ -16,7 +15,7 @@ use source::{Source, Violation};
 fn check(rule: fn(&Source) -> Vec<Violation>) {
     let sources = Source::all(support::root());
     for expected in [
-        "server/src/lib.rs",
+        "server/node/src/lib.rs",
         "cli/src/main.rs",
         "server/storage/src/lib.rs",
         "tests/repository/architecture/mod.rs",
@@ -30,11 +29,6 @@ fn check(rule: fn(&Source) -> Vec<Violation>) {
         .map(|violation| violation.to_string())
         .collect();
     assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
-}
-
-#[test]
-fn imports_run_downward_only() {
-    check(rooms::imports);
 }
 
 #[test]

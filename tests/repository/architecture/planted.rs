@@ -1,8 +1,8 @@
 //! Breaks every rule on purpose, and keeps each where it is easily broken by mistake.
 
+use super::rules;
 use super::source::{Source, Violation};
 use super::tokens::tokenize;
-use super::{rooms, rules};
 
 /// Lines at which a rule finds something in a source.
 fn lines(rule: fn(&Source) -> Vec<Violation>, path: &str, text: &str) -> Vec<usize> {
@@ -13,100 +13,11 @@ fn lines(rule: fn(&Source) -> Vec<Violation>, path: &str, text: &str) -> Vec<usi
 }
 
 #[test]
-fn an_upward_or_sideways_import_is_found_in_every_form() {
-    for text in [
-        "use crate::broker::Broker;",
-        "use crate::{types::Offset, broker};",
-        "use crate::{types::{Offset, LogIndex}, broker::{self, Error}};",
-        "use {crate::types::Offset, crate::broker::Broker};",
-        "pub(crate) use crate::broker as verbs;",
-        "fn f() -> crate::broker::Broker {}",
-        "use super::super::broker::Broker;",
-        "use super::super::{types::Offset, broker::Broker};",
-        "mod tests { use super::super::super::broker::Broker; }",
-        "use crate::*;",
-        "use crate::{types::Offset, *};",
-        "use crate::attic::Box;",
-        "use crate::membership::Members;",
-        "const QUOTE: char = '\"'; use crate::broker::Broker; // \"",
-        "const RAW: &str = r#\"\"\"#; use crate::broker::Broker;",
-        "fn f<'a>() -> &'a str { crate::broker::name() }",
-    ] {
-        let path = "server/src/storage/writer/mod.rs";
-        assert_eq!(lines(rooms::imports, path, text), [1], "{text}");
-    }
-}
-
-#[test]
-fn a_downward_or_inner_import_is_not_found() {
-    for text in [
-        "use crate::types::Offset;",
-        "use crate::{telemetry::clock, types::{self, Offset}};",
-        "use crate::storage::keys::Key;",
-        "use super::keys::Key;",
-        "use super::{keys::Key, broker::Broker};",
-        "mod tests { use super::super::broker::Broker; }",
-        "mod tests { use super::*; }",
-        "pub(super) struct A; pub(crate) struct B; pub(in crate::storage) struct C;",
-        "// use crate::broker::Broker;",
-        "/* use /* nested */ crate::broker::Broker; */",
-        "const TEXT: &str = \"use crate::broker::Broker;\";",
-        "const RAW: &str = r#\"\"use crate::broker::Broker;\"#;",
-        "use other::crate_broker::Broker;",
-    ] {
-        let path = "server/src/storage/writer/mod.rs";
-        assert_eq!(lines(rooms::imports, path, text), [0; 0], "{text}");
-    }
-}
-
-#[test]
-fn every_floor_may_import_the_floors_below_only() {
-    let order = [
-        "node",
-        "config",
-        "rpc",
-        "broker",
-        "consensus",
-        "storage",
-        "middleware",
-        "machine",
-        "types",
-    ];
-    for (floor, room) in order.iter().enumerate() {
-        for path in [
-            format!("server/src/{room}.rs"),
-            format!("server/src/{room}/mod.rs"),
-        ] {
-            for (other_floor, other) in order.iter().enumerate() {
-                let text = format!("\nuse crate::{other}::X;");
-                let found = lines(rooms::imports, &path, &text);
-                assert_eq!(found.is_empty(), floor <= other_floor, "{room} -> {other}");
-            }
-        }
-    }
-    assert_eq!(lines(rooms::imports, "server/src/attic/mod.rs", ""), [1]);
-    let by_crate = "use kelda_storage::Storage;";
-    assert_eq!(
-        lines(rooms::imports, "server/src/middleware/mod.rs", by_crate),
-        [1]
-    );
-    assert_eq!(
-        lines(rooms::imports, "server/src/broker/mod.rs", by_crate),
-        [0; 0]
-    );
-    let sideways = "use crate::machine::partition::Partition;";
-    assert_eq!(
-        lines(rooms::imports, "server/src/telemetry/metrics.rs", sideways),
-        [1]
-    );
-}
-
-#[test]
 fn a_circle_among_the_parts_of_the_broker_is_found() {
     let found = |file: &str, text: &str| {
         lines(
             rules::broker_parts,
-            &format!("server/src/broker/{file}"),
+            &format!("server/broker/src/{file}"),
             text,
         )
     };
@@ -125,7 +36,7 @@ fn a_circle_among_the_parts_of_the_broker_is_found() {
     }
     for text in ["use crate::broker::Broker;", "impl Broker {}"] {
         assert_eq!(found("read/mod.rs", text), [1], "{text}");
-        for file in ["mod.rs", "wiring.rs", "tests.rs", "produce/tests.rs"] {
+        for file in ["lib.rs", "wiring.rs", "tests.rs", "produce/tests.rs"] {
             assert_eq!(found(file, text), [0; 0], "{file}: {text}");
         }
     }
@@ -137,17 +48,17 @@ fn a_circle_among_the_parts_of_the_broker_is_found() {
 #[test]
 fn a_library_outside_its_room_is_found() {
     for (library, home) in [
-        ("openraft", "server/src/consensus/groups/mod.rs"),
-        ("openraft_rt_tokio", "server/src/consensus/groups/mod.rs"),
+        ("openraft", "server/consensus/src/groups/mod.rs"),
+        ("openraft_rt_tokio", "server/consensus/src/groups/mod.rs"),
         ("redb", "server/storage/src/backend/redb/mod.rs"),
-        ("memberlist", "server/src/membership/mod.rs"),
-        ("opentelemetry_sdk", "server/src/telemetry/metrics.rs"),
-        ("pprof", "server/src/telemetry/metrics.rs"),
-        ("prometheus", "server/src/telemetry/metrics.rs"),
-        ("tonic", "server/src/rpc/produce.rs"),
-        ("kelda_legacy", "server/src/rpc/legacy.rs"),
+        ("memberlist", "server/gossip/src/lib.rs"),
+        ("opentelemetry_sdk", "server/telemetry/src/metrics.rs"),
+        ("pprof", "server/telemetry/src/metrics.rs"),
+        ("prometheus", "server/telemetry/src/metrics.rs"),
+        ("tonic", "server/grpc/src/produce.rs"),
+        ("kelda_legacy", "server/grpc/src/legacy.rs"),
         ("kelda_connect", "server/rest/src/lib.rs"),
-        ("kelda_rest", "server/src/rpc/dispatch.rs"),
+        ("kelda_rest", "server/grpc/src/dispatch.rs"),
         ("kelda_console", "cli/src/main.rs"),
         ("prost_reflect", "server/connect/src/lib.rs"),
     ] {
@@ -159,7 +70,7 @@ fn a_library_outside_its_room_is_found() {
             format!("\nextern crate {library};"),
         ] {
             assert_eq!(
-                lines(rules::libraries, "server/src/broker/mod.rs", &text),
+                lines(rules::libraries, "server/broker/src/lib.rs", &text),
                 [2],
                 "{text}"
             );
@@ -168,7 +79,7 @@ fn a_library_outside_its_room_is_found() {
     }
     let own_module = "use crate::storage::backend::redb; mod redb; let redb = redb; // redb::X";
     assert_eq!(
-        lines(rules::libraries, "server/src/broker/mod.rs", own_module),
+        lines(rules::libraries, "server/broker/src/lib.rs", own_module),
         [0; 0]
     );
 }
@@ -183,13 +94,13 @@ fn a_status_made_in_another_place_is_found() {
         "use tonic::Status;\nfn f() { Err(Status::with_error_details(a, b, c)) }",
     ] {
         assert_eq!(
-            lines(rules::statuses, "server/src/rpc/produce.rs", text),
+            lines(rules::statuses, "server/grpc/src/produce.rs", text),
             [2],
             "{text}"
         );
         for maker in [
-            "server/src/rpc/status/mod.rs",
-            "server/src/middleware/reply.rs",
+            "server/grpc/src/status/mod.rs",
+            "server/admission/src/reply.rs",
         ] {
             assert_eq!(lines(rules::statuses, maker, text), [0; 0], "{text}");
         }
@@ -201,7 +112,7 @@ fn a_status_made_in_another_place_is_found() {
         "use crate::storage::Status; fn f() { Status::new() }",
     ] {
         assert_eq!(
-            lines(rules::statuses, "server/src/rpc/produce.rs", text),
+            lines(rules::statuses, "server/grpc/src/produce.rs", text),
             [0; 0],
             "{text}"
         );
@@ -212,17 +123,17 @@ fn a_status_made_in_another_place_is_found() {
 fn the_wall_clock_in_another_place_is_found() {
     let text = "use std::{fmt,\n time::SystemTime};";
     assert_eq!(
-        lines(rules::wall_clock, "server/src/broker/mod.rs", text),
+        lines(rules::wall_clock, "server/broker/src/lib.rs", text),
         [2]
     );
     assert_eq!(
-        lines(rules::wall_clock, "server/src/telemetry/clock.rs", text),
+        lines(rules::wall_clock, "server/telemetry/src/clock.rs", text),
         [0; 0]
     );
     assert_eq!(
         lines(
             rules::wall_clock,
-            "server/src/broker/mod.rs",
+            "server/broker/src/lib.rs",
             "// SystemTime"
         ),
         [0; 0]

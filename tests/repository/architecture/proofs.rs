@@ -19,7 +19,7 @@ const PEER_SUFFIX: &str = "_here";
 
 /// Finds a public verb of the broker that takes no proof.
 fn verbs(source: &Source) -> Vec<Violation> {
-    if !source.is_rust_in(&["server/src/broker/"]) {
+    if !source.is_rust_in(&["server/broker/src/"]) || source.path.ends_with("/testing.rs") {
         return Vec::new();
     }
     let words: Vec<_> = source.tokens.iter().map(|it| it.text.as_str()).collect();
@@ -54,8 +54,8 @@ fn verbs(source: &Source) -> Vec<Violation> {
 
 /// Finds a handler for clients that acts as a node.
 fn handlers(source: &Source) -> Vec<Violation> {
-    let is_exempt = source.path.ends_with("/tests.rs") || source.path == "server/src/rpc/peer.rs";
-    if is_exempt || !source.is_rust_in(&["server/src/rpc/"]) {
+    let is_exempt = source.path.ends_with("/tests.rs") || source.path == "server/grpc/src/peer.rs";
+    if is_exempt || !source.is_rust_in(&["server/grpc/src/"]) {
         return Vec::new();
     }
     let shipped = source.tokens.iter().filter(|it| it.modules.is_empty());
@@ -76,13 +76,16 @@ fn no_handler_gets_around_a_proof() {
 
 #[test]
 fn ways_around_a_proof_are_found() {
-    let verb = |text| verbs(&Source::new("server/src/broker/a.rs", text)).len();
+    let verb = |text| verbs(&Source::new("server/broker/src/a.rs", text)).len();
     assert_eq!(verb("impl Reader { pub async fn all(&self) {} }"), 1);
     assert_eq!(verb("impl Reader { pub async fn all(_: &Proof<A>) {} }"), 0);
     for text in ["Authorizer::unrestricted()", "reader.read_here(request)"] {
-        assert_eq!(handlers(&Source::new("server/src/rpc/a.rs", text)).len(), 1);
         assert_eq!(
-            handlers(&Source::new("server/src/rpc/peer.rs", text)).len(),
+            handlers(&Source::new("server/grpc/src/a.rs", text)).len(),
+            1
+        );
+        assert_eq!(
+            handlers(&Source::new("server/grpc/src/peer.rs", text)).len(),
             0
         );
     }

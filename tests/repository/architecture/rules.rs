@@ -1,4 +1,4 @@
-//! Rules besides the one about rooms.
+//! The rules, each a function from a source to its violations.
 
 use super::source::{Source, Violation};
 use super::tokens::Token;
@@ -9,12 +9,18 @@ const SHIPPED: [&str; 6] = [
 ];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 6] = [
+const SERVER: [&str; 12] = [
+    "server/admission",
+    "server/broker",
+    "server/consensus",
+    "server/gossip/src",
+    "server/grpc",
     "server/jwt",
-    "server/src",
     "server/machine",
+    "server/node",
     "server/salvage",
     "server/storage",
+    "server/telemetry",
     "server/types",
 ];
 
@@ -24,27 +30,27 @@ const LINES_MAX: usize = 500;
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
 const HOMES: [(&str, &[&str]); 20] = [
     ("jsonwebtoken", &["server/jwt"]),
-    ("openraft", &["server/src/consensus"]),
+    ("openraft", &["server/consensus/src"]),
     ("redb", &["server/storage"]),
     ("object_store", &["backup/src/store"]),
-    ("memberlist", &["server/src/membership"]),
+    ("memberlist", &["server/gossip"]),
     (
         "opentelemetry",
         &[
-            "server/src/telemetry",
+            "server/telemetry/src",
             "clients/rust/src/trace",
             "clients/rust/driver",
         ],
     ),
-    ("prometheus", &["server/src/telemetry"]),
-    ("pprof", &["server/src/telemetry"]),
-    ("kelda_legacy", &["server/src/rpc"]),
+    ("prometheus", &["server/telemetry/src"]),
+    ("pprof", &["server/telemetry/src"]),
+    ("kelda_legacy", &["server/grpc/src"]),
     (
         "kelda_connect",
-        &["server/connect", "server/rest", "server/src/rpc"],
+        &["server/connect", "server/rest", "server/grpc/src"],
     ),
     // The command line prints records in the JSON of the routes.
-    ("kelda_rest", &["server/src/rpc", "cli/"]),
+    ("kelda_rest", &["server/grpc/src", "cli/"]),
     // So a change of the console's files never compiles the server again.
     ("kelda_console", &["cli/", "console/"]),
     (
@@ -54,7 +60,7 @@ const HOMES: [(&str, &[&str]); 20] = [
             "server/connect",
             "server/schema",
             "server/validate",
-            "server/src/rpc/web",
+            "server/grpc/src/web",
             "cli/src/commands/schema",
         ],
     ),
@@ -64,8 +70,8 @@ const HOMES: [(&str, &[&str]); 20] = [
         &[
             "server/cel",
             "server/validate",
-            "server/src/broker",
-            "server/src/rpc",
+            "server/broker/src",
+            "server/grpc/src",
         ],
     ),
     (
@@ -74,29 +80,29 @@ const HOMES: [(&str, &[&str]); 20] = [
             "server/cel",
             "server/schema",
             "server/validate",
-            "server/src/broker",
-            "server/src/rpc",
+            "server/broker/src",
+            "server/grpc/src",
             "cli/",
         ],
     ),
     (
         "kelda_validate",
-        &["server/validate", "server/src/broker", "cli/"],
+        &["server/validate", "server/broker/src", "cli/"],
     ),
     ("regex_", &["server/cel"]),
-    ("clap", &["server/src/config", "cli/"]),
-    ("toml", &["server/src/config"]),
+    ("clap", &["server/node/src/config", "cli/"]),
+    ("toml", &["server/node/src/config"]),
     (
         "tonic",
         &[
             "server/connect",
             "server/legacy",
             "server/rest",
-            "server/src/rpc",
-            "server/src/middleware",
-            "server/src/peers",
-            "server/src/node",
-            "server/src/telemetry/otlp",
+            "server/grpc/src",
+            "server/admission/src",
+            "server/consensus/src/peers",
+            "server/node/src/node",
+            "server/telemetry/src/otlp",
             "cli/",
             "clients/",
             "proto/",
@@ -106,27 +112,27 @@ const HOMES: [(&str, &[&str]); 20] = [
 
 /// Where a gRPC status may be made: for calls, and for what a layer answers before a call is one.
 const STATUS_MAKERS: [&str; 2] = [
-    "server/src/rpc/status/mod.rs",
-    "server/src/middleware/reply.rs",
+    "server/grpc/src/status/mod.rs",
+    "server/admission/src/reply.rs",
 ];
 
 /// The crates that translate HTTP. They make statuses of their own, for requests that never reach the broker.
 const TRANSLATORS: [&str; 2] = ["server/connect", "server/rest"];
 
-const CLOCK: &str = "server/src/telemetry/clock.rs";
+const CLOCK: &str = "server/telemetry/src/clock.rs";
 
 /// What the router looks into. If any of it used the router, each would import the other.
 const BELOW_ROUTER: [&str; 6] = [
-    "server/src/broker/log.rs",
-    "server/src/broker/partition.rs",
-    "server/src/broker/directory/",
-    "server/src/broker/produce/accumulator",
-    "server/src/broker/produce/pending",
-    "server/src/broker/produce/wide",
+    "server/broker/src/log.rs",
+    "server/broker/src/partition.rs",
+    "server/broker/src/directory/",
+    "server/broker/src/produce/accumulator",
+    "server/broker/src/produce/pending",
+    "server/broker/src/produce/wide",
 ];
 
 /// The files that define and build `Broker`.
-const BROKER_MAKERS: [&str; 2] = ["server/src/broker/mod.rs", "server/src/broker/wiring.rs"];
+const BROKER_MAKERS: [&str; 2] = ["server/broker/src/lib.rs", "server/broker/src/wiring.rs"];
 
 /// Finds libraries outside their rooms.
 pub(crate) fn libraries(source: &Source) -> Vec<Violation> {
@@ -214,11 +220,11 @@ fn status_name(tokens: &[Token]) -> Option<&str> {
 
 /// Finds names that would make the parts of the broker import each other in a circle.
 pub(crate) fn broker_parts(source: &Source) -> Vec<Violation> {
-    if !source.is_rust_in(&["server/src/broker/"]) {
+    if !source.is_rust_in(&["server/broker/src/"]) {
         return Vec::new();
     }
     let is_below_router = source.is_rust_in(&BELOW_ROUTER);
-    let is_part = !source.is_rust_in(&BROKER_MAKERS) && !source.path.contains("/tests");
+    let is_part = !source.is_rust_in(&BROKER_MAKERS) && !source.path.contains("/test");
     let tokens = &source.tokens;
     let mut violations = Vec::new();
     for (at, token) in tokens.iter().enumerate() {

@@ -170,7 +170,7 @@ fn the_table_and_the_manual_have_every_method_and_route() {
     let mut served: BTreeSet<_> = sets.into_iter().flat_map(methods).collect();
     // The server adds it to the descriptors of the library.
     served.insert("/grpc.health.v1.Health/List".to_owned());
-    served.extend(routes(&support::root().join("server/src/rpc")));
+    served.extend(routes(&support::root().join("server/grpc/src")));
     let listed: BTreeSet<_> = rows().into_iter().map(|it| it.path).collect();
     let different: Vec<_> = served.symmetric_difference(&listed).collect();
     assert!(

@@ -8,6 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use kelda_consensus::{PartitionGroup, ProposeError, Reply};
+use kelda_machine::partition::Outcome;
 use kelda_proto::{
     batch::crc32c,
     internal::v1::{
@@ -15,12 +17,8 @@ use kelda_proto::{
         partition_command::{Append, Command as Kind},
     },
 };
-use kelda_server::{
-    consensus::{PartitionGroup, ProposeError, Reply},
-    machine::partition::Outcome,
-    storage::{BatchRead, Error, Part},
-    types::Offset,
-};
+use kelda_storage::{BatchRead, Error, Part};
+use kelda_types::Offset;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{

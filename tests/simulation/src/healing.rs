@@ -3,7 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_server::types::{LogIndex, NodeId, Offset};
+use kelda_types::{LogIndex, NodeId, Offset};
+
 use tokio::time::sleep;
 
 use crate::{

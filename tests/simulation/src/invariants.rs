@@ -12,11 +12,9 @@ use std::{
     fmt::{self, Display},
 };
 
-use kelda_server::{
-    consensus::Observation,
-    storage::EntryId,
-    types::{LogIndex, NodeId, RaftGroupId},
-};
+use kelda_consensus::Observation;
+use kelda_storage::EntryId;
+use kelda_types::{LogIndex, NodeId, RaftGroupId};
 
 /// Most violations that are kept: one is enough to fail.
 const FOUND_MAX: usize = 20;

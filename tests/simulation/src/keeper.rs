@@ -2,14 +2,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use kelda_consensus::{Group, Members};
 use kelda_proto::internal::v1::{
     PartitionCommand,
     partition_command::{Command as Kind, Trim},
 };
-use kelda_server::{
-    consensus::{Group, Members},
-    types::NodeId,
-};
+use kelda_types::NodeId;
 use tokio::time::{sleep, timeout};
 
 use crate::{disk::Random, node::Life, world::World};

@@ -3,7 +3,8 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use kelda_server::types::{NodeId, RaftGroupId};
+use kelda_types::{NodeId, RaftGroupId};
+
 use tokio::time::sleep;
 
 use crate::{node::End, run::eventually, schedule::between, world::World};

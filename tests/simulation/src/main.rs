@@ -44,7 +44,8 @@ mod world;
 
 use std::process::ExitCode;
 
-use kelda_server::storage::{Directory, File};
+use kelda_storage::{Directory, File};
+
 use options::{Command, Options};
 
 fn main() -> ExitCode {

@@ -1,7 +1,7 @@
 //! Seeds that have shown a bug, and what they have shown: they stay for ever. A change of the simulation gives a seed
 //! another run, so a bug that needs more than luck to come back has a test of its own where it was.
 
-use kelda_server::storage::Mistake;
+use kelda_storage::Mistake;
 
 use crate::{
     panics,

@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_request::Message};
-use kelda_server::{
-    consensus::Groups,
+use kelda_consensus::{
+    Groups,
     peers::{Answer, Carrier, Lane, PeerError},
-    types::NodeId,
 };
+use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_request::Message};
+use kelda_types::NodeId;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until},

@@ -9,13 +9,13 @@ use std::{
     time::Duration,
 };
 
-use kelda_server::{
-    consensus::{CatalogGroup, Group, Groups, OpenError, PartitionGroup, seeded},
-    machine::catalog::Catalog,
-    peers::Peers,
-    storage::{Config, Hooks, Steps, Storage},
-    types::{CATALOG_GROUP, NodeId, RaftGroupId},
+use kelda_consensus::{
+    CatalogGroup, Group, Groups, OpenError, PartitionGroup, peers::Peers, seeded,
 };
+use kelda_machine::catalog::Catalog;
+use kelda_storage::{Config, Hooks, Steps, Storage};
+use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
+
 use tokio::{task::AbortHandle, time::sleep};
 
 use crate::{

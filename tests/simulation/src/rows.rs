@@ -3,10 +3,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use kelda_server::{
-    storage::{Hooks, Mistake, Storage},
-    types::{NodeId, RaftGroupId},
-};
+use kelda_storage::{Hooks, Mistake, Storage};
+use kelda_types::{NodeId, RaftGroupId};
+
 use redb::{Builder, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use tokio::time::sleep;
 

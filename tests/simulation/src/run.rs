@@ -8,15 +8,13 @@ use std::{
     time::Duration,
 };
 
+use kelda_consensus::{Group, seeded};
 use kelda_proto::internal::v1::{
     CatalogCommand, ReplicaSet,
     catalog_command::{Command, CreateTopic, RegisterNode},
 };
-use kelda_server::{
-    consensus::{Group, seeded},
-    storage::Error,
-    types::{NodeId, Offset},
-};
+use kelda_storage::Error;
+use kelda_types::{NodeId, Offset};
 use tokio::{
     runtime::{Builder, RngSeed},
     time::{sleep, timeout},

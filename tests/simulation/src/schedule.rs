@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc, sync::atomic::Ordering, time::Duration};
 
-use kelda_server::types::NodeId;
+use kelda_types::NodeId;
+
 use tokio::time::sleep;
 
 use crate::{

@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-use kelda_server::types::NodeId;
+use kelda_types::NodeId;
+
 use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A node runs for the first tenth of each period of its own.

@@ -6,10 +6,9 @@ use std::{
     time::Duration,
 };
 
-use kelda_server::{
-    consensus::ELECTIONS_AT_ONCE,
-    types::{CATALOG_GROUP, NodeId},
-};
+use kelda_consensus::ELECTIONS_AT_ONCE;
+use kelda_types::{CATALOG_GROUP, NodeId};
+
 use tokio::time::sleep;
 
 use crate::{node::End, run::eventually, world::World};

@@ -5,11 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use kelda_server::{
-    consensus::Group,
-    storage::{Entry, EntryKind},
-    types::LogIndex,
-};
+use kelda_consensus::Group;
+use kelda_storage::{Entry, EntryKind};
+use kelda_types::LogIndex;
+
 use tokio::task::AbortHandle;
 
 use crate::{

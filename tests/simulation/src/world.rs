@@ -6,10 +6,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
 };
 
-use kelda_server::{
-    storage::Mistake,
-    types::{NodeId, RaftGroupId},
-};
+use kelda_storage::Mistake;
+use kelda_types::{NodeId, RaftGroupId};
 
 use crate::{
     checker::Recorder,

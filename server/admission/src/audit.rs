@@ -1,0 +1,335 @@
+//! The audit events of a node, until `broker/audit.rs` has written them to their topic. A call never waits for that.
+
+use std::{
+    collections::HashMap,
+    mem,
+    net::IpAddr,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use kelda_telemetry::{Metrics, clock};
+use kelda_types::{lock::Locked as _, quota::site};
+use serde::Serialize;
+use tokio::sync::Notify;
+
+/// Administrative calls that wait.
+const CALLS_MAX: usize = 8192;
+/// Different refusals that wait. They have their own limit, since anybody can cause them.
+const REFUSALS_MAX: usize = 1024;
+/// So many of these may come from one address, so that one caller does not hide the others.
+const ADDRESS_REFUSALS_MAX: usize = 256;
+/// Bytes of a text in the event of an administrative call, and of a refusal.
+const CALL_TEXT_MAX: usize = 4096;
+const REFUSAL_TEXT_MAX: usize = 512;
+/// Events that the detail of a successful call may fill: enough for the largest change of grants.
+const PARTS_MAX: usize = 256;
+const ELLIPSIS: &str = "…";
+
+/// A refusal or an administrative call. No field may hold a secret or a record.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+pub struct AuditEvent {
+    /// The caller; `None` without valid credentials.
+    pub principal: Option<String>,
+    /// Id of its token.
+    pub token_id: Option<String>,
+    /// Its address.
+    pub address: Option<IpAddr>,
+    /// `package.Service/Method`, or the path of a page.
+    pub method: String,
+    /// How the call ended.
+    pub outcome: Outcome,
+    /// The `ErrorReason` without its prefix; empty after a success.
+    pub reason: String,
+    /// The request of an administrative call, or the cause of a refusal.
+    pub detail: String,
+}
+
+/// How an audited call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// An administrative call succeeded.
+    Succeeded,
+    /// An administrative call was allowed, and failed.
+    Failed,
+    /// An administrative call was cancelled or timed out, and may have had its effect.
+    Cancelled,
+    /// A call was refused, or a stream was ended.
+    Refused,
+    /// A call passed only because of `--auth report`.
+    WouldRefuse,
+    /// Stands for events that were dropped.
+    Gap,
+}
+
+/// An event with the number of times that it happened.
+#[derive(Debug, Serialize)]
+pub struct AuditEntry {
+    /// When it happened first.
+    pub time_ms: i64,
+    /// The event.
+    #[serde(flatten)]
+    pub event: AuditEvent,
+    /// 1, except for equal refusals.
+    pub count: u64,
+}
+
+/// The entries of one kind that have waited, oldest first.
+#[derive(Debug, Default)]
+pub struct AuditBatch {
+    /// The entries.
+    pub entries: Vec<AuditEntry>,
+    /// Events that found the queue full.
+    pub dropped: u64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct AuditLog {
+    calls: Mutex<AuditBatch>,
+    refusals: Mutex<Refusals>,
+    recorded: Notify,
+    call_recorded: Notify,
+    dropped: Arc<AtomicU64>,
+}
+
+#[derive(Debug, Default)]
+struct Refusals {
+    batch: AuditBatch,
+    index: HashMap<AuditEvent, usize>,
+    by_address: HashMap<Option<IpAddr>, usize>,
+}
+
+impl AuditLog {
+    /// Makes the log of a node.
+    pub fn new(metrics: &Metrics) -> Self {
+        Self {
+            calls: Mutex::default(),
+            refusals: Mutex::default(),
+            recorded: Notify::new(),
+            call_recorded: Notify::new(),
+            dropped: metrics.instruments().tally(
+                "kelda.audit.dropped_events",
+                "Number of events that are missing from the audit log, because too many were waiting.",
+            ),
+        }
+    }
+
+    /// Queues an event, or counts it as dropped.
+    pub fn record(&self, mut event: AuditEvent) {
+        if event.outcome == Outcome::Succeeded && event.detail.len() > CALL_TEXT_MAX {
+            let detail = mem::take(&mut event.detail);
+            let mut rest = detail.as_str();
+            for _ in 1..PARTS_MAX {
+                let part = head(rest, CALL_TEXT_MAX - ELLIPSIS.len());
+                if part == rest {
+                    break;
+                }
+                self.queue(AuditEvent {
+                    detail: format!("{part}{ELLIPSIS}"),
+                    ..event.clone()
+                });
+                rest = &rest[part.len()..];
+            }
+            rest.clone_into(&mut event.detail);
+        }
+        self.queue(event);
+    }
+
+    fn queue(&self, event: AuditEvent) {
+        let is_kept = if matches!(event.outcome, Outcome::Refused | Outcome::WouldRefuse) {
+            let event = event.shortened(REFUSAL_TEXT_MAX);
+            self.refusals.locked().push(event)
+        } else {
+            let event = event.shortened(CALL_TEXT_MAX);
+            let mut calls = self.calls.locked();
+            let has_room = calls.entries.len() < CALLS_MAX;
+            calls.push(has_room.then_some(event));
+            self.call_recorded.notify_one();
+            has_room
+        };
+        if !is_kept {
+            self.dropped.fetch_add(1, Relaxed);
+        }
+        self.recorded.notify_one();
+    }
+
+    /// Waits until an event was recorded since this last returned.
+    pub async fn recorded(&self) {
+        self.recorded.notified().await;
+    }
+
+    /// The same for administrative calls alone.
+    pub async fn call_recorded(&self) {
+        self.call_recorded.notified().await;
+    }
+
+    /// Takes the administrative calls and the refusals.
+    pub fn take(&self) -> [AuditBatch; 2] {
+        let calls = mem::take(&mut *self.calls.locked());
+        let refusals = mem::take(&mut *self.refusals.locked());
+        [calls, refusals.batch]
+    }
+}
+
+impl AuditBatch {
+    /// The entry that stands for the dropped events, if there are any.
+    pub fn gap(&self) -> Option<AuditEntry> {
+        (self.dropped > 0).then(|| AuditEntry {
+            time_ms: clock::now_ms(),
+            count: self.dropped,
+            event: AuditEvent {
+                principal: None,
+                token_id: None,
+                address: None,
+                method: String::new(),
+                outcome: Outcome::Gap,
+                reason: String::new(),
+                detail: String::new(),
+            },
+        })
+    }
+
+    fn push(&mut self, event: Option<AuditEvent>) {
+        match event {
+            Some(event) => self.entries.push(AuditEntry {
+                time_ms: clock::now_ms(),
+                event,
+                count: 1,
+            }),
+            None => self.dropped += 1,
+        }
+    }
+}
+
+impl Refusals {
+    /// Returns whether the event is kept.
+    fn push(&mut self, event: AuditEvent) -> bool {
+        let entries = &mut self.batch.entries;
+        if let Some(&at) = self.index.get(&event) {
+            entries[at].count += 1;
+            return true;
+        }
+        let address = event.address.map(site);
+        let of_address = self.by_address.get(&address).copied().unwrap_or(0);
+        let has_room = entries.len() < REFUSALS_MAX && of_address < ADDRESS_REFUSALS_MAX;
+        if has_room {
+            self.by_address.insert(address, of_address + 1);
+            self.index.insert(event.clone(), entries.len());
+        }
+        self.batch.push(has_room.then_some(event));
+        has_room
+    }
+}
+
+impl AuditEvent {
+    fn shortened(mut self, bytes_max: usize) -> Self {
+        for text in [&mut self.method, &mut self.detail] {
+            if text.len() > bytes_max {
+                *text = format!("{}{ELLIPSIS}", head(text, bytes_max));
+            }
+        }
+        self
+    }
+}
+
+fn head(text: &str, bytes_max: usize) -> &str {
+    let end = (0..=bytes_max).rfind(|at| text.is_char_boundary(*at));
+    &text[..end.unwrap_or(0)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(outcome: Outcome, host: u8, detail: &dyn ToString) -> AuditEvent {
+        AuditEvent {
+            principal: None,
+            token_id: None,
+            address: Some([10, 0, 0, host].into()),
+            method: "/metrics".to_owned(),
+            outcome,
+            reason: String::new(),
+            detail: detail.to_string(),
+        }
+    }
+
+    fn log() -> AuditLog {
+        AuditLog::new(&Metrics::new("test"))
+    }
+
+    #[test]
+    fn equal_refusals_are_summed_and_equal_calls_are_not() {
+        let log = log();
+        for _ in 0..3 {
+            log.record(event(Outcome::Refused, 1, &"a"));
+            log.record(event(Outcome::Succeeded, 1, &"a"));
+        }
+        log.record(event(Outcome::WouldRefuse, 1, &"a"));
+        let counts = |it: AuditBatch| it.entries.iter().map(|it| it.count).collect::<Vec<_>>();
+        assert_eq!(log.take().map(counts), [vec![1, 1, 1], vec![3, 1]]);
+        log.record(event(Outcome::Refused, 1, &"a"));
+        assert_eq!(log.take().map(counts), [vec![], vec![1]]);
+    }
+
+    #[test]
+    fn a_flood_from_one_address_hides_neither_other_addresses_nor_calls() {
+        let log = log();
+        (0..10_000).for_each(|it| log.record(event(Outcome::Refused, 1, &it)));
+        log.record(event(Outcome::Refused, 2, &"other"));
+        log.record(event(Outcome::Succeeded, 1, &"call"));
+        let [calls, refusals] = log.take();
+        assert_eq!((calls.entries.len(), calls.dropped), (1, 0));
+        assert_eq!(refusals.entries[ADDRESS_REFUSALS_MAX].event.detail, "other");
+    }
+
+    #[test]
+    fn an_ipv6_network_counts_as_one_address() {
+        let log = log();
+        for host in 0..2000_u16 {
+            log.record(AuditEvent {
+                address: Some([0x2001, 0xdb8, 0, 0, 0, 0, 0, host].into()),
+                ..event(Outcome::Refused, 1, &"a")
+            });
+        }
+        assert_eq!(log.take()[1].entries.len(), ADDRESS_REFUSALS_MAX);
+    }
+
+    #[test]
+    fn events_beyond_the_limits_are_counted() {
+        let log = log();
+        for number in 0..10_000_usize {
+            log.record(event(Outcome::Refused, number as u8, &number));
+            log.record(event(Outcome::Failed, 1, &number));
+        }
+        let sizes = log.take().map(|it| (it.entries.len(), it.dropped));
+        assert_eq!(sizes, [(8192, 1808), (1024, 8976)]);
+        assert_eq!(log.dropped.load(Relaxed), 1808 + 8976);
+    }
+
+    #[test]
+    fn the_long_detail_of_a_success_goes_on_in_further_events() {
+        let (log, detail) = (log(), "€".repeat(3000) + "admin");
+        log.record(event(Outcome::Succeeded, 1, &detail));
+        let [calls, _] = log.take();
+        let parts: Vec<_> = calls
+            .entries
+            .into_iter()
+            .map(|it| it.event.detail)
+            .collect();
+        assert_eq!(
+            (parts.len(), parts.concat().replace(ELLIPSIS, "")),
+            (3, detail)
+        );
+    }
+
+    #[test]
+    fn long_text_is_cut_between_characters() {
+        let log = log();
+        log.record(event(Outcome::Refused, 1, &"€".repeat(1000)));
+        assert_eq!(log.take()[1].entries[0].event.detail, "€".repeat(170) + "…");
+    }
+}

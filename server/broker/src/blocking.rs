@@ -1,0 +1,207 @@
+//! Work of more than about a millisecond: the threads that serve connections have others to serve meanwhile.
+
+use std::sync::{Arc, LazyLock};
+
+use kelda_admission::{Client, TURNS_MAX};
+use kelda_proto::limits::DECOMPRESSED_BYTES_MAX;
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::Semaphore,
+    task::JoinError,
+};
+
+use super::Error;
+
+/// Batches that are decompressed at a time. Each takes memory for a record and the window of its decoder: usually less
+/// than 3 MiB, at most as much as a whole batch. No setting counts it, so it must stay small.
+const DECOMPRESSED_AT_ONCE: usize = 5;
+
+/// Most slices of filtered reads at a time. Each may decompress a whole batch.
+const SCANS_AT_ONCE_MAX: usize = 4;
+
+/// A scan then gets about a sixth of a core that another thread keeps busy.
+const SCAN_NICENESS: i32 = 7;
+
+/// Only its blocking pool is used, which has no threads while nobody scans. It is static, since a task must not drop a runtime.
+static SCAN_POOL: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_current_thread()
+        .thread_name("kelda-rpc-scan")
+        .on_thread_start(lower_priority)
+        .build()
+        .expect("a runtime without drivers needs nothing from the system")
+});
+
+// However much one client has to decompress, permits remain for others.
+const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
+
+// The help of `--answer-bytes` and `docs/reference/configuration.md` name this sum.
+const _: () = assert!(DECOMPRESSED_AT_ONCE * DECOMPRESSED_BYTES_MAX == 80 << 20);
+
+/// Runs `work` on the blocking pool. It goes on if the caller is dropped.
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| ended_early(&error))
+}
+
+fn ended_early(error: &JoinError) -> Error {
+    Error::Internal {
+        detail: format!("the work ended early: {error}"),
+    }
+}
+
+/// A request passes several threads, and each of them could otherwise wait behind a scan.
+fn lower_priority() {
+    // On other systems, it would apply to the whole process.
+    if cfg!(target_os = "linux")
+        && let Err(error) = rustix::process::nice(SCAN_NICENESS)
+    {
+        tracing::debug!(%error, "scans keep the usual priority");
+    }
+}
+
+/// Limits how many batches a node decompresses at a time. Clones share the limit.
+#[derive(Clone)]
+pub(super) struct Decompression {
+    permits: Arc<Semaphore>,
+    is_for_scans: bool,
+}
+
+impl Default for Decompression {
+    fn default() -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
+            is_for_scans: false,
+        }
+    }
+}
+
+impl Decompression {
+    /// A separate limit for filtered reads, which would otherwise keep every core busy. They get half of the cores.
+    pub(super) fn for_scans() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
+            is_for_scans: true,
+        }
+    }
+
+    /// As [`run_blocking`], once `client` has its turn and a permit is free. `work` gives back nothing of what it has decompressed.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        client: &Client,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let turn = if self.is_for_scans {
+            client.scan_turn().await
+        } else {
+            client.turn().await
+        };
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        let permit = permit.map_err(|_| Error::NotReady)?;
+        let work = move || {
+            // They count until the work is done, also if nobody waits for that any more.
+            let _taken = (turn, permit);
+            work()
+        };
+        if !self.is_for_scans {
+            return run_blocking(work).await;
+        }
+        let done = SCAN_POOL.spawn_blocking(work).await;
+        done.map_err(|error| ended_early(&error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::{
+            Barrier,
+            atomic::{AtomicUsize, Ordering},
+        },
+        time::Duration,
+    };
+
+    use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+    use tokio::{sync::oneshot, time::timeout};
+
+    use super::*;
+
+    /// Longer than anything here takes, unless it hangs.
+    const TIMEOUT: Duration = Duration::from_secs(20);
+
+    #[tokio::test]
+    async fn so_many_batches_are_decompressed_at_a_time_and_no_more() {
+        let decompression = Decompression::default();
+        let at_once = Arc::new(AtomicUsize::new(0));
+        // Nobody gets on before all of them are at work.
+        let all = Arc::new(Barrier::new(DECOMPRESSED_AT_ONCE));
+        let works = (0..DECOMPRESSED_AT_ONCE * 5).map(|_| {
+            let (at_once, all) = (Arc::clone(&at_once), Arc::clone(&all));
+            let decompression = &decompression;
+            let work = move || {
+                let now = at_once.fetch_add(1, Ordering::SeqCst) + 1;
+                all.wait();
+                at_once.fetch_sub(1, Ordering::SeqCst);
+                now
+            };
+            async move { decompression.run(&Client::default(), work).await }
+        });
+        for now in join_all(works).await {
+            let now = now.expect("the work ends");
+            assert!(now <= DECOMPRESSED_AT_ONCE, "{now} at a time");
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_scans_have_a_lower_priority() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let (usual, client) = (niceness(), Client::default());
+        let scan = Decompression::for_scans().run(&client, niceness).await;
+        assert_eq!(scan.unwrap(), (usual + SCAN_NICENESS).min(19));
+        let other = Decompression::default().run(&client, niceness).await;
+        assert_eq!((other.unwrap(), niceness()), (usual, usual));
+    }
+
+    #[tokio::test]
+    async fn the_scans_of_a_client_do_not_hold_up_its_other_work() {
+        let (scans, others) = (Decompression::for_scans(), Decompression::default());
+        let client = Client::default();
+        let (_kept, gates): (Vec<_>, Vec<_>) =
+            (0..TURNS_MAX).map(|_| oneshot::channel::<()>()).unzip();
+        let endless = gates
+            .into_iter()
+            .map(|gate| scans.run(&client, move || gate.blocking_recv()));
+        tokio::select! {
+            biased;
+            _ = join_all(endless) => panic!("its scans go on"),
+            done = timeout(TIMEOUT, others.run(&client, || ())) => {
+                done.expect("it has a turn").expect("the work ends");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn whoever_has_much_to_decompress_leaves_room_for_others() {
+        let decompression = Decompression::default();
+        let greedy = Client::default();
+        let (mut kept, mut endless) = (Vec::new(), FuturesUnordered::new());
+        for _ in 0..DECOMPRESSED_AT_ONCE * 5 {
+            // The work goes on until the other end is dropped.
+            let (keep, gate) = oneshot::channel::<()>();
+            kept.push(keep);
+            endless.push(decompression.run(&greedy, move || gate.blocking_recv()));
+        }
+        let other = Client::default();
+        tokio::select! {
+            // The greedy one was there first.
+            biased;
+            Some(_) = endless.next() => panic!("its work goes on"),
+            done = timeout(TIMEOUT, decompression.run(&other, || ())) => {
+                done.expect("there is room").expect("the work ends");
+            }
+        }
+    }
+}

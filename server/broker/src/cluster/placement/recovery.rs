@@ -1,0 +1,217 @@
+//! Lists the partitions that have lost their majority, and orders their recovery.
+//!
+//! The order is one command of the catalog. `consensus/groups/recovery.rs` carries it out on each node.
+
+use kelda_consensus::ChangeError;
+use kelda_machine::{
+    catalog::{Catalog, Partition, Rejection, Topic, TopicRange},
+    recovery::assess,
+};
+use kelda_proto::{
+    internal::v1::catalog_command::{Command, RecoverPartition},
+    v1,
+};
+use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
+
+use super::{
+    Overview, Placement,
+    survey::{SURVEYED_MAX, Survey},
+};
+use crate::{Error, Proof, Visibility, catalog, directory::check_name, may};
+
+impl Placement {
+    /// The most partitions that [`Placement::lost_partitions`] may list now.
+    pub fn lost_partitions_max(&self) -> usize {
+        self.catalog.view().partition_count().min(SURVEYED_MAX)
+    }
+
+    /// A page of the partitions that cannot elect a leader.
+    pub async fn lost_partitions(
+        &self,
+        proof: &Proof<may::DescribeCluster>,
+        request: &v1::ListLostPartitionsRequest,
+    ) -> Result<v1::ListLostPartitionsResponse, Error> {
+        if let Some(topic) = &request.topic {
+            proof.and::<may::Describe>(topic).await?;
+        }
+        let visible = proof.visibility();
+        let after = match request.page_token.as_str() {
+            "" => Ok(0),
+            token => token.parse(),
+        };
+        let after: u64 =
+            after.map_err(|_| Error::invalid("page_token", "must be that of the page before"))?;
+        let survey = self
+            .survey(&|catalog, overview| {
+                let meant = partitions(
+                    catalog,
+                    &visible,
+                    request.topic.as_deref(),
+                    request.partition,
+                )?;
+                let suspects = meant
+                    .iter()
+                    .filter(|it| it.group.0 > after && !is_sound(it, overview));
+                let mut suspects: Vec<RaftGroupId> = suspects.map(|it| it.group).collect();
+                suspects.sort_unstable();
+                suspects.truncate(SURVEYED_MAX);
+                Ok(suspects)
+            })
+            .await?;
+        let last = survey.replicas.keys().nth(SURVEYED_MAX - 1);
+        Ok(v1::ListLostPartitionsResponse {
+            partitions: survey
+                .replicas
+                .keys()
+                .filter_map(|id| survey.loss_of(*id))
+                .collect(),
+            next_page_token: last.map(|id| id.0.to_string()).unwrap_or_default(),
+        })
+    }
+
+    /// Forces a partition to go on, if its loss is still the one that the caller has accepted.
+    pub async fn recover_partition(
+        &self,
+        proof: &Proof<may::ManageCluster>,
+        request: &v1::RecoverPartitionRequest,
+    ) -> Result<(), Error> {
+        let topic = &request.topic;
+        proof.and::<may::Describe>(topic).await?;
+        let survey = self
+            .survey(&|catalog, _| Ok(vec![partition_of(catalog, request)?.group]))
+            .await?;
+        let placed = partition_of(&survey.catalog, request)?;
+        if placed.recovery.count > request.recovery_count {
+            return Ok(());
+        }
+        let outdated = || Error::RecoveryOutdated {
+            topic: topic.clone(),
+            partition: PartitionNumber(request.partition),
+        };
+        let accepted = (request.survivor_id, request.recovery_count);
+        let loss = survey
+            .loss_of(placed.group)
+            .filter(|it| (it.survivor_id, it.recovery_count) == accepted);
+        let loss = loss.ok_or_else(outdated)?;
+        let node = loss
+            .survivor_id
+            .map(NodeId)
+            .or_else(|| survey.home_for(placed.group));
+        let node = node.ok_or(Error::NotEnoughNodes {
+            replication_factor: 1,
+            nodes: 0,
+        })?;
+        let empty = loss.survivor_id.is_none();
+        let recover = RecoverPartition {
+            group: placed.group.0,
+            count_before: loss.recovery_count,
+            node: node.0,
+            empty,
+        };
+        let changed = match catalog::commit(&self.catalog, Command::RecoverPartition(recover)).await
+        {
+            Err(ChangeError::Rejected(Rejection::UnknownTopic | Rejection::UnknownNode)) => {
+                return Err(outdated());
+            }
+            changed => changed?,
+        };
+        tracing::warn!(topic, partition = request.partition, %node, node_name = %self.name(node), empty, kept_end_offset = loss.kept_end_offset, "a partition was forced to go on without its majority: acknowledged writes may be lost");
+        catalog::wait_for_version(&self.catalog, changed.version).await
+    }
+}
+
+impl Survey {
+    fn loss_of(&self, id: RaftGroupId) -> Option<v1::LostPartition> {
+        let (name, number) = self.catalog.partition_of_group(id)?;
+        let topic = self.catalog.topic(name)?;
+        let (placed, replicas) = (topic.partition(number)?, self.replicas.get(&id)?);
+        let loss = assess(placed, &self.live, replicas)?;
+        let kept = loss
+            .survivor
+            .and_then(|node| replicas.get(&node))
+            .filter(|_| topic.has_records());
+        Some(v1::LostPartition {
+            topic: name.to_owned(),
+            topic_id: topic.id.0,
+            partition: number.0,
+            lost_node_ids: loss.lost.iter().map(|node| node.0).collect(),
+            survivor_id: loss.survivor.map(|node| node.0),
+            kept_end_offset: kept.map(|it| it.end_offset),
+            kept_append_time_ms: kept.map(|it| it.append_time_ms).filter(|time| *time > 0),
+            recovery_count: placed.recovery.count,
+        })
+    }
+
+    /// A node for a partition that starts empty. The balancer evens them out later.
+    fn home_for(&self, id: RaftGroupId) -> Option<NodeId> {
+        let replicas = self.replicas.get(&id)?;
+        let sound = self
+            .live
+            .iter()
+            .filter(|node| replicas.get(node).is_none_or(|it| !it.damaged));
+        let sound: Vec<NodeId> = sound.copied().collect();
+        sound.get(id.among(sound.len().max(1))).copied()
+    }
+}
+
+/// Whether the reports alone show that a partition works, so that nobody need be asked.
+fn is_sound(placed: &Partition, overview: &Overview) -> bool {
+    let runs = |node| overview.hears(node) && !overview.closed.contains_key(&(placed.group, node));
+    overview
+        .last_report(placed)
+        .is_some_and(|known| known.members().all(runs))
+}
+
+fn partitions<'a>(
+    catalog: &'a Catalog,
+    visible: &Visibility,
+    topic: Option<&str>,
+    number: Option<i32>,
+) -> Result<Vec<&'a Partition>, Error> {
+    match (topic, number) {
+        (None, None) => Ok(catalog
+            .topics_from(TopicRange::default())
+            .filter(|it| visible.has_topic(&it.name))
+            .flat_map(|it| &it.partitions)
+            .collect()),
+        (None, Some(_)) => Err(Error::invalid("partition", "needs a topic")),
+        (Some(name), None) => Ok(topic_of(catalog, name)?.partitions.iter().collect()),
+        (Some(name), Some(number)) => Ok(vec![numbered(topic_of(catalog, name)?, number)?]),
+    }
+}
+
+fn partition_of<'a>(
+    catalog: &'a Catalog,
+    request: &v1::RecoverPartitionRequest,
+) -> Result<&'a Partition, Error> {
+    let topic = topic_of(catalog, &request.topic)?;
+    if request.topic_id == 0 {
+        return Err(Error::invalid("topic_id", "must be given"));
+    }
+    if topic.id.0 != request.topic_id {
+        return Err(Error::TopicReplaced {
+            topic: topic.name.clone(),
+            expected_topic_id: TopicId(request.topic_id),
+            topic_id: topic.id,
+        });
+    }
+    numbered(topic, request.partition)
+}
+
+fn topic_of<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Error> {
+    check_name(name)?;
+    catalog
+        .topic(name)
+        .ok_or_else(|| Error::unknown_topic(name))
+}
+
+fn numbered(topic: &Topic, number: i32) -> Result<&Partition, Error> {
+    let partition = PartitionNumber(number);
+    topic
+        .partition(partition)
+        .ok_or_else(|| Error::UnknownPartition {
+            topic: topic.name.clone(),
+            partition,
+            partition_count: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        })
+}

@@ -1,0 +1,241 @@
+//! What the node says of itself and of the cluster.
+
+use std::{sync::Arc, time::Instant};
+
+use kelda_consensus::{CatalogGroup, CatalogView, Groups};
+use kelda_machine::recovery;
+use kelda_proto::v1;
+use kelda_storage::{Status, Storage};
+use kelda_types::NodeId;
+use tokio::sync::Mutex;
+
+use super::placement::{Placement, from_catalog, hide_counts};
+use crate::{
+    Error, Visibility,
+    blocking::run_blocking,
+    contract::{count, node_limits, timestamp},
+    directory::{TopicHandle, lookup::TopicLookup},
+    readiness::Readiness,
+};
+
+/// The start time and result of the last scan.
+type LastScan = Arc<Mutex<Option<(Instant, Scan)>>>;
+
+/// The figures that need a scan of all partitions.
+#[derive(Clone)]
+struct Scan {
+    node: Option<v1::Node>,
+    leaderless_partitions: usize,
+}
+
+/// Reports on this node, for `GetStatus` and for the gauges.
+pub struct NodeStatus {
+    pub(super) catalog: CatalogGroup,
+    pub(super) raft_groups: Groups,
+    pub(super) lookup: Arc<TopicLookup>,
+    pub(super) placement: Arc<Placement>,
+    pub(super) readiness: Arc<Readiness>,
+    pub(super) storage: Storage,
+    start_time_ms: i64,
+    tells_cluster_id: bool,
+    last_scan: LastScan,
+}
+
+impl NodeStatus {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
+    pub(crate) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        lookup: Arc<TopicLookup>,
+        placement: Arc<Placement>,
+        readiness: Arc<Readiness>,
+        storage: Storage,
+        start_time_ms: i64,
+        tells_cluster_id: bool,
+    ) -> Self {
+        Self {
+            last_scan: LastScan::default(),
+            catalog,
+            raft_groups,
+            lookup,
+            placement,
+            readiness,
+            storage,
+            start_time_ms,
+            tells_cluster_id,
+        }
+    }
+
+    /// Id of this node.
+    pub fn node_id(&self) -> NodeId {
+        self.raft_groups.node()
+    }
+
+    /// Status of this node, and of the cluster as it sees it.
+    pub async fn get(
+        self: &Arc<Self>,
+        visible: Visibility,
+    ) -> Result<v1::GetStatusResponse, Error> {
+        let whole = self.whole().await?;
+        if visible.has_cluster() {
+            return Ok(whole);
+        }
+        let status = Arc::clone(self);
+        run_blocking(move || status.narrow(whole, &visible)).await
+    }
+
+    /// Leaves what every client needs, and counts only the caller's topics.
+    fn narrow(
+        &self,
+        mut whole: v1::GetStatusResponse,
+        visible: &Visibility,
+    ) -> v1::GetStatusResponse {
+        let directory = self.lookup.directory();
+        let topics: Vec<_> = directory
+            .topics()
+            .filter(|it| visible.has_topic(&it.topic.name))
+            .collect();
+        let partitions: usize = topics.iter().map(|it| it.topic.partitions.len()).sum();
+        whole.node.iter_mut().for_each(hide_counts);
+        v1::GetStatusResponse {
+            topic_count: count(topics.len()),
+            partition_count: count(partitions),
+            leaderless_partition_count: count(self.leaderless_among(topics.into_iter())),
+            storage: whole.storage.map(|it| v1::StorageStatus {
+                writable: it.writable,
+                ..v1::StorageStatus::default()
+            }),
+            ..whole
+        }
+    }
+
+    async fn whole(self: &Arc<Self>) -> Result<v1::GetStatusResponse, Error> {
+        // Before the scan, so that its result is not older.
+        let ready = self.readiness.is_ready();
+        let found = self.scan_partitions().await?;
+        let catalog = self.catalog.view();
+        let tells_cluster_id = self.tells_cluster_id;
+        let cluster_id = tells_cluster_id.then(|| catalog.cluster_id().to_owned());
+        Ok(v1::GetStatusResponse {
+            cluster_id,
+            node: found.node,
+            ready,
+            catalog_leader_id: self
+                .catalog
+                .group()
+                .leader_in_touch()
+                .map(|leader| leader.0),
+            node_count: count(catalog.nodes().count()),
+            topic_count: count(catalog.topic_count()),
+            partition_count: count(catalog.partition_count()),
+            leaderless_partition_count: count(found.leaderless_partitions),
+            storage: Some(self.storage_status()?),
+            limits: Some(node_limits(&self.raft_groups)),
+            start_time: Some(timestamp(self.start_time_ms)),
+        })
+    }
+
+    /// Scans all partitions. Callers that come meanwhile share the next scan: each takes long if there are thousands, and
+    /// other calls would wait for it.
+    async fn scan_partitions(self: &Arc<Self>) -> Result<Scan, Error> {
+        let came = Instant::now();
+        let mut last = Arc::clone(&self.last_scan).lock_owned().await;
+        if let Some((begun, found)) = &*last
+            && *begun >= came
+        {
+            return Ok(found.clone());
+        }
+        let status = Arc::clone(self);
+        let scan = move || {
+            let begun = Instant::now();
+            let found = Scan {
+                node: status.this_node(&status.catalog.view()),
+                leaderless_partitions: status.leaderless_partitions(),
+            };
+            // Even if the caller has gone: the next scan begins when this one has ended.
+            *last = Some((begun, found.clone()));
+            found
+        };
+        run_blocking(scan).await
+    }
+
+    /// Partitions that have no leader, as far as this node can tell: those with a replica here know, and of the others
+    /// most replicas must be heard of.
+    pub(super) fn leaderless_partitions(&self) -> usize {
+        self.leaderless_among(self.lookup.directory().topics())
+    }
+
+    fn leaderless_among<'a>(&self, topics: impl Iterator<Item = &'a Arc<TopicHandle>>) -> usize {
+        let places = topics.flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
+        let leaderless = places.filter(|(placed, slot)| match slot {
+            Ok(partition) => partition.raft_group.leader_in_touch().is_none(),
+            Err(_) => !self.most_others_are_heard(&placed.replicas),
+        });
+        leaderless.count()
+    }
+
+    /// Whether most of these replicas are on other nodes that give signs of life.
+    fn most_others_are_heard(&self, replicas: &[NodeId]) -> bool {
+        let (me, raft_groups) = (self.raft_groups.node(), &self.raft_groups);
+        let heard = replicas
+            .iter()
+            .filter(|node| **node != me && raft_groups.lives(**node));
+        heard.count() * 2 > replicas.len()
+    }
+
+    /// This node, as far as it knows itself.
+    pub(super) fn this_node(&self, catalog: &CatalogView) -> Option<v1::Node> {
+        let me = self.raft_groups.node();
+        let directory = self.lookup.directory();
+        let led = directory
+            .partitions()
+            .filter(|partition| partition.raft_group.may_lead());
+        Some(v1::Node {
+            alive: true,
+            ready: self.readiness.is_ready(),
+            replica_count: count(catalog.replicas_on(me)),
+            leader_count: count(led.count()),
+            catalog_voter: self.catalog.group().members().voters.contains(&me),
+            leads_catalog: self.catalog.group().may_lead(),
+            ..from_catalog(catalog.node(me)?)
+        })
+    }
+
+    pub(crate) fn storage_status(&self) -> Result<v1::StorageStatus, Error> {
+        let disk = self.disk_status()?;
+        Ok(v1::StorageStatus {
+            used_bytes: disk.used_bytes.cast_signed(),
+            free_bytes: disk.free_on_disk(),
+            floor_bytes: disk.floor_bytes.cast_signed(),
+            writable: self.storage.takes_records(),
+            reusable_bytes: disk.reusable_bytes.cast_signed(),
+        })
+    }
+
+    pub(super) fn disk_status(&self) -> Result<Status, Error> {
+        self.storage.free_space().map_err(|error| Error::Internal {
+            detail: error.to_string(),
+        })
+    }
+
+    /// Partitions of this node that are quiesced.
+    pub(super) fn quiesced_partitions(&self) -> usize {
+        let directory = self.lookup.directory();
+        let partitions = directory.partitions();
+        partitions
+            .filter(|partition| partition.raft_group.is_quiet())
+            .count()
+    }
+
+    /// Sum of the terms of the partitions that have a replica here, without the jumps of forced recoveries.
+    pub(super) fn partition_terms(&self) -> u64 {
+        let directory = self.lookup.directory();
+        let slots = directory.topics().flat_map(|topic| topic.slots());
+        let open = slots.filter_map(|slot| slot.as_ref().ok());
+        open.map(|partition| partition.raft_group.term() % recovery::TERMS)
+            .sum()
+    }
+}

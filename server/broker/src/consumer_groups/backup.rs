@@ -1,0 +1,119 @@
+//! The gateway's side of an export and an import.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use kelda_machine::{
+    Invalid,
+    catalog::Catalog,
+    consumer_group::{Export, imported_letters, imported_topic},
+};
+use kelda_proto::{
+    internal::v1::GroupImport,
+    v1::{ExportGroupRequest, GroupExport, ImportGroupRequest, ImportGroupResponse},
+};
+use kelda_types::{PartitionNumber, TopicId};
+use tokio::time::timeout;
+
+use super::ConsumerGroupCaller;
+use crate::{Cost, Error, Proof, Throttled, blocking::run_blocking, may, timing::ROUTE_TIMEOUT};
+
+/// Exports of a node at a time. Each keeps the rows of its consumer group until its client has read them.
+pub(super) const EXPORTS_MAX: usize = 4;
+
+impl ConsumerGroupCaller<may::DescribeGroup> {
+    /// The pages of the consumer group as it is now.
+    pub async fn export(
+        &self,
+        _: &Proof<may::Backup>,
+    ) -> Result<BoxStream<'static, Result<GroupExport, Error>>, Error> {
+        self.gateway.check_upgraded()?;
+        // Without a topic, it counts only as a request.
+        self.throttle
+            .pace_read("", Cost::FirstRead, &Throttled::default())
+            .await;
+        let Ok(Ok(permit)) = timeout(
+            ROUTE_TIMEOUT,
+            Arc::clone(&self.gateway.exports).acquire_owned(),
+        )
+        .await
+        else {
+            return Err(Error::Overloaded {
+                limit: "exports of consumer groups",
+            });
+        };
+        let stored = self.call(&ExportGroupRequest::default()).await?;
+        let (name, catalog) = (self.group().to_owned(), self.gateway.catalog.view());
+        let failed = move |error: Invalid| Error::Internal {
+            detail: format!("consumer group {name} cannot be exported: {error}"),
+        };
+        let export = run_blocking(move || {
+            let rows = stored
+                .rows
+                .into_iter()
+                .filter_map(|it| Some((it.key, it.value?)));
+            Export::of(&stored.group, rows.collect(), &catalog)
+        });
+        let pages = export.await?.map_err(&failed)?.map(move |page| {
+            let _held = &permit;
+            page.map_err(&failed)
+        });
+        Ok(stream::iter(pages).boxed())
+    }
+}
+
+impl ConsumerGroupCaller<may::ManageGroup> {
+    /// Imports a page, up to the ends of the restored logs.
+    pub async fn import(&self, request: ImportGroupRequest) -> Result<ImportGroupResponse, Error> {
+        self.require_imported(&request).await?;
+        let gateway = &self.gateway;
+        gateway.check_upgraded()?;
+        // It is not compiled, since the schemas may be restored later.
+        if let Some(page) = &request.page {
+            self.reader.admit_filter(&page.filter).await?;
+        }
+        // A topic that this node has not heard of would be left out in silence.
+        gateway.lookup.catch_up_soon().await?;
+        let mut logs = Vec::new();
+        for ((name, id), numbers) in restored_partitions(&request, &gateway.catalog.view()) {
+            let handle = gateway.lookup.find(&name, Some(id)).await?;
+            logs.extend(
+                gateway
+                    .topics
+                    .restored_logs(&handle, Vec::from_iter(numbers))
+                    .await?,
+            );
+        }
+        self.call(&GroupImport {
+            request: Some(request),
+            logs,
+        })
+        .await
+    }
+}
+
+/// The partitions that a page refers to, by their restored topic.
+fn restored_partitions(
+    request: &ImportGroupRequest,
+    catalog: &Catalog,
+) -> BTreeMap<(String, TopicId), BTreeSet<PartitionNumber>> {
+    let partitions = request.page.iter().flat_map(|page| &page.partitions);
+    let read =
+        partitions.filter_map(|it| Some((imported_topic(request, it, catalog)?, it.partition)));
+    let letters = imported_letters(request, catalog).map(|topic| (topic, 0));
+    let mut by_topic = BTreeMap::<_, BTreeSet<_>>::new();
+    for (topic, number) in read.chain(letters) {
+        let number = Some(PartitionNumber(number)).filter(|it| topic.partition(*it).is_some());
+        by_topic
+            .entry((topic.name.clone(), topic.id))
+            .or_default()
+            .extend(number);
+    }
+    by_topic
+}

@@ -1,0 +1,64 @@
+//! The coordinator's side of an export and an import.
+
+use std::sync::Arc;
+
+use kelda_machine::consumer_group::Refusal;
+use kelda_proto::{
+    internal::v1::{GroupImport, TableRow, TableWrite},
+    v1::{ExportGroupRequest, ImportGroupResponse},
+};
+
+use super::{
+    Coordinator, calls::ConsumerGroupCall, context::CoordinatorContext, dispatch::Serve,
+    running::Running,
+};
+use crate::{Error, consumer_groups::wire::Header};
+
+/// The table has all that any client was told, so the consumer group need not be loaded.
+impl Serve for ExportGroupRequest {
+    async fn serve(
+        &self,
+        coordinator: &Coordinator,
+        _: &Arc<CoordinatorContext>,
+        header: Header<'_>,
+    ) -> Result<TableWrite, Error> {
+        let (tenure, group) = (
+            coordinator.tenure().await?,
+            header.consumer_group.to_owned(),
+        );
+        let table = tenure.table.table();
+        let Some(rows) = table.rows(&group) else {
+            return Err(Error::Group {
+                group,
+                refusal: Refusal::Unknown,
+            });
+        };
+        let rows = rows.iter().map(|(key, value)| TableRow {
+            key: key.clone(),
+            value: Some(value.clone()),
+        });
+        Ok(TableWrite {
+            rows: rows.collect(),
+            group,
+        })
+    }
+}
+
+impl ConsumerGroupCall for GroupImport {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        let request = self
+            .request
+            .as_ref()
+            .ok_or_else(|| Error::invalid("request", "must be given"))?;
+        running.wait_for_catalog(header).await?;
+        let imported = running.change(|state, catalog| {
+            let before = state.group.counts();
+            let imported = state.group.import(request, &self.logs, catalog);
+            state.has_imported_counts |= state.group.counts() != before;
+            imported
+        });
+        running.commit().await;
+        let partition_count = imported.map_err(|refusal| running.refused(refusal))?;
+        Ok(ImportGroupResponse { partition_count })
+    }
+}

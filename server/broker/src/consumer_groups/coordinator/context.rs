@@ -1,0 +1,83 @@
+//! The parts of the broker that coordinators use.
+
+use std::sync::{Arc, atomic::AtomicUsize};
+
+use kelda_consensus::{CatalogGroup, CatalogView, Groups};
+use kelda_telemetry::Metrics;
+use kelda_types::{NodeId, PartitionNumber};
+use tokio::time::timeout;
+
+use crate::{
+    Error, Quotas, Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router,
+    timing::CATCH_UP_TIMEOUT,
+};
+
+/// All coordinators of a node share one.
+pub(crate) struct CoordinatorContext {
+    pub(super) catalog: CatalogGroup,
+    pub(super) raft_groups: Groups,
+    pub(super) router: Arc<Router>,
+    pub(super) reader: Reader,
+    pub(super) dead_letters: Arc<DeadLetterWriter>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) quotas: Arc<Quotas>,
+    /// Number of partitions of the consumer groups that run on this node.
+    pub(super) partitions: AtomicUsize,
+}
+
+impl CoordinatorContext {
+    pub(crate) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        router: Arc<Router>,
+        reader: Reader,
+        dead_letters: Arc<DeadLetterWriter>,
+        metrics: Arc<Metrics>,
+        quotas: Arc<Quotas>,
+    ) -> Self {
+        Self {
+            partitions: AtomicUsize::new(0),
+            catalog,
+            raft_groups,
+            router,
+            reader,
+            dead_letters,
+            metrics,
+            quotas,
+        }
+    }
+
+    /// The time that most nodes agree on, in milliseconds since the Unix epoch.
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.raft_groups.peers().clocks().now_ms()
+    }
+
+    pub(super) async fn wait_for_catalog(&self, version: u64) -> Result<(), Error> {
+        let mut catalog = self.catalog.watch();
+        match timeout(
+            CATCH_UP_TIMEOUT,
+            catalog.wait_for(|it| it.version() >= version),
+        )
+        .await
+        {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Error::NotReady),
+        }
+    }
+
+    /// The rack of a partition's leader, as far as this node knows; empty if it has none.
+    pub(super) fn rack_of(&self, topic: &str, number: PartitionNumber) -> String {
+        let leader = self.router.known_leader(topic, number);
+        leader
+            .map(|node| rack_of_node(&self.catalog.view(), node))
+            .unwrap_or_default()
+    }
+}
+
+/// Empty if the node has no rack, or is unknown.
+pub(in crate::consumer_groups) fn rack_of_node(catalog: &CatalogView, node: NodeId) -> String {
+    catalog
+        .node(node)
+        .map(|it| it.rack.clone())
+        .unwrap_or_default()
+}

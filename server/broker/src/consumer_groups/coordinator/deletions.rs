@@ -1,0 +1,271 @@
+//! Answers for all consumer groups of a coordinator when logs delete records. Only those that are behind a deletion are loaded.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use kelda_machine::consumer_group::{Eviction, Judged, Outline, PartitionId, Refusal};
+use kelda_proto::{
+    internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
+    v1::GroupLoss,
+};
+use tokio::{
+    task::{coop::consume_budget, yield_now},
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    Coordinator, Tenure,
+    context::CoordinatorContext,
+    dispatch::Serve,
+    feed::{find, find_all},
+    running::Running,
+};
+use crate::{
+    Error,
+    consumer_groups::{
+        dead_letters::topic_name,
+        deletions::{LOSSES_MAX, Lowest},
+        wire::Header,
+    },
+};
+
+/// How long the queues of one call may read their backlog and write dead letters.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// Consumer groups that work on a call at a time.
+const GROUPS_AT_ONCE: usize = 16;
+
+/// One call.
+struct Round<'a> {
+    context: &'a Arc<CoordinatorContext>,
+    tenure: Arc<Tenure>,
+    step: DeletionStep,
+    deletions: BTreeMap<PartitionId, &'a Deletion>,
+    topics: Vec<&'a str>,
+    deadline: Instant,
+}
+
+impl Serve for Deletions {
+    async fn serve(
+        &self,
+        coordinator: &Coordinator,
+        context: &Arc<CoordinatorContext>,
+        header: Header<'_>,
+    ) -> Result<Holds, Error> {
+        context.wait_for_catalog(header.catalog_version).await?;
+        let mut topics: Vec<_> = self.deletions.iter().map(|it| it.topic.as_str()).collect();
+        topics.dedup();
+        let round = &Round {
+            context,
+            tenure: coordinator.tenure().await?,
+            step: self.step(),
+            deletions: self.deletions.iter().map(|it| (it.into(), it)).collect(),
+            topics,
+            deadline: Instant::now() + EVICTION_TIMEOUT,
+        };
+        let names: Vec<_> = round
+            .tenure
+            .table
+            .table()
+            .groups("", "")
+            .map(|it| it.0.clone())
+            .collect();
+        let mut answers = stream::iter(names)
+            .map(|name| round.ask(name).boxed())
+            .buffer_unordered(GROUPS_AT_ONCE);
+        let (mut lowest, mut losses) = (Lowest::default(), Vec::new());
+        while let Some(answer) = answers.next().await {
+            let answer = answer?;
+            answer.holds.into_iter().for_each(|hold| lowest.add(hold));
+            losses.extend(answer.losses);
+            losses.truncate(LOSSES_MAX);
+            // There may be thousands, and Raft runs on the same thread.
+            consume_budget().await;
+        }
+        Ok(Holds {
+            holds: lowest.0.into_values().collect(),
+            losses,
+        })
+    }
+}
+
+impl Round<'_> {
+    async fn ask(&self, name: String) -> Result<Holds, Error> {
+        let mut answer = Holds::default();
+        let behind = self.outline(&name, &mut answer.holds)?;
+        if behind.is_empty() {
+            return Ok(answer);
+        }
+        let working = async {
+            let running = self.tenure.run(self.context, &name, false)?;
+            running
+                .when_loaded(|| self.carry_out(&running, &behind, &mut answer).map(Ok))
+                .await
+        };
+        match working.await {
+            // One that is deleted, or can never be loaded, must not keep the disks from being freed.
+            Ok(())
+            | Err(
+                Error::Internal { .. }
+                | Error::Group {
+                    refusal: Refusal::Unknown,
+                    ..
+                },
+            ) => Ok(answer),
+            // Only its own logs wait for it.
+            Err(Error::Overloaded { .. }) if self.step != DeletionStep::Preview => {
+                answer
+                    .holds
+                    .extend(behind.iter().map(|it| hold(&name, it, it.start_offset)));
+                Ok(answer)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Adds the holds that the rows of a consumer group show, and returns the deletions that it must be loaded for.
+    fn outline(&self, name: &str, holds: &mut Vec<Hold>) -> Result<Vec<&Deletion>, Error> {
+        let (wall_ms, catalog) = (self.context.wall_ms(), self.context.catalog.view());
+        let table = self.tenure.table.table();
+        let Some(rows) = table.rows(name) else {
+            return Ok(Vec::new());
+        };
+        let read = Outline::read_among(rows, &self.topics);
+        let letters = topic_name(name);
+        if read.is_empty() && !self.topics.contains(&letters.as_str()) {
+            return Ok(Vec::new());
+        }
+        let Ok(outline) = Outline::of(rows, wall_ms, &catalog) else {
+            let kept = self
+                .deletions
+                .values()
+                .filter(|it| it.keep_until_settled && read.contains(&it.topic.as_str()));
+            holds.extend(kept.map(|it| hold(name, it, it.start_offset)));
+            return Ok(Vec::new());
+        };
+        if outline.catalog_version() > catalog.version() {
+            return Err(Error::NotReady);
+        }
+        let has_a_say =
+            outline.is_queue() || matches!(self.step, DeletionStep::Preview | DeletionStep::Done);
+        let mut behind = Vec::new();
+        if let Some((id, offset)) = outline.needed_letter()
+            && let Some(deletion) = self.deletions.get(&id).filter(|it| offset < it.end_offset)
+        {
+            holds.push(hold(name, deletion, offset));
+            behind.push(*deletion);
+        }
+
+        for (id, needed) in outline.needed() {
+            let Some(&deletion) = self.deletions.get(&id) else {
+                continue;
+            };
+            let must_run = has_a_say || needed.is_none();
+            let needed = needed.unwrap_or(deletion.start_offset);
+            if deletion.keep_until_settled {
+                holds.push(hold(name, deletion, needed));
+            } else if needed < deletion.end_offset {
+                holds.push(hold(name, deletion, deletion.end_offset));
+                behind.extend(must_run.then_some(deletion));
+            }
+        }
+        Ok(behind)
+    }
+
+    async fn carry_out(&self, running: &Running, behind: &[&Deletion], answer: &mut Holds) {
+        let mut loss = GroupLoss {
+            group: running.name.clone(),
+            ..GroupLoss::default()
+        };
+        for &deletion in behind {
+            // Without a position, it could not tell afterwards which of the deleted records were its own.
+            let start = deletion.start_offset;
+            running.with_state(|state, _| state.group.observe(deletion.into(), start..start));
+            match self.step {
+                DeletionStep::Preview => {
+                    running.with_state(|state, _| state.group.preview(deletion, &mut loss));
+                }
+                DeletionStep::Plan | DeletionStep::Unspecified => {
+                    let offset = running.with_state(|state, _| state.group.held_from(deletion));
+                    answer.holds.push(hold(&running.name, deletion, offset));
+                }
+                DeletionStep::Evict => {
+                    let evicted = timeout_at(self.deadline, evict(running, deletion.clone())).await;
+                    let is_unfinished = evicted.is_err();
+                    let offset = evicted.ok().flatten().unwrap_or_else(|| {
+                        running.with_state(|state, _| state.group.needed_from(deletion))
+                    });
+                    answer.holds.push(Hold {
+                        is_unfinished,
+                        ..hold(&running.name, deletion, offset)
+                    });
+                }
+                DeletionStep::Done => running.with_state(|state, _| state.group.deleted(deletion)),
+            }
+            consume_budget().await;
+        }
+        answer.losses.extend((loss.records > 0).then_some(loss));
+        // The log must not delete a record that the next coordinator would still need.
+        running.commit().await;
+    }
+}
+
+/// Returns how far the log may delete; `None` if it cannot be read now. Safe to cancel.
+async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
+    let id = PartitionId::from(&deletion);
+    loop {
+        match running.change(|state, _| state.group.evict(&deletion)) {
+            Eviction::Done(offset) => return Some(offset),
+            Eviction::Wait => running.wait_for_dead_letters().await,
+            Eviction::Read(from) => {
+                match find_evicted(running, (id, &deletion.topic), from).await {
+                    Ok((filter, found)) => {
+                        running.change(|state, _| {
+                            state
+                                .group
+                                .evict_judged(&mut deletion, from, &filter, &found);
+                        });
+                    }
+                    // No reader can have these records, and the log must get rid of them.
+                    Err(error) if error.is_corrupt() => running.change(|state, _| {
+                        let end = error.damaged().map_or(from + 1, |it| it.end);
+                        state.group.evict_damaged(&deletion, from..end);
+                    }),
+                    Err(_) => return None,
+                }
+            }
+        }
+        // Pages from the cache never wait.
+        yield_now().await;
+    }
+}
+
+/// Unread records, with the filter of the consumer group as it was before they were read.
+async fn find_evicted(
+    running: &Running,
+    log: (PartitionId, &str),
+    from: i64,
+) -> Result<(String, Vec<Judged>), Error> {
+    let filter = running.with_state(|state, _| state.group.filter().to_owned());
+    // A filter that does not fit the schema must not keep the disks from being freed, so it fails on each record.
+    if !filter.is_empty()
+        && let Err(error) = running.reader.filter(&filter, log.1).boxed().await
+    {
+        let (found, cause) = (find_all(running, log, from).await?, error.to_string());
+        let failed = found
+            .into_iter()
+            .map(|it| Judged::Failed(it, cause.clone()));
+        return Ok((filter, failed.collect()));
+    }
+    let (found, _) = find(running, log, from, &filter, i64::MAX).await?;
+    Ok((filter, found))
+}
+
+fn hold(group: &str, deletion: &Deletion, offset: i64) -> Hold {
+    Hold {
+        topic_id: deletion.topic_id,
+        partition: deletion.partition,
+        offset,
+        group: group.to_owned(),
+        is_unfinished: false,
+    }
+}

@@ -1,0 +1,240 @@
+//! The task of a running consumer group: loads it, keeps its time, commits its changes, and feeds it if it is a queue.
+//!
+//! One write is under way at a time. All that changes meanwhile goes into the next, each row once.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use kelda_machine::consumer_group::{ConsumerGroup, Now};
+use kelda_proto::{internal::v1::TableWrite, v1::GroupCounts};
+use kelda_types::lock::Locked as _;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    ASK_AGAIN, Tenure,
+    feed::Feed,
+    running::{Running, State},
+    takers::Served,
+    warnings::Warnings,
+};
+use crate::{Error, blocking::run_blocking, consumer_groups::random};
+
+/// Changes that nobody waits for are written after this. So a record that is found and then leased costs one commit, not two.
+const LAZY: Duration = Duration::from_millis(100);
+/// An idle consumer group runs for so long after its last call.
+const IDLE: Duration = Duration::from_secs(30);
+/// Longest sleep towards a deadline: the wall clock may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(10);
+/// How soon a caller is considered again from which ready records are held back.
+const RECONSIDER: Duration = Duration::from_millis(100);
+/// More rows are decoded on the blocking pool.
+const INLINE_ROWS_MAX: usize = 64;
+
+struct Driver<'a> {
+    tenure: &'a Tenure,
+    running: &'a Arc<Running>,
+    /// At most one. It ends with its number.
+    writing: FuturesUnordered<BoxFuture<'a, Result<u64, Error>>>,
+    /// The takes that wait for that write.
+    served: Vec<Served>,
+    /// When the changes that nobody waits for are written.
+    lazy_write: Option<Instant>,
+    feed: Feed<'a>,
+    warnings: Warnings,
+    /// As of the last write.
+    counts: GroupCounts,
+}
+
+pub(super) async fn drive(tenure: Arc<Tenure>, running: Arc<Running>) {
+    // If the task panics, callers must not wait for it.
+    let mut ending = Ending {
+        tenure: &tenure,
+        running: &running,
+        error: None,
+    };
+    // Biased: a task that starts after its tenure has ended writes nothing. What is dropped is loaded again.
+    let error = tokio::select! {
+        biased;
+        () = tenure.ended.cancelled() => ASK_AGAIN,
+        ended = run(&tenure, &running) => ended.err().unwrap_or(ASK_AGAIN),
+    };
+    ending.error.replace(error);
+}
+
+struct Ending<'a> {
+    tenure: &'a Tenure,
+    running: &'a Arc<Running>,
+    error: Option<Error>,
+}
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        if self.error.is_none() {
+            // A write may be under way.
+            self.tenure.ended.cancel();
+        }
+        let mut all = self.tenure.running.locked();
+        if all
+            .get(&self.running.name)
+            .is_some_and(|it| Arc::ptr_eq(it, self.running))
+        {
+            all.remove(&self.running.name);
+        }
+        self.running
+            .end
+            .send_replace(self.error.take().or(Some(ASK_AGAIN)));
+    }
+}
+
+async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
+    let group = load(tenure, &running.name, running.now()).await?;
+    let mut driver = Driver {
+        tenure,
+        running,
+        writing: FuturesUnordered::new(),
+        served: Vec::new(),
+        lazy_write: None,
+        feed: Feed::new(running),
+        warnings: Warnings::new(&group),
+        counts: group.counts(),
+    };
+    running.with_state(|state, _| (state.group, state.followed, state.writes) = (group, 0, 1));
+    running.set_committed(1);
+    driver.run().await
+}
+
+async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Error> {
+    let rows = tenure.table.table().rows(name).cloned().unwrap_or_default();
+    let (is_small, revision) = (rows.len() <= INLINE_ROWS_MAX, random()? / 2);
+    let restore = move || ConsumerGroup::restore(&rows, now, revision);
+    let restored = if is_small {
+        restore()
+    } else {
+        run_blocking(restore).await?
+    };
+    restored.map_err(|error| Error::Internal {
+        detail: format!("consumer group {name} cannot be loaded: {error}"),
+    })
+}
+
+impl Driver<'_> {
+    /// Runs until the consumer group is idle.
+    async fn run(&mut self) -> Result<(), Error> {
+        let running = self.running;
+        let mut catalog = running.context.catalog.watch();
+        let mut idle_at = Instant::now() + IDLE;
+        let mut timer = pin!(sleep_until(idle_at));
+        loop {
+            let (due, exists) =
+                running.with_state(|state, _| (self.step(state), state.group.exists()));
+            if self.writing.is_empty() {
+                self.respond();
+            }
+            if !exists {
+                // Refused calls with ever new names must not keep others from running.
+                idle_at = idle_at.min(Instant::now() + LAZY);
+            }
+            let due = due.map_or(idle_at, |due| due.min(idle_at));
+            // Most steps only put the next deadline off; to wake too early costs less than to set the timer each time.
+            if due < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(due);
+            }
+            // What each waits for is kept in `self` or `running`. Biased: callers wait for the write.
+            tokio::select! {
+                biased;
+                Some(written) = self.writing.next() => {
+                    let number = written?;
+                    self.respond();
+                    running.set_committed(number);
+                }
+                () = self.feed.next() => {}
+                () = running.work.notified() => idle_at = Instant::now() + IDLE,
+                Ok(()) = catalog.changed() => {}
+                () = &mut timer => if Instant::now() >= idle_at {
+                    if self.retire() {
+                        return Ok(());
+                    }
+                    // On the beat, with all the others.
+                    idle_at = running.context.raft_groups.beat().next(IDLE);
+                },
+            }
+        }
+    }
+
+    /// Starts what is to be done, and says when to check again.
+    fn step(&mut self, state: &mut State) -> Option<Instant> {
+        let (now, running) = (Instant::now(), self.running);
+        if std::mem::take(&mut state.has_imported_counts) {
+            (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
+        }
+        state
+            .group
+            .tick(|topic, number| running.context.rack_of(topic, number));
+        if self.writing.is_empty() {
+            self.served = state.takers.serve(&mut state.group);
+        }
+        self.feed.start(state);
+        if self.writing.is_empty() && state.group.has_changes() {
+            let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
+            if state.awaited > state.writes || !self.served.is_empty() || now >= lazy_write {
+                self.write(state);
+            }
+        }
+        let next_warning = self.warnings.log(&running.name, &state.group, now);
+        let is_held_back = !state.takers.is_empty() && state.group.holds_back();
+        let left = state
+            .group
+            .next_deadline_ms()
+            .map(|it| Duration::from_millis(it.unsigned_abs()));
+        left.map(|left| now + left.min(SLEEP_MAX))
+            .into_iter()
+            .chain(self.lazy_write)
+            .chain(next_warning)
+            .chain(is_held_back.then(|| now + RECONSIDER))
+            .min()
+    }
+
+    fn respond(&mut self) {
+        for served in std::mem::take(&mut self.served) {
+            served.send(self.running);
+        }
+    }
+
+    fn write(&mut self, state: &mut State) {
+        let (tenure, running) = (self.tenure, self.running);
+        assert!(!running.is_broken(), "half a change must not be committed");
+        let write = TableWrite {
+            group: running.name.clone(),
+            rows: state.group.changes(),
+        };
+        state.writes += 1;
+        let number = state.writes;
+        self.lazy_write = None;
+        let counts = [self.counts, state.group.counts()];
+        self.counts = state.group.counts();
+        let writing = async move {
+            let Ok(written) = tenure.table.write(tenure.term, &write).await else {
+                tenure.ended.cancel();
+                return Err(ASK_AGAIN);
+            };
+            // Its members try again: other consumer groups may have filled the table.
+            written.map_err(|_| Error::Overloaded {
+                limit: "bytes of the coordinator",
+            })?;
+            let metrics = running.context.metrics.consumer_groups();
+            metrics.count(&running.name, &counts);
+            Ok(number)
+        };
+        self.writing.push(writing.boxed());
+    }
+
+    /// Takes the consumer group out of its tenure, if it is idle and no call has it.
+    fn retire(&self) -> bool {
+        let mut all = self.tenure.running.locked();
+        // The tenure has it, and this task.
+        let is_idle = Arc::strong_count(self.running) == 2
+            && self.writing.is_empty()
+            && self.running.with_state(|state, _| state.group.is_idle());
+        is_idle && all.remove(&self.running.name).is_some()
+    }
+}

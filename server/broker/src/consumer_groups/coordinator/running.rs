@@ -1,0 +1,285 @@
+//! A consumer group that runs on this node: its machine, and what its callers wait for.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+use kelda_consensus::TableGroup;
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal},
+};
+use kelda_types::lock::Locked as _;
+use tokio::{
+    sync::{Notify, watch},
+    task::yield_now,
+    time::{Duration, Instant, timeout},
+};
+
+use super::{ASK_AGAIN, context::CoordinatorContext, takers::Takers};
+use crate::{Error, Reader, consumer_groups::dead_letters::topic_name};
+
+/// What a consumer group itself counts for.
+const PARTITIONS_EXTRA: usize = 8;
+/// How long a change may wait for another one to share its write.
+const LINGER: Duration = Duration::from_millis(2);
+
+/// See the module.
+pub(super) struct Running {
+    pub(super) name: String,
+    /// Closes the broker's one cycle of `Arc`s: `CoordinatorContext` -> `Router` -> `TopicLookup` -> `Directory` -> `Partition`
+    /// -> `Coordinator` -> `Tenure` -> `Running`. However the driver ends, `Ending::drop` in `driver.rs` breaks the cycle by
+    /// taking this consumer group out of its tenure. Otherwise the storage could never close.
+    pub(super) context: Arc<CoordinatorContext>,
+    /// It takes its own turns at decompression, because it outlives the client that has called first.
+    pub(super) reader: Reader,
+    table: TableGroup,
+    started: Instant,
+    state: Mutex<State>,
+    /// The last even and the last odd write that is committed; loading is the first. Callers wait for one of the next two, so
+    /// a commit wakes only its own.
+    committed: [watch::Sender<u64>; 2],
+    pub(super) end: watch::Sender<Option<Error>>,
+    /// Wakes the driver.
+    pub(super) work: Notify,
+    /// That of `Revisions`.
+    pub(super) progress: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) group: ConsumerGroup,
+    /// The version of the catalog that it has followed.
+    pub(super) followed: u64,
+    /// Writes that have begun.
+    pub(super) writes: u64,
+    /// The last write that a caller waits for.
+    pub(super) awaited: u64,
+    pub(super) takers: Takers,
+    /// By member. A sender is dropped when its member has news, which wakes only the watches of that member.
+    pub(super) watchers: HashMap<String, watch::Sender<()>>,
+    /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
+    pub(super) is_consumed: bool,
+    /// Whether its counts have just come from a backup. Then they are no news for metrics and warnings.
+    pub(super) has_imported_counts: bool,
+    /// Its part of the node's count of partitions.
+    counted: usize,
+}
+
+/// Changes the state when a call ends, however it does.
+pub(super) struct OnEnd<'a, F: Fn(&mut State)>(pub(super) &'a Running, pub(super) F);
+
+/// Wakes the driver when it is dropped.
+struct Wake<'a>(&'a Notify);
+
+impl Running {
+    pub(super) fn new(
+        context: Arc<CoordinatorContext>,
+        table: TableGroup,
+        name: &str,
+        is_new: bool,
+    ) -> Result<Arc<Self>, Error> {
+        // The rest is for those that it takes over from other nodes.
+        let limit = if is_new {
+            NODE_PARTITIONS_MAX / 2
+        } else {
+            NODE_PARTITIONS_MAX
+        };
+        if context.partitions.load(Relaxed) >= limit {
+            return Err(Error::Overloaded {
+                limit: "partitions of active consumer groups",
+            });
+        }
+        Ok(Arc::new(Self {
+            name: name.to_owned(),
+            reader: context.reader.for_client(Arc::default()),
+            context,
+            table,
+            started: Instant::now(),
+            state: Mutex::default(),
+            committed: Default::default(),
+            end: watch::Sender::default(),
+            work: Notify::new(),
+
+            progress: watch::Sender::default(),
+        }))
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now {
+            steady_ms: self.started.elapsed().as_millis() as i64,
+            wall_ms: self.context.wall_ms(),
+        }
+    }
+
+    /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
+    pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
+        let table_bytes = self.table.table().bytes();
+        let mut state = self.state.locked();
+        let catalog = self.context.catalog.view();
+        state.group.advance(self.now(), table_bytes);
+        let node_partitions = self.partitions().load(Relaxed);
+        state.group.set_node_partitions(node_partitions);
+        let followed = std::mem::replace(&mut state.followed, catalog.version());
+        if followed != catalog.version() || state.group.has_capacity_again() {
+            state.group.follow(&catalog);
+            state
+                .group
+                .follow_dead_letters(&topic_name(&self.name), &catalog);
+        }
+        let done = work(&mut state, &catalog);
+        for member in state.group.take_notified() {
+            state.watchers.remove(&member);
+        }
+        let progress = state.group.revisions().progress;
+        self.progress
+            .send_if_modified(|old| std::mem::replace(old, progress) != progress);
+        let count = state.group.partitions().len() + PARTITIONS_EXTRA;
+        self.partitions().fetch_add(count, Relaxed);
+        self.partitions()
+            .fetch_sub(std::mem::replace(&mut state.counted, count), Relaxed);
+        done
+    }
+
+    /// As [`Running::with_state`], and wakes the driver. No client may hear the result before [`Running::commit`].
+    pub(super) fn change<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
+        let done = self.with_state(work);
+        self.work.notify_one();
+        done
+    }
+
+    /// Waits until all changes up to now are committed. If it has ended, that is never.
+    pub(super) async fn commit(&self) {
+        let write = self.state.locked().write_of_changes();
+        self.demand_write(write).await;
+    }
+
+    /// As [`Running::commit`], but it first waits a moment for a write that another caller needs.
+    pub(super) async fn commit_with_next(&self) {
+        let write = self.state.locked().write_of_changes();
+        self.wake_soon().await;
+        if timeout(LINGER, self.wait_for_write(write)).await.is_err() {
+            self.demand_write(write).await;
+        }
+    }
+
+    async fn demand_write(&self, write: u64) {
+        {
+            let mut state = self.state.locked();
+            state.awaited = state.awaited.max(write);
+        }
+        self.wake_soon().await;
+        self.wait_for_write(write).await;
+    }
+
+    /// Makes sure that the driver sees all changes up to now, also if this is cancelled.
+    pub(super) async fn wake_soon(&self) {
+        let writes = self.state.locked().writes;
+        // Otherwise the end of its write wakes it.
+        if writes <= *self.committed(writes).borrow() {
+            let _wake = Wake(&self.work);
+            // The other calls that are ready on this thread get into the same write, such as the take that follows an ack.
+            yield_now().await;
+        }
+    }
+
+    pub(super) fn set_committed(&self, write: u64) {
+        self.committed(write).send_replace(write);
+    }
+
+    fn committed(&self, write: u64) -> &watch::Sender<u64> {
+        &self.committed[(write % 2) as usize]
+    }
+
+    async fn wait_for_write(&self, write: u64) {
+        // It cannot fail, as `self` has the sender.
+        let _ = self
+            .committed(write)
+            .subscribe()
+            .wait_for(|it| *it >= write)
+            .await;
+    }
+
+    /// Calls the machine, and returns its response after the commit. A refusal waits, too: it may rest on a change.
+    pub(super) async fn call<T>(
+        &self,
+        work: impl FnOnce(&mut ConsumerGroup, &Catalog) -> Result<T, Refusal>,
+    ) -> Result<T, Error> {
+        let response = self.with_state(|state, catalog| work(&mut state.group, catalog));
+        self.commit().await;
+        response.map_err(|refusal| self.refused(refusal))
+    }
+
+    /// Does some work once the consumer group is loaded, unless its driver ends first.
+    pub(super) async fn when_loaded<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        work: impl FnOnce() -> F,
+    ) -> Result<T, Error> {
+        let working = async {
+            // The first write stands for loading the consumer group.
+            self.wait_for_write(1).await;
+            work().await
+        };
+        // The work may be dropped anywhere: each change is whole, and the driver commits it.
+        tokio::select! {
+            response = working => response,
+            error = self.ended() => Err(error),
+        }
+    }
+
+    /// Whether a caller has panicked in the middle of a change.
+    pub(super) fn is_broken(&self) -> bool {
+        self.state.is_poisoned()
+    }
+
+    /// Waits until its driver has ended, and says why.
+    async fn ended(&self) -> Error {
+        let mut end = self.end.subscribe();
+        let ended = end.wait_for(Option::is_some).await;
+        ended
+            .ok()
+            .and_then(|error| error.clone())
+            .unwrap_or(ASK_AGAIN)
+    }
+
+    pub(super) fn refused(&self, refusal: Refusal) -> Error {
+        Error::Group {
+            group: self.name.clone(),
+            refusal,
+        }
+    }
+
+    fn partitions(&self) -> &AtomicUsize {
+        &self.context.partitions
+    }
+}
+
+impl State {
+    /// The write with which all changes up to now are committed.
+    fn write_of_changes(&self) -> u64 {
+        self.writes + u64::from(self.group.has_changes())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.partitions()
+            .fetch_sub(self.state.locked().counted, Relaxed);
+    }
+}
+
+impl<F: Fn(&mut State)> Drop for OnEnd<'_, F> {
+    fn drop(&mut self) {
+        self.0.change(|state, _| self.1(state));
+    }
+}
+
+impl Drop for Wake<'_> {
+    fn drop(&mut self) {
+        self.0.notify_one();
+    }
+}

@@ -1,0 +1,198 @@
+//! The calls that wait for records. The driver leases to them just before it writes, so one commit has the acks, the new records
+//! and the leases that follow from both (ADR 0049).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
+
+use kelda_machine::consumer_group::{ConsumerGroup, Refusal};
+use kelda_proto::internal::v1::{GroupLeases, GroupTake, MemberStream};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
+
+use super::running::{OnEnd, Running};
+use crate::{Error, consumer_groups::release::Release};
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Takers {
+    /// In the order of their arrival.
+    waiting: BTreeMap<u64, Box<Taker>>,
+    /// Those that are new or due. The machine may refuse a new one, or have leases to send again.
+    to_ask: BTreeSet<u64>,
+    last_id: u64,
+}
+
+/// The result of a call. It MUST NOT be sent before the changes up to it are committed.
+pub(super) struct Served {
+    taker: Box<Taker>,
+    taken: Result<GroupLeases, Refusal>,
+    leased: Instant,
+}
+
+struct Taker {
+    member: Option<MemberStream>,
+    take: GroupTake,
+    /// Its wait is over.
+    is_due: bool,
+    response: oneshot::Sender<Response>,
+}
+
+struct Response {
+    taken: Result<GroupLeases, Refusal>,
+    leased: Instant,
+    unclaimed: Unclaimed,
+}
+
+/// Gives the leases back if their call was cancelled.
+struct Unclaimed(Option<(Arc<Running>, Release)>);
+
+impl Takers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Whether one of the newest calls is of this member.
+    pub(super) fn has_recent(&self, member: &MemberStream) -> bool {
+        const SEARCHED_MAX: usize = 32;
+
+        let mut newest = self.waiting.values().rev().take(SEARCHED_MAX);
+        newest.any(|it| it.member.as_ref() == Some(member))
+    }
+
+    /// Leases to the calls, the oldest first, and removes those that have their result.
+    pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Vec<Served> {
+        let (mut served, mut id, leased) = (Vec::new(), 0, Instant::now());
+        while let Some(next) = self.next_to_ask(group, id) {
+            id = next;
+            self.to_ask.remove(&id);
+            let callers = self.waiting.len();
+            let taker = self.waiting.remove(&id).expect("it was found above");
+            let mut taken = group.take(taker.member.as_ref(), &taker.take, callers);
+            if let Ok(empty) = &mut taken
+                && *empty == GroupLeases::default()
+            {
+                if !taker.is_due {
+                    self.waiting.insert(id, taker);
+                    continue;
+                }
+                empty.throttles = group.throttles();
+            }
+            served.push(Served {
+                taker,
+                taken,
+                leased,
+            });
+        }
+        served
+    }
+
+    fn next_to_ask(&self, group: &ConsumerGroup, after: u64) -> Option<u64> {
+        let mut later = self.waiting.range(after + 1..).peekable();
+        let (next, _) = *later.peek()?;
+        if !group.exists() {
+            // A call must not wait for the next consumer group of this name.
+            return Some(*next);
+        }
+        if !group.has_offer() {
+            return self.to_ask.range(after + 1..).next().copied();
+        }
+        let found = later.find(|(id, it)| {
+            self.to_ask.contains(*id) || group.has_offer_for(it.member.as_ref(), &it.take)
+        });
+        found.map(|(id, _)| *id)
+    }
+
+    fn add(&mut self, taker: Box<Taker>) -> u64 {
+        self.last_id += 1;
+        self.waiting.insert(self.last_id, taker);
+        self.to_ask.insert(self.last_id);
+        self.last_id
+    }
+
+    fn end_wait(&mut self, id: u64) {
+        if let Some(taker) = self.waiting.get_mut(&id) {
+            taker.is_due = true;
+            self.to_ask.insert(id);
+        }
+    }
+
+    fn remove(&mut self, id: u64) {
+        self.waiting.remove(&id);
+        self.to_ask.remove(&id);
+    }
+}
+
+impl Served {
+    /// The state must not be locked.
+    pub(super) fn send(self, running: &Arc<Running>) {
+        let Self {
+            taker,
+            taken,
+            leased,
+        } = self;
+        let leases = taken.as_ref().map_or(&[][..], |it| &it.leases);
+        let release = Release::if_cancelled(taker.member.as_ref(), leases);
+        let unclaimed = Unclaimed(release.map(|it| (Arc::clone(running), it)));
+        let _ = taker.response.send(Response {
+            taken,
+            leased,
+            unclaimed,
+        });
+    }
+}
+
+impl Drop for Unclaimed {
+    fn drop(&mut self) {
+        if let Some((running, release)) = self.0.take() {
+            let _ = running.change(|state, _| state.group.submit(None, &release.into()));
+        }
+    }
+}
+
+impl Running {
+    pub(super) async fn take(
+        &self,
+        member: Option<&MemberStream>,
+        take: &GroupTake,
+        wait: Duration,
+    ) -> Result<GroupLeases, Error> {
+        let (response, mut receiver) = oneshot::channel();
+        let taker = Box::new(Taker {
+            member: member.cloned(),
+            take: take.clone(),
+            is_due: wait.is_zero(),
+            response,
+        });
+        let id = self.with_state(|state, _| {
+            state.is_consumed = true;
+            state.takers.add(taker)
+        });
+        let cancelled = OnEnd(self, move |state| state.takers.remove(id));
+        self.wake_soon().await;
+        let response = match timeout(wait, &mut receiver).await {
+            Ok(response) => response,
+            Err(_) => {
+                self.change(|state, _| state.takers.end_wait(id));
+                receiver.await
+            }
+        };
+        // It owns nothing, and the driver has removed the call.
+        std::mem::forget(cancelled);
+        let Ok(mut response) = response else {
+            // The driver has ended, and `when_loaded` says why.
+            return pending().await;
+        };
+        response.unclaimed.0.take();
+        let mut taken = response.taken.map_err(|refusal| self.refused(refusal))?;
+        for lease in &mut taken.leases {
+            lease.left_ms -= response.leased.elapsed().as_millis() as i64;
+        }
+        Ok(taken)
+    }
+}

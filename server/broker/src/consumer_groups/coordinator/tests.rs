@@ -1,0 +1,149 @@
+//! Calls to a queue that are polled by hand, to stop them at a chosen point.
+
+use futures::{FutureExt as _, poll};
+use kelda_machine::consumer_group::{Found, PartitionId};
+use kelda_proto::{
+    internal::v1::{GroupSubmit, GroupTake, GroupTerms, MemberStream, StoredMember},
+    v1::{self, subscribe_request::Message},
+};
+use kelda_types::RaftGroupId;
+use tokio::task::yield_now;
+
+use super::{calls::ConsumerGroupCall as _, *};
+use crate::{
+    consumer_groups::wire::Header,
+    testing::{TOPIC, broker_with_partitions},
+};
+
+/// Shorter than a lease.
+const WAIT: Duration = Duration::from_secs(20);
+
+/// A queue with one record, and what keeps it running.
+async fn queue() -> (Arc<Running>, impl Sized) {
+    let (broker, mut tasks) = broker_with_partitions(1).await;
+    // They would delete a table that the catalog lacks.
+    tasks.shutdown().await;
+    let context = Arc::clone(&broker.consumer_groups().coordinators);
+    let table = context
+        .raft_groups
+        .open_table(RaftGroupId(99), &[NodeId(1)])
+        .await
+        .expect("a new table opens");
+    let (stop, stopped) = watch::channel(Stopped::No);
+    let mut coordinator = Coordinator::start(table, NodeId(1), &Handle::current(), stopped);
+    let leads = timeout(WAIT, coordinator.tenure.wait_for(Option::is_some))
+        .await
+        .is_ok();
+    assert!(leads);
+    let tenure = coordinator.tenure().await.expect("it leads");
+    let running = tenure.run(&context, "queue", true).expect("it may run");
+    let terms = GroupTerms {
+        topics: Some(v1::GroupTopics {
+            names: vec![TOPIC.to_owned()],
+            prefix: String::new(),
+        }),
+        ..GroupTerms::default()
+    };
+    running
+        .when_loaded(|| running.open(&terms, v1::GroupMode::Queue).boxed())
+        .await
+        .expect("created");
+    add_record(&running, 0);
+    (running, (broker, stop))
+}
+
+fn add_record(running: &Running, offset: i64) {
+    let id = PartitionId::new(1, 0);
+    running.change(|state, _| {
+        state.group.observe(id, 0..offset + 1);
+        state.group.admit(id, offset, &[Found::default()]);
+    });
+}
+
+fn one_record() -> GroupTake {
+    GroupTake {
+        terms: None,
+        credit: Some(v1::Credit {
+            records: 1,
+            bytes: 1,
+        }),
+        last_lease_id: u64::MAX,
+    }
+}
+
+fn ack(lease_id: u64) -> GroupSubmit {
+    let settlement = v1::Settlement {
+        topic: TOPIC.to_owned(),
+        lease_id,
+        action: v1::SettleAction::Ack.into(),
+        ..Default::default()
+    };
+    let message = Some(Message::Settle(v1::SubscribeSettle {
+        correlation_id: 0,
+        settlements: vec![settlement],
+    }));
+    GroupSubmit {
+        requests: vec![v1::SubscribeRequest { message }],
+        ..GroupSubmit::default()
+    }
+}
+
+#[tokio::test]
+async fn a_receive_that_is_cancelled_during_or_after_the_write_of_its_lease_costs_no_attempt() {
+    let ((running, _alive), take) = (queue().await, one_record());
+    for is_committed in [false, true] {
+        let mut taking = running.take(None, &take, WAIT).boxed();
+        assert!(poll!(&mut taking).is_pending());
+        let leased = async {
+            while !running.change(|state, _| state.takers.is_empty()) {
+                yield_now().await;
+            }
+        };
+        timeout(WAIT, leased).await.unwrap();
+        if is_committed {
+            running.commit().await;
+        }
+    }
+    let taken = running.take(None, &take, WAIT).await.unwrap();
+    assert_eq!(taken.leases[0].attempts, [1]);
+}
+
+#[tokio::test]
+async fn the_last_ack_of_a_waiting_member_shares_the_next_write_or_gets_its_own() {
+    let ((running, _alive), take) = (queue().await, one_record());
+    let stream = MemberStream {
+        member_id: "a".to_owned(),
+        session: 1,
+        stream: 1,
+    };
+    let stored = StoredMember {
+        stream: Some(stream.clone()),
+        session_timeout_ms: 3_600_000,
+        ..StoredMember::default()
+    };
+    running
+        .call(|group, _| group.join(stored, false))
+        .await
+        .unwrap();
+    let member = Some(&stream);
+    let header = Header {
+        member,
+        ..Header::default()
+    };
+    let mut taken = running.take(member, &take, WAIT).await.unwrap();
+    for has_next in [true, false] {
+        let before = running.with_state(|state, _| state.writes);
+        let submit = ack(taken.leases[0].id);
+        let mut taking = running.take(member, &take, WAIT).boxed();
+        let mut acking = submit.apply(&running, header).boxed();
+        assert!(poll!(&mut taking).is_pending());
+        assert!(poll!(&mut acking).is_pending());
+        assert!(running.with_state(|state, _| state.awaited <= before));
+        if has_next {
+            add_record(&running, 1);
+            taken = taking.await.unwrap();
+        }
+        assert_eq!(acking.await.unwrap().outcomes[0].accepted_count, 1);
+        assert_eq!(running.with_state(|state, _| state.writes), before + 1);
+    }
+}

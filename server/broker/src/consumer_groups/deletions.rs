@@ -1,0 +1,198 @@
+//! Tells all coordinators of records that logs delete: any of them may have a consumer group that reads these logs.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::{FutureExt as _, future::join_all};
+use kelda_machine::consumer_group::PartitionId;
+use kelda_proto::{
+    internal::v1::{Deletion, DeletionStep, Deletions, Hold},
+    v1::GroupLoss,
+};
+use kelda_types::{PartitionNumber, TopicId};
+use tokio::time::timeout;
+
+use super::{ConsumerGroups, topic::PARTITIONS, wire::Header};
+use crate::{Error, Proof, may, proof::HIDDEN_NAME};
+
+/// Most consumer groups in a preview.
+pub(super) const LOSSES_MAX: usize = 1000;
+/// Deletions in one call, which keeps its messages below 1 MiB.
+const DELETIONS_AT_ONCE: usize = 2000;
+/// How long a coordinator may take: it may have to load queues.
+const ANSWER_MS_MAX: u32 = 10_000;
+/// How long a trim waits until its losses are counted.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How far the consumer groups let logs delete.
+#[derive(Clone, Default)]
+pub(crate) struct Plan {
+    lowest: Lowest,
+    losses: Vec<GroupLoss>,
+    /// The partitions of `__groups` that have not answered. Later steps do not ask them.
+    failed: BTreeMap<i32, Error>,
+}
+
+/// The hold of each partition that lets its log delete least.
+#[derive(Clone, Default)]
+pub(super) struct Lowest(pub(super) BTreeMap<PartitionId, Hold>);
+
+impl Plan {
+    /// `None` if the deletion concerns no consumer group.
+    pub(crate) fn hold(&self, deletion: &Deletion) -> Option<&Hold> {
+        self.lowest.0.get(&deletion.into())
+    }
+
+    /// The part of a deletion that consumer groups must give up first.
+    pub(crate) fn eviction(&self, deletion: &Deletion) -> Option<Deletion> {
+        let end_offset = self.hold(deletion)?.offset.min(deletion.end_offset);
+        (!deletion.keep_until_settled && end_offset > deletion.start_offset).then(|| Deletion {
+            end_offset,
+            ..deletion.clone()
+        })
+    }
+
+    /// The error of a coordinator that may answer later.
+    pub(crate) fn unreached(&self) -> Option<&Error> {
+        self.failed.values().find(|error| !error.is_corrupt())
+    }
+
+    /// The error of a coordinator whose table is damaged.
+    pub(crate) fn damaged(&self) -> Option<&Error> {
+        self.failed.values().find(|error| error.is_corrupt())
+    }
+}
+
+impl Lowest {
+    pub(super) fn add(&mut self, hold: Hold) {
+        let id = PartitionId::new(hold.topic_id, hold.partition);
+        if self
+            .0
+            .get(&id)
+            .is_none_or(|lowest| hold.offset < lowest.offset)
+        {
+            self.0.insert(id, hold);
+        }
+    }
+}
+
+impl ConsumerGroups {
+    /// Asks which records must stay.
+    pub(crate) async fn plan(&self, deletions: &[Deletion]) -> Plan {
+        self.ask_all(DeletionStep::Plan, deletions, Plan::default())
+            .await
+    }
+
+    /// Lets the queues give up the other records. Fails if a coordinator that took part in the plan does not answer.
+    pub(crate) async fn evict(&self, plan: &Plan, deletions: &[Deletion]) -> Result<Plan, Error> {
+        let evictions: Vec<_> = deletions
+            .iter()
+            .filter_map(|it| plan.eviction(it))
+            .collect();
+        let evicted = self
+            .ask_all(DeletionStep::Evict, &evictions, plan.clone())
+            .await;
+        match evicted
+            .failed
+            .iter()
+            .find(|(partition, _)| !plan.failed.contains_key(partition))
+        {
+            Some((_, error)) => Err(error.clone()),
+            None => Ok(evicted),
+        }
+    }
+
+    /// Lets the consumer groups count what they have lost. One that does not hear of it counts when it is next looked at.
+    pub async fn count_losses(&self, deleted: &[Deletion]) {
+        let _ = timeout(
+            COUNT_TIMEOUT,
+            self.ask_all(DeletionStep::Done, deleted, Plan::default())
+                .boxed(),
+        )
+        .await;
+    }
+
+    /// What the consumer groups would lose by [`TopicAdmin::delete_records`](crate::TopicAdmin::delete_records).
+    pub async fn preview_trim(
+        &self,
+        proof: &Proof<may::Manage>,
+        topic_id: Option<TopicId>,
+        trims: &[(PartitionNumber, Option<i64>)],
+    ) -> Result<Vec<GroupLoss>, Error> {
+        self.readiness.check()?;
+        self.check_upgraded()?;
+        let topic = self.lookup.find_topic(proof.name(), topic_id).await?;
+        let deletions = self.topics.check_trims(&topic.topic, trims).boxed().await?;
+        let plan = self
+            .ask_all(DeletionStep::Preview, &deletions, Plan::default())
+            .boxed()
+            .await;
+        if let Some(error) = plan.unreached() {
+            return Err(error.clone());
+        }
+        let (mut losses, visible) = (plan.losses, proof.visibility());
+        // Left out, they would make the trim look harmless.
+        for loss in losses.iter_mut().filter(|it| !visible.has_group(&it.group)) {
+            HIDDEN_NAME.clone_into(&mut loss.group);
+        }
+        losses.sort_unstable_by(|a, b| a.group.cmp(&b.group));
+        losses.dedup_by(|next, sum| {
+            let is_same = next.group == sum.group;
+            if is_same {
+                sum.records += next.records;
+                sum.waiting_records += next.waiting_records;
+            }
+            is_same
+        });
+        losses.truncate(LOSSES_MAX);
+        Ok(losses)
+    }
+
+    /// Adds the answers to a plan. Nobody is asked while the cluster has no consumer groups, or nodes that lack this call.
+    async fn ask_all(&self, step: DeletionStep, deletions: &[Deletion], mut plan: Plan) -> Plan {
+        if deletions.is_empty() || self.check_upgraded().is_err() {
+            return plan;
+        }
+        let partitions = 0..PARTITIONS.cast_signed();
+        match self.topic.exists(false).await {
+            Ok(true) => {}
+            Ok(false) => return plan,
+            Err(error) => plan
+                .failed
+                .extend(partitions.clone().map(|it| (it, error.clone()))),
+        }
+        for some in deletions.chunks(DELETIONS_AT_ONCE) {
+            let call = &Deletions {
+                step: step.into(),
+                deletions: some.to_vec(),
+            };
+            let catalog_version = self.catalog.view().version();
+            let asked: Vec<_> = partitions
+                .clone()
+                .filter(|it| !plan.failed.contains_key(it))
+                .collect();
+            let asking = asked.into_iter().map(|partition| async move {
+                let header = Header {
+                    partition,
+                    catalog_version,
+                    wait_ms_max: ANSWER_MS_MAX,
+                    ..Header::default()
+                };
+                let limit = 2 * header.wait_max();
+                let answer = timeout(limit, self.call(header, call)).await;
+                (partition, answer.unwrap_or(Err(Error::DeadlineExceeded)))
+            });
+            for (partition, answer) in join_all(asking).await {
+                match answer {
+                    Ok(answer) => {
+                        answer.holds.into_iter().for_each(|it| plan.lowest.add(it));
+                        plan.losses.extend(answer.losses);
+                    }
+                    Err(error) => {
+                        plan.failed.insert(partition, error);
+                    }
+                }
+            }
+        }
+        plan
+    }
+}

@@ -1,0 +1,256 @@
+//! Consumer groups. The node that a client calls is its *gateway*: it asks the coordinator what to deliver, and reads the records
+//! itself. The *coordinator* of a consumer group is the leader of one partition of the topic `__groups`.
+//!
+//! Start reading at [`ConsumerGroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side.
+//! `wire.rs` lists the calls between them. The rules are in `machine/consumer_group`.
+
+mod admin;
+mod backup;
+pub(super) mod coordinator;
+mod dead_letters;
+pub(super) mod deletions;
+mod deliver;
+mod member;
+mod permissions;
+mod redact;
+mod release;
+mod reset_partition;
+mod routed;
+mod topic;
+mod wire;
+
+use std::{sync::Arc, time::Duration};
+
+use coordinator::{Coordinator, context::CoordinatorContext, dispatch::Serve, survey};
+use crc_fast::{CrcAlgorithm, checksum};
+use dead_letters::write::DeadLetterWriter;
+use futures::FutureExt as _;
+use kelda_consensus::{CatalogGroup, Groups};
+use kelda_machine::{consumer_group::Refusal, protocol, topic_config::validate_name};
+use kelda_proto::{
+    GROUPS_TOPIC,
+    internal::v1::{CoordinateRequest, MemberStream, coordinate_response::Answer},
+    limits::GROUP_NAME_BYTES_MAX,
+    partitioner::partition_for_key,
+};
+use kelda_telemetry::Metrics;
+use kelda_types::PartitionNumber;
+use routed::Routed;
+use tokio::{runtime::Handle, sync::Semaphore, task::JoinSet};
+use topic::GroupsTopic;
+use wire::Header;
+
+use crate::{
+    Error, Producer, Proof, Quotas, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup,
+    may, readiness::Readiness, route::Router, to_the_end::ChangeRunner,
+};
+
+pub(super) use coordinator::survey::coordinated_tables;
+pub use deliver::Delivery;
+pub use member::{Outcome, Submitted};
+
+/// The consumer groups of the cluster, as this node serves them.
+pub struct ConsumerGroups {
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    topics: Arc<TopicAdmin>,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
+    changes: ChangeRunner,
+    runtime: Handle,
+    topic: Arc<GroupsTopic>,
+    dead_letters: Arc<DeadLetterWriter>,
+    coordinators: Arc<CoordinatorContext>,
+    exports: Arc<Semaphore>,
+}
+
+/// Calls the coordinator of one consumer group for one client. The fields of requests must have been checked.
+///
+/// Its verbs are those of the permission `P` on the consumer group. They check the permissions on topics themselves.
+#[derive(Clone)]
+pub struct ConsumerGroupCaller<P = may::ConsumeGroup> {
+    gateway: Arc<ConsumerGroups>,
+    reader: Reader,
+    throttle: Throttle,
+    proof: Proof<P>,
+    member: Option<MemberStream>,
+}
+
+impl ConsumerGroups {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
+    pub(super) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        reader: Reader,
+        producer: Arc<Producer>,
+        topics: Arc<TopicAdmin>,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+        quotas: Arc<Quotas>,
+        changes: ChangeRunner,
+    ) -> Self {
+        let runtime = Handle::current();
+        let topic = GroupsTopic::new(Arc::clone(&lookup), Arc::clone(&topics));
+        let dead_letters = Arc::new(DeadLetterWriter::new(
+            Arc::clone(&lookup),
+            Arc::clone(&topics),
+            producer,
+        ));
+        let coordinators = CoordinatorContext::new(
+            catalog.clone(),
+            raft_groups.clone(),
+            Arc::clone(&router),
+            reader,
+            Arc::clone(&dead_letters),
+            Arc::clone(&metrics),
+            quotas,
+        );
+        Self {
+            catalog,
+            raft_groups,
+            lookup,
+            router,
+            topics,
+            readiness,
+            metrics,
+            changes,
+            runtime,
+            topic: Arc::new(topic),
+            dead_letters,
+            coordinators: Arc::new(coordinators),
+            exports: Arc::new(Semaphore::new(backup::EXPORTS_MAX)),
+        }
+    }
+
+    /// Starts the tasks that measure the consumer groups and replicate their topics.
+    pub(super) fn spawn_tasks(&self, tasks: &mut JoinSet<()>, thread: &Handle) {
+        let survey = survey::run(Arc::clone(&self.coordinators), Arc::clone(&self.lookup));
+        tasks.spawn_on(survey, thread);
+        tasks.spawn_on(Arc::clone(&self.topic).replicate(), thread);
+    }
+
+    /// The consumer group of a proof, which need not exist. `reader` and `throttle` are those of the client.
+    pub fn caller<P: may::OnGroup>(
+        self: &Arc<Self>,
+        proof: Proof<P>,
+        reader: Reader,
+        throttle: Throttle,
+    ) -> Result<ConsumerGroupCaller<P>, Error> {
+        let name = proof.name();
+        self.readiness.check()?;
+        if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
+            return Err(Error::invalid(
+                "group",
+                "must match [a-zA-Z0-9._-]{1,200} and not be . or ..",
+            ));
+        }
+        Ok(ConsumerGroupCaller {
+            gateway: Arc::clone(self),
+            reader,
+            throttle,
+            proof,
+            member: None,
+        })
+    }
+
+    /// Answers another node, if this one is the coordinator.
+    pub async fn coordinate_here(
+        &self,
+        request: &CoordinateRequest,
+    ) -> Result<Option<Answer>, Error> {
+        let address = (GROUPS_TOPIC, PartitionNumber(request.partition));
+        let partition = self.router.led_here(address, None).await?;
+        Coordinator::of(&partition)?
+            .serve_wire(&self.coordinators, request)
+            .await
+    }
+
+    /// Fails while a coordinator may lack the calls of protocol version 2.
+    pub fn check_upgraded(&self) -> Result<(), Error> {
+        if self.catalog.view().protocol() < protocol::SECOND {
+            return Err(Error::NotUpgraded {
+                protocol: protocol::SECOND,
+            });
+        }
+        Ok(())
+    }
+
+    async fn call<C: Serve>(&self, header: Header<'_>, call: &C) -> Result<C::Response, Error> {
+        let routed = Routed { header, call };
+        let error = match self.router.call_leader(&self.coordinators, &routed).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        // Boxed, as idle members wait in this function all the time.
+        Err(self.explain(error).boxed().await)
+    }
+}
+
+impl<P: may::OnGroup> ConsumerGroupCaller<P> {
+    fn group(&self) -> &str {
+        self.proof.name()
+    }
+
+    /// The quotas of the client that it calls for.
+    pub fn throttle(&self) -> &Throttle {
+        &self.throttle
+    }
+
+    /// The error of a refusal.
+    pub fn refused(&self, refusal: Refusal) -> Error {
+        Error::Group {
+            group: self.group().to_owned(),
+            refusal,
+        }
+    }
+
+    async fn call<C: Serve>(&self, call: &C) -> Result<C::Response, Error> {
+        self.call_waiting(call, Duration::ZERO).await
+    }
+
+    async fn call_waiting<C: Serve>(&self, call: &C, wait: Duration) -> Result<C::Response, Error> {
+        let gateway = &self.gateway;
+        // Boxed, as idle members wait here all the time.
+        if !gateway
+            .topic
+            .exists(call.creates_consumer_group())
+            .boxed()
+            .await?
+        {
+            return Err(self.refused(Refusal::Unknown));
+        }
+        let header = Header {
+            partition: partition_for_key(self.group().as_bytes(), topic::PARTITIONS).cast_signed(),
+            consumer_group: self.group(),
+            catalog_version: gateway.catalog.view().version(),
+            member: self.member.as_ref(),
+            wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+        };
+        gateway.call(header, call).await
+    }
+}
+
+/// Whether a call has failed because it did not reach the coordinator.
+fn is_unreached(error: &Error) -> bool {
+    matches!(error, Error::NoLeader { .. })
+}
+
+/// How a queue knows a key. It is stored.
+fn key_hash(key: &[u8]) -> u64 {
+    checksum(CrcAlgorithm::Crc64Nvme, key)
+}
+
+/// A number that nobody else has, and that is not 0.
+pub fn random() -> Result<u64, Error> {
+    let number = getrandom::u64().map_err(|error| Error::Internal {
+        detail: format!("no random number: {error}"),
+    });
+    Ok(number?.max(1))
+}

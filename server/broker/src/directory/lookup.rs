@@ -1,0 +1,192 @@
+//! Finds topics in the directory, and waits while this node may be behind the catalog.
+//!
+//! A client may demand a topic by its id. Once a topic was deleted and created again, offsets and sequences of the old one mean
+//! nothing: whoever goes on with them must not reach the new one.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use kelda_consensus::{CatalogGroup, CatalogView, Groups};
+use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
+use kelda_types::{PartitionNumber, TopicId};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{Directory, Known};
+use crate::{
+    Error, catalog, directory::TopicHandle, schemas::SchemaCache, timing::CATCH_UP_TIMEOUT,
+};
+
+/// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a topic may take to be opened that was just created.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// This node's view of the topics.
+pub(crate) struct TopicLookup {
+    directory: watch::Receiver<Arc<Directory>>,
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    /// Whether a current leader has confirmed the catalog here. Until then, the directory may lack the newest topics.
+    is_current: AtomicBool,
+    started: Instant,
+    schemas: SchemaCache,
+}
+
+impl TopicLookup {
+    pub(crate) fn new(
+        directory: watch::Receiver<Arc<Directory>>,
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        is_current: bool,
+    ) -> Self {
+        Self {
+            directory,
+            catalog,
+            raft_groups,
+            is_current: AtomicBool::new(is_current),
+            started: Instant::now(),
+            schemas: SchemaCache::default(),
+        }
+    }
+
+    pub(crate) fn directory(&self) -> Known {
+        Known {
+            is_whole: self.is_current.load(Ordering::Relaxed),
+            directory: self.directory.borrow().clone(),
+        }
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Directory>> {
+        self.directory.clone()
+    }
+
+    /// The catalog may be ahead of the directory.
+    pub(crate) fn catalog(&self) -> CatalogView {
+        self.catalog.view()
+    }
+
+    /// The compiled schemas of the topics.
+    pub(crate) fn schemas(&self) -> &SchemaCache {
+        &self.schemas
+    }
+
+    /// From now on, a topic that the directory lacks does not exist.
+    pub(crate) fn mark_current(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
+    }
+
+    /// The topic of a name, once it is open; only the one of this id, if the client demands one.
+    pub(crate) async fn find_topic(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<Arc<TopicHandle>, Error> {
+        match self.find(name, id).await {
+            Ok(found) if found.topic.is_restoring() => self.find_restored(name, id).await,
+            Ok(found) if !found.topic.has_records() => Err(Error::own_topic("topic")),
+            Err(Error::UnknownTopic { .. }) if name == GROUPS_TOPIC => {
+                Err(Error::own_topic("topic"))
+            }
+            found => found.map_err(Error::needs_topic),
+        }
+    }
+
+    /// Another node may have told the client that the restore is finished.
+    fn find_restored<'a>(
+        &'a self,
+        name: &'a str,
+        id: Option<TopicId>,
+    ) -> BoxFuture<'a, Result<Arc<TopicHandle>, Error>> {
+        Box::pin(async move {
+            self.catch_up_soon().await?;
+            let found = self.find(name, id).await?;
+            if found.topic.is_restoring() {
+                return Err(Error::TopicRestoring {
+                    topic: name.to_owned(),
+                });
+            }
+            Ok(found)
+        })
+    }
+
+    /// As [`TopicLookup::catch_up`], but it gives up after a moment.
+    pub(crate) async fn catch_up_soon(&self) -> Result<(), Error> {
+        timeout(CATCH_UP_TIMEOUT, self.catch_up())
+            .await
+            .map_err(|_| Error::NotReady)
+    }
+
+    /// As [`TopicLookup::find_topic`], also for a topic that is being restored or has no records.
+    pub(crate) async fn find(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<Arc<TopicHandle>, Error> {
+        if !self.is_current.load(Ordering::Relaxed) {
+            // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
+            let until = self.started + START_TIMEOUT;
+            if Instant::now() < until {
+                let _ = timeout_at(until, self.catch_up()).await;
+            }
+        }
+        let found = self.directory().topic_of(name, id).cloned();
+        match (&found, id) {
+            // Another node may have told the client of a topic that this one has not heard of yet.
+            (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {
+                self.catch_up_soon().await?;
+            }
+            (Ok(topic), _) if topic.topic.unopened => self.opened(name).await,
+            _ => return found,
+        }
+        let directory = self.directory();
+        let found = directory.topic(name)?;
+        match id {
+            Some(id) if id != found.topic.id => Err(found.replaces(id)),
+            // What is written to it could be gone with it.
+            _ if found.topic.unopened => Err(Error::NoLeader {
+                topic: name.to_owned(),
+                partition: PartitionNumber(0),
+            }),
+            _ => Ok(Arc::clone(found)),
+        }
+    }
+
+    /// Waits, not for ever, until a topic is open or gone, as this node has heard.
+    async fn opened(&self, name: &str) {
+        let mut directory = self.watch();
+        let is_unopened = |it: &Arc<TopicHandle>| it.topic.unopened;
+        let opened = directory.wait_for(|it| !it.topic(name).is_ok_and(is_unopened));
+        // The caller checks the outcome.
+        let _ = timeout(OPEN_TIMEOUT, opened).await;
+    }
+
+    /// Waits until this node has carried out all changes of the catalog that were acknowledged before.
+    pub(crate) fn catch_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let version = catalog::newest_version(&self.catalog, &self.raft_groups).await;
+            let mut directory = self.watch();
+            // It ends with an error only when the follower has, as the broker then does.
+            let _ = directory.wait_for(|it| it.version >= version).await;
+        })
+    }
+}
+
+/// What a client hears that demanded no id, if the topic was replaced on the way: it may repeat the call, and then means
+/// the new one.
+pub(crate) fn undemanded(error: Error) -> Error {
+    let is_replaced = match &error {
+        Error::TopicReplaced { .. } => true,
+        Error::Remote(error) => ErrorReason::of(error) == ErrorReason::TopicReplaced,
+        _ => false,
+    };
+    if is_replaced { Error::NotReady } else { error }
+}

@@ -1,0 +1,57 @@
+//! Opens a partition with the state machine of its topic. Every state machine is registered here.
+
+use std::{any::Any, sync::Arc};
+
+use kelda_consensus::{Group, Groups, OpenError};
+use kelda_machine::catalog::Topic;
+use kelda_proto::internal::v1::MachineKind;
+use kelda_types::{NodeId, PartitionNumber, RaftGroupId};
+use tokio::{runtime::Handle, sync::watch};
+
+use crate::{
+    consumer_groups::coordinator::Coordinator,
+    log::Log,
+    partition::{AnyMachine, Partition},
+    produce::pending::Key,
+};
+
+/// Opens the Raft group `id`. If it is new, `founders` bootstrap it.
+pub(super) async fn open(
+    raft_groups: &Groups,
+    (topic, number): (&Topic, PartitionNumber),
+    id: RaftGroupId,
+    founders: &[NodeId],
+    runtime: Handle,
+) -> Result<Arc<Partition>, OpenError> {
+    let stopped = watch::Sender::default();
+    let (raft_group, machine) = match MachineKind::try_from(topic.machine) {
+        Ok(MachineKind::Log | MachineKind::Unspecified) => {
+            let opened = raft_groups.open_partition(id, founders).await?;
+            let log = Log::new(Key::new(topic, number), opened, stopped.clone());
+            any((log.raft_group.group().clone(), log))
+        }
+        Ok(MachineKind::Table) => {
+            let table = raft_groups.open_table(id, founders).await?;
+            let raft_group = table.group().clone();
+            any((
+                raft_group,
+                Coordinator::start(table, raft_groups.node(), &runtime, stopped.subscribe()),
+            ))
+        }
+        #[cfg(test)]
+        _ if topic.machine == crate::partition::COUNTER => {
+            any(raft_groups.open_counter(id, founders).await?)
+        }
+        Err(_) => return Err(OpenError::UnknownMachine(topic.machine)),
+    };
+    Ok(Partition::new(
+        (topic, number),
+        raft_group,
+        machine,
+        stopped,
+    ))
+}
+
+fn any((raft_group, machine): (Group, impl Any + Send + Sync)) -> (Group, AnyMachine) {
+    (raft_group, Box::new(machine))
+}

@@ -1,0 +1,302 @@
+//! Retention: deletes the oldest batches of each partition by age and size, as its topic says. `deleting.rs` asks the consumer
+//! groups first. The check only reads offset rows: trims and purges run beside it, so that no log waits for another.
+
+use std::{sync::Arc, time::Duration};
+
+use kelda_consensus::{CatalogGroup, Groups, PartitionView, Sleep};
+use kelda_storage::{self as storage, Search};
+use kelda_types::{Offset, OffsetRow};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, sleep_until},
+};
+
+use super::{
+    age::AgeClock,
+    candidate::Candidate,
+    deleting::{self, Deleter},
+    key_expiry,
+};
+use crate::{
+    directory::{Directory, TopicHandle},
+    log::Log,
+    route::Leaders,
+};
+
+/// How often the clock is checked while nothing else changes.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug)]
+struct Outlook {
+    /// No records were deleted, and nothing failed.
+    settled: bool,
+    /// When the first batch becomes too old, if nothing changes until then.
+    expires_ms: i64,
+}
+
+impl Outlook {
+    const NOTHING: Self = Self {
+        settled: true,
+        expires_ms: i64::MAX,
+    };
+
+    /// How long until a batch becomes too old.
+    fn left(self, clock: &AgeClock) -> Duration {
+        let left_ms = self.expires_ms.saturating_sub(clock.now_ms());
+        Duration::from_millis(u64::try_from(left_ms).unwrap_or(0))
+    }
+
+    fn and(self, other: Self) -> Self {
+        Self {
+            settled: self.settled && other.settled,
+            expires_ms: self.expires_ms.min(other.expires_ms),
+        }
+    }
+}
+
+/// What was found while all groups were asleep.
+#[derive(Clone, Copy)]
+struct Known {
+    sleep: Sleep,
+    directory: u64,
+    outlook: Outlook,
+}
+
+/// Checks for old records, and for a catalog whose log has grown, every `interval`. While all groups of this node are asleep
+/// nothing changes but the time, and until that makes a batch too old nothing is checked twice.
+pub(crate) async fn run(
+    deleter: Deleter,
+    (raft_groups, catalog): (Groups, CatalogGroup),
+    leaders: Arc<Leaders>,
+    interval: Duration,
+) {
+    let clock = AgeClock::new(raft_groups.peers().clocks().clone());
+    let mut directory = deleter.directory.clone();
+    let (mut jobs, mut catalog_purge) = (JoinSet::new(), JoinSet::new());
+    let mut known = None;
+    let mut forgotten = 0;
+    loop {
+        wait(&raft_groups, &mut directory, interval, &clock, known).await;
+        let asleep = raft_groups.asleep();
+        let now = directory.borrow_and_update().clone();
+        let is_same = |known: Known| {
+            Some(known.sleep) == asleep
+                && known.directory == now.version
+                && known.outlook.left(&clock) > Duration::ZERO
+        };
+        if !known.is_some_and(is_same) {
+            let mut outlook = check_all(&now, &deleter, &clock, &mut jobs).await;
+            outlook.settled &= check_catalog(&catalog, &mut catalog_purge);
+            let view = catalog.view();
+            leaders.retain(|raft_group| view.partition_of_group(raft_group).is_some());
+            let before = std::mem::replace(&mut forgotten, raft_groups.sessions_forgotten());
+            if forgotten > before {
+                let sessions = forgotten - before;
+                tracing::info!(
+                    sessions,
+                    "forgot producer sessions that were idle for long: duplicates from them are no longer detected"
+                );
+            }
+            known = asleep.filter(|_| outlook.settled).map(|sleep| Known {
+                sleep,
+                directory: now.version,
+                outlook,
+            });
+        }
+    }
+}
+
+/// Waits for the next beat at which there may be something to do.
+async fn wait(
+    raft_groups: &Groups,
+    directory: &mut watch::Receiver<Arc<Directory>>,
+    interval: Duration,
+    clock: &AgeClock,
+    known: Option<Known>,
+) {
+    // The clock may be set meanwhile.
+    let left = known.map_or(Duration::MAX, |known| {
+        known.outlook.left(clock).min(CLOCK_CHECK_INTERVAL)
+    });
+    // All only watch.
+    tokio::select! {
+        () = raft_groups.rest(interval, known.map(|known| known.sleep)) => return,
+        () = sleep(left) => {}
+        _ = directory.changed() => {}
+    }
+    sleep_until(raft_groups.beat().next(interval)).await;
+}
+
+async fn check_all(
+    directory: &Directory,
+    deleter: &Deleter,
+    clock: &AgeClock,
+    jobs: &mut JoinSet<()>,
+) -> Outlook {
+    while jobs.try_join_next().is_some() {}
+    let mut outlook = Outlook::NOTHING;
+    let (mut candidates, mut crowded, mut keyed) = (Vec::new(), Vec::new(), Vec::new());
+    for topic in directory.topics() {
+        for log in deleting::logs(topic) {
+            // What the leader deletes is deleted here too, once it is applied.
+            outlook.settled &= log.check_purged();
+            if log.may_lead() {
+                crowded.extend(log.raft_group.session_bytes_max().map(|_| Arc::clone(log)));
+                if log.raft_group.has_idempotency_keys() {
+                    keyed.push(Arc::clone(log));
+                }
+                outlook = outlook.and(check(topic, log, clock, &mut candidates).await);
+            }
+        }
+    }
+    if !keyed.is_empty() {
+        jobs.spawn(key_expiry::run(keyed));
+    }
+    if !crowded.is_empty() {
+        jobs.spawn(forget_sessions(crowded));
+    }
+    if !candidates.is_empty() {
+        let deleter = deleter.clone();
+        jobs.spawn(async move { deleter.delete(candidates).await });
+    }
+    outlook.settled &= jobs.is_empty();
+    outlook
+}
+
+/// Starts a purge of the catalog's log if it has grown. Returns whether none is needed.
+fn check_catalog(catalog: &CatalogGroup, purge: &mut JoinSet<()>) -> bool {
+    let _ = purge.try_join_next();
+    if purge.is_empty() && catalog.is_purge_due() {
+        let catalog = catalog.clone();
+        purge.spawn(async move {
+            if let Err(error) = catalog.purge().await {
+                tracing::warn!(%error, "cannot delete the old log of the catalog yet");
+            }
+        });
+    }
+    purge.is_empty()
+}
+
+/// One log after the other, since each may free enough memory for the rest. After a failure, the next check starts again.
+async fn forget_sessions(logs: Vec<Arc<Log>>) {
+    for log in logs {
+        if let Some(bytes_max) = log.raft_group.session_bytes_max()
+            && let Err(error) = log.forget_sessions(bytes_max).await
+        {
+            return tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
+        }
+    }
+}
+
+/// Adds a log to the candidates if it has records to delete.
+async fn check(
+    topic: &TopicHandle,
+    log: &Arc<Log>,
+    clock: &AgeClock,
+    candidates: &mut Vec<Candidate>,
+) -> Outlook {
+    let mut outlook = Outlook::NOTHING;
+    if topic.config.keep_until_settled {
+        candidates.extend(Candidate::settled(topic, log));
+        return outlook;
+    }
+    match first_kept(log, topic, clock).await {
+        Ok(kept) => {
+            outlook.expires_ms = kept.expires_ms;
+            candidates.extend(Candidate::expired(topic, log, kept.by_age, kept.by_size));
+        }
+        Err(error) => {
+            outlook.settled = false;
+            tracing::error!(topic = log.topic, partition = log.number.0, %error, "retention failed");
+        }
+    }
+    outlook
+}
+
+/// The offset of the first batch that each limit keeps: it deletes whole batches. Batches whose offset rows are lost go with
+/// the next batch that has one, or as the newest batch of the log.
+struct Kept {
+    by_age: Offset,
+    by_size: Offset,
+    /// When the first of them becomes too old.
+    expires_ms: i64,
+}
+
+async fn first_kept(
+    log: &Log,
+    topic: &TopicHandle,
+    clock: &AgeClock,
+) -> Result<Kept, storage::Error> {
+    let (view, config) = (log.raft_group.view(), &topic.config);
+    let mut kept = Kept {
+        by_age: view.log_start,
+        by_size: view.log_start,
+        expires_ms: i64::MAX,
+    };
+    if view.log_start == view.end {
+        return Ok(kept);
+    }
+    if let Some(retention_ms) = config.retention_ms {
+        let opened_with = log.raft_group.opened_with();
+        let now_ms = clock.now_since(opened_with.append_time_ms);
+        let oldest = now_ms.saturating_sub(retention_ms);
+        let raft_group = &log.raft_group;
+        let (mut young, row) =
+            first_match(log, &view, raft_group.appended_since(oldest, now_ms)).await?;
+        let appended_ms = match row {
+            Some(row) => raft_group.appended_at(&row, now_ms),
+            None => raft_group.last_appended_at(now_ms),
+        };
+        if row.is_none() && appended_ms < oldest {
+            young = view.end;
+        } else {
+            kept.expires_ms = appended_ms.saturating_add(retention_ms);
+        }
+        if let Some(age_max) = clock.age_max()
+            && young > opened_with.end
+        {
+            let age_max = i64::try_from(age_max.as_millis()).unwrap_or(i64::MAX);
+            let left_ms = retention_ms.saturating_sub(age_max);
+            let mut older = opened_with.end;
+            // Restored records are older than this start, too.
+            if let Some(restore) = topic.topic.restore {
+                let later = raft_group.appended_since(restore.start_time_ms, now_ms);
+                older = older.max(first_match(log, &view, later).await?.0);
+            }
+            if left_ms > 0 && young > older {
+                young = older;
+                kept.expires_ms = now_ms.saturating_add(left_ms);
+            }
+        }
+        kept.by_age = young;
+    }
+    if let Some(retention_bytes) = config.retention_bytes {
+        let deletable = view.end_bytes.saturating_sub(retention_bytes);
+        (kept.by_size, _) = first_match(log, &view, Search::EndBytesAbove(deletable)).await?;
+    }
+    Ok(kept)
+}
+
+/// The offset of the first batch that may match, and the first readable row that does.
+async fn first_match(
+    log: &Log,
+    view: &PartitionView,
+    search: Search,
+) -> Result<(Offset, Option<OffsetRow>), storage::Error> {
+    let store = log.raft_group.store();
+    let (offset, row) = match store.find(search).await {
+        Ok(Some(row)) => (row.base_offset, Some(row)),
+        Err(error) if !error.is_corrupt() => return Err(error),
+        // The last rows may be lost without a trace.
+        _ => {
+            let rows = store.bracket(search).await?;
+            (
+                rows.before.map_or(view.log_start, |row| row.end_offset()),
+                rows.after,
+            )
+        }
+    };
+    Ok((offset.min(view.end), row))
+}

@@ -1,0 +1,472 @@
+//! Produce: check, choose partitions, queue in front of the groups, wait for the commit.
+
+pub(super) mod accumulator;
+pub(super) mod backlog;
+pub(super) mod capacity;
+mod fields;
+mod fingerprint;
+pub(super) mod forward;
+mod idempotency;
+mod outcome;
+mod owner;
+pub(super) mod pending;
+mod repeat;
+pub(super) mod restore;
+mod streams;
+mod traced;
+mod typed;
+pub(super) mod validate;
+pub(super) mod wide;
+
+use std::{sync::Arc, time::Instant};
+
+use backlog::BacklogGate;
+use capacity::Capacity;
+use forward::Forwarder;
+use kelda_admission::Client;
+use kelda_consensus::Groups;
+use kelda_machine::protocol::SECOND;
+use kelda_proto::internal::v1::IdempotencyStamp;
+use kelda_telemetry::{Direction, Metrics, Span, Trace};
+use kelda_types::{Amount, PartitionNumber, TopicId};
+use outcome::{Conditions, PendingBatch};
+use pending::{Origin, Pending};
+use tokio::task::coop::consume_budget;
+use traced::Contexts;
+use typed::Judged;
+use validate::{PartitionBatch, Spread};
+use wide::Pacer;
+
+use crate::{
+    Acks, Content, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
+    blocking::Decompression,
+    directory::{
+        NotOpen, TopicHandle,
+        lookup::{TopicLookup, undemanded},
+        unkeyed::InFlight,
+    },
+    log::Log,
+    may,
+    readiness::Readiness,
+    route::not_led,
+    timing::ROUTE_TIMEOUT,
+};
+
+/// Bytes that a batch counts for at least, so that a flood of tiny ones is bounded too.
+const PERMIT_BYTES_MIN: usize = 512;
+
+/// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
+const TRACED_BATCHES_MAX: usize = 32;
+
+/// A produce whose place in its partitions is fixed, and which is not yet acknowledged.
+#[must_use]
+pub struct PendingProduce {
+    batches: Vec<PendingBatch>,
+    acks: Acks,
+    conditions: Conditions,
+    topic_id: TopicId,
+    demands_topic: bool,
+    started: Instant,
+    metrics: Arc<Metrics>,
+    origin: Origin,
+    span: Span,
+    _in_flight: Option<InFlight>,
+}
+
+/// Where a batch is queued.
+enum Target {
+    /// In front of the group of a partition that this node led in this term.
+    Here(Arc<Log>, u64),
+    /// Decided when it is queued: in front of the group of this partition if it is led here, otherwise it is forwarded.
+    Cluster(Option<Arc<Log>>),
+}
+
+/// Appends records to partitions, wherever they are led.
+pub struct Producer {
+    lookup: Arc<TopicLookup>,
+    forwarder: Arc<Forwarder>,
+    capacity: Capacity,
+    reader: Reader,
+    raft_groups: Groups,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
+    decompression: Decompression,
+    pacer: Pacer,
+    pub(super) backlog: Arc<BacklogGate>,
+}
+
+impl Producer {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
+    pub(crate) fn new(
+        lookup: Arc<TopicLookup>,
+        forwarder: Arc<Forwarder>,
+        capacity: Capacity,
+        reader: Reader,
+        raft_groups: Groups,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+        decompression: Decompression,
+    ) -> Self {
+        Self {
+            pacer: Pacer::default(),
+            backlog: Arc::default(),
+            lookup,
+            forwarder,
+            capacity,
+            reader,
+            raft_groups,
+            readiness,
+            metrics,
+            decompression,
+        }
+    }
+
+    /// Starts the waiting partitions of wide produces at once, because the node is stopping.
+    pub(super) fn stop_pacing(&self) {
+        self.pacer.end();
+    }
+
+    /// Checks and queues a produce. When this returns, its records are behind those of every earlier produce to the
+    /// same partition whose `begin_produce` had returned.
+    pub async fn begin_produce(
+        &self,
+        proof: &Proof<may::Produce>,
+        call: Produce,
+        client: &Client,
+    ) -> Result<PendingProduce, Error> {
+        proof.check_covers(&call.topic)?;
+        let owner = call
+            .session
+            .as_ref()
+            .map_or(0, |_| self.session_owner(proof));
+        self.begin(call, owner, None, None, client, Origin::Client)
+            .await
+    }
+
+    /// As [`Producer::begin_produce`], only if this node leads the partitions.
+    pub async fn begin_produce_here(
+        &self,
+        call: Produce,
+        session_owner: u64,
+        idempotency: Option<IdempotencyStamp>,
+        schema_revision: u64,
+        client: &Client,
+    ) -> Result<PendingProduce, Error> {
+        // The sender knows a newer catalog. The Raft group would refuse a whole entry, with the batches of other producers.
+        if schema_revision > 0 && self.lookup.catalog().protocol() < SECOND {
+            return Err(Error::NotReady);
+        }
+        let checked_by = Some(schema_revision);
+        self.begin(
+            call,
+            session_owner,
+            idempotency,
+            checked_by,
+            client,
+            Origin::Node,
+        )
+        .await
+    }
+
+    /// `checked_by` is the revision of the schema on the node that has forwarded it.
+    async fn begin(
+        &self,
+        mut call: Produce,
+        session_owner: u64,
+        idempotency: Option<IdempotencyStamp>,
+        checked_by: Option<u64>,
+        client: &Client,
+        origin: Origin,
+    ) -> Result<PendingProduce, Error> {
+        let started = Instant::now();
+        self.readiness.check()?;
+        check(call.violations())?;
+        let topic = match origin {
+            Origin::Client => self.lookup.find_topic(&call.topic, call.topic_id).await?,
+            Origin::Node => self.known_here(&call)?,
+        };
+        if let Some(number) = call.partition {
+            topic.slot(number)?;
+        }
+        let unplaced = call.partition.is_none();
+        let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
+        let revision = checked_by.unwrap_or_else(|| topic.topic.schema_revision());
+        let conditions = Conditions::take(&mut call, session_owner, idempotency, revision);
+        let mut contexts = Contexts::new(&self.metrics, origin);
+        let (batches, refusal) = self
+            .batches(
+                &topic,
+                &mut call,
+                idempotency,
+                origin,
+                client,
+                &mut contexts,
+            )
+            .await?;
+        // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
+        if origin == Origin::Client {
+            let now_ms = || self.raft_groups.peers().clocks().now_ms();
+            validate::check_queue_times(&batches, &topic.config, now_ms)?;
+        }
+        let counts = batches.iter().map(|it| it.batch.summary.record_count);
+        let mut span = contexts.send_span(&call.topic, counts);
+        let trace = span.trace();
+        let queued = match (refusal, idempotency) {
+            (Some(refusal), _) => {
+                self.refuse_unless_stored(&topic, batches, &conditions, *refusal)
+                    .await
+            }
+            (None, Some(stamp)) => {
+                self.queue_once(&topic, batches, (stamp, &conditions), origin, trace)
+                    .await
+            }
+            (None, None) => {
+                self.queue(&topic, batches, &conditions, origin, trace)
+                    .await
+            }
+        };
+        Ok(PendingProduce {
+            batches: queued.inspect_err(|error| traced::fail(std::mem::take(&mut span), error))?,
+            acks: call.acks,
+            conditions,
+            topic_id: topic.topic.id,
+            demands_topic: call.topic_id.is_some(),
+            started,
+            origin,
+            span,
+            _in_flight: in_flight,
+            metrics: Arc::clone(&self.metrics),
+        })
+    }
+
+    /// Takes the records out of a produce, and checks them. A refusal by the schema is not an error yet: it may be a repeat.
+    async fn batches(
+        &self,
+        topic: &Arc<TopicHandle>,
+        call: &mut Produce,
+        idempotency: Option<IdempotencyStamp>,
+        origin: Origin,
+        client: &Client,
+        contexts: &mut Contexts,
+    ) -> Result<Judged, Error> {
+        let content = std::mem::take(&mut call.content);
+        let is_empty = matches!(&content, Content::Batch(it) if it.record_count == 0);
+        let spread = Spread {
+            partition: call.partition,
+            stamp: idempotency,
+        };
+        Ok(match (origin, idempotency, call.partition) {
+            (Origin::Node, Some(_), Some(home)) if is_empty => {
+                (vec![PartitionBatch::claim(home)], None)
+            }
+            (Origin::Client, ..) if topic.topic.current_schema().is_some() => {
+                self.typed_batches(topic, spread, (content, call.json_values), client, contexts)
+                    .await?
+            }
+            _ => {
+                let (work, none) = (&self.decompression, &mut None);
+                let batches = validate::partition_batches(
+                    topic, spread, content, work, client, contexts, none,
+                );
+                (batches.await?, None)
+            }
+        })
+    }
+
+    /// The topic of what another node has forwarded. If this node has not heard of it yet, it does not lead it either.
+    fn known_here(&self, call: &Produce) -> Result<Arc<TopicHandle>, Error> {
+        let directory = self.lookup.directory();
+        match directory.topic_of(&call.topic, call.topic_id) {
+            Ok(topic) => Ok(Arc::clone(topic)),
+            Err(Error::NotReady | Error::UnknownTopic { .. }) => Err(Error::NotLeader {
+                leader: None,
+                address: None,
+            }),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn queue(
+        &self,
+        topic: &TopicHandle,
+        batches: Vec<PartitionBatch>,
+        conditions: &Conditions,
+        origin: Origin,
+        trace: Trace,
+    ) -> Result<Vec<PendingBatch>, Error> {
+        let session = conditions.session.as_ref();
+        let targets = batches
+            .into_iter()
+            .map(|batch| Ok((self.target(topic, batch.partition, origin)?, batch)))
+            .collect::<Result<Vec<_>, Error>>()?;
+        let bytes: usize = targets
+            .iter()
+            .map(|(_, it)| it.batch.records.len().max(PERMIT_BYTES_MIN))
+            .sum();
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let waiting = trace.span("wait for room");
+        if topic.config.keep_until_settled
+            && let Some(limit) = topic.config.retention_bytes
+        {
+            let filled = targets.iter().filter(|(_, batch)| !batch.is_claim());
+            let here = filled.filter_map(|(it, _)| it.here()).collect();
+            let is_held = topic.topic.is_held();
+            Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
+        }
+        let permit = self.capacity.acquire_permit(bytes, origin).await?;
+        drop(waiting);
+        // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
+        let here = targets.iter().filter_map(|(target, _)| target.here());
+        if let Err(error) = self.capacity.check_free_space(here, bytes.into()) {
+            return repeat::answer(topic, &targets, session).ok_or(error);
+        }
+        let permit = Arc::new(permit);
+        let pace = self.pacer.pace(targets.len());
+        let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
+            let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
+            let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);
+            let pending = Pending {
+                batch: batch.batch,
+                session: session.cloned(),
+                expected_offset: conditions.expected_offset,
+                idempotency: conditions.idempotency,
+                schema_revision: conditions.schema_revision,
+                response: sender,
+                trace,
+                permit: Arc::clone(&permit),
+                deadline: tokio::time::Instant::now() + ROUTE_TIMEOUT,
+                origin,
+            };
+            match target {
+                Target::Here(log, term) => log.accumulator.submit(pending, term, &self.forwarder),
+                Target::Cluster(here) => {
+                    self.forwarder
+                        .enqueue((&topic.topic, number), here.as_deref(), pending, pace);
+                }
+            }
+            pending_batch
+        };
+        let mut queued = Vec::with_capacity(targets.len());
+        let mut traces = std::iter::repeat_n(trace, TRACED_BATCHES_MAX);
+        for target in targets {
+            // There may be thousands.
+            consume_budget().await;
+            queued.push(queue_batch(target, traces.next().unwrap_or_default()));
+        }
+        Ok(queued)
+    }
+
+    fn target(
+        &self,
+        topic: &TopicHandle,
+        number: PartitionNumber,
+        origin: Origin,
+    ) -> Result<Target, Error> {
+        let here = match topic.slot(number)? {
+            Ok(partition) => Some(Arc::clone(partition.log()?)),
+            Err(NotOpen::Elsewhere | NotOpen::Fenced) => None,
+            // With other replicas the partition may be led by one of them.
+            Err(_) if topic.replica_count(number) > 1 => None,
+            Err(_) => Some(Arc::clone(topic.partition(number)?.log()?)),
+        };
+        if origin == Origin::Client {
+            return Ok(Target::Cluster(here));
+        }
+        let here = here.ok_or_else(|| not_led(&self.raft_groups, topic, number))?;
+        // The term first: if the lead is lost and won again in between, what came in the old one is refused.
+        let term = here.raft_group.group().term();
+        if !here.may_lead() {
+            return Err(not_led(&self.raft_groups, topic, number));
+        }
+        Ok(Target::Here(here, term))
+    }
+}
+
+fn check(violations: Vec<Violation>) -> Result<(), Error> {
+    if violations.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::InvalidFields(violations))
+    }
+}
+
+impl Target {
+    /// The partition if it is led here, as it seems.
+    fn here(&self) -> Option<&Log> {
+        match self {
+            Self::Here(log, _) => Some(log),
+            Self::Cluster(here) => here.as_deref().filter(|it| it.may_lead()),
+        }
+    }
+}
+
+impl PendingProduce {
+    /// Waits until the records are as safe as `acks` says.
+    ///
+    /// An error of one partition's batch does not undo the others: see [`Error::InPart`].
+    pub async fn wait(self) -> Result<Produced, Error> {
+        // With an idempotency key, a repeat of the whole request is harmless.
+        let has_others = self.batches.len() > 1 && self.conditions.idempotency.is_none();
+        let mut partitions = Vec::with_capacity(self.batches.len());
+        let mut failure = None;
+        let (mut records, mut bytes) = (0, 0);
+        for mut batch in self.batches {
+            let placed = match self.acks {
+                Acks::None => None,
+                Acks::Quorum => match batch.wait(&self.conditions).await {
+                    Ok(placed) => Some(placed),
+                    Err(error) => {
+                        failure.get_or_insert(error);
+                        continue;
+                    }
+                },
+            };
+            let amount = Amount {
+                records: batch.record_count.into(),
+                bytes: batch.bytes as u64,
+            };
+            (records, bytes) = (records + amount.records, bytes + amount.bytes);
+            if self.origin == Origin::Client {
+                let topics = self.metrics.topics();
+                topics.add(&batch.topic.name, Direction::In, amount);
+            }
+            partitions.push(PartitionProduced {
+                partition: batch.number,
+                base_offset: placed.map(|placed| placed.base_offset),
+                record_count: batch.record_count,
+                duplicate: placed.is_some_and(|placed| placed.duplicate),
+                append_time_ms: placed.map(|placed| placed.append_time_ms),
+                record_indexes: batch.record_indexes,
+            });
+        }
+        let elapsed = self.started.elapsed();
+        self.metrics.produced(records, bytes, elapsed);
+        if self.origin == Origin::Client {
+            self.metrics.produced_for_client(records, bytes, elapsed);
+        }
+        let Some(failure) = failure else {
+            return Ok(Produced {
+                partitions,
+                acks: self.acks,
+                topic_id: self.topic_id,
+            });
+        };
+        self.span.fail(&failure);
+        let failure = if self.demands_topic {
+            failure
+        } else {
+            undemanded(failure)
+        };
+        Err(if has_others {
+            Error::InPart(Box::new(failure))
+        } else {
+            failure
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+//! Waits for the outcome of a queued batch, and explains a refusal by the conditions of its produce.
+
+use std::sync::Arc;
+
+use kelda_machine::{catalog::Topic, partition::Rejection};
+use kelda_proto::internal::v1::{IdempotencyStamp, SessionStamp};
+use kelda_types::PartitionNumber;
+use tokio::sync::oneshot;
+
+use super::{
+    pending::{Failure, Placed, ResponseReceiver},
+    validate::PartitionBatch,
+};
+use crate::{Error, Produce, SchemaError, directory::TopicHandle, log::unavailable};
+
+/// What a partition checks before it appends a batch of a produce.
+#[derive(Default)]
+pub(super) struct Conditions {
+    pub(super) session: Option<SessionStamp>,
+    pub(super) expected_offset: Option<i64>,
+    pub(super) idempotency: Option<IdempotencyStamp>,
+    /// Revision of the schema that has checked the batch. 0 without a session or a key.
+    pub(super) schema_revision: u64,
+}
+
+/// The producer's end of a queued batch.
+pub(super) struct PendingBatch {
+    pub(super) topic: Arc<Topic>,
+    pub(super) number: PartitionNumber,
+    pub(super) record_count: u32,
+    pub(super) bytes: usize,
+    pub(super) record_indexes: Vec<u32>,
+    pub(super) response: ResponseReceiver,
+}
+
+impl Conditions {
+    /// Takes them out of a produce. `owner` is that of its session.
+    pub(super) fn take(
+        call: &mut Produce,
+        owner: u64,
+        idempotency: Option<IdempotencyStamp>,
+        schema_revision: u64,
+    ) -> Self {
+        let may_repeat = call.session.is_some() || idempotency.is_some();
+        Self {
+            session: call.session.take().map(|session| SessionStamp {
+                id: session.id,
+                epoch: session.epoch,
+                sequence: session.sequence,
+                owner,
+            }),
+            expected_offset: call.expected_offset,
+            idempotency,
+            schema_revision: if may_repeat { schema_revision } else { 0 },
+        }
+    }
+}
+
+impl PendingBatch {
+    pub(super) fn new(
+        topic: &TopicHandle,
+        batch: &PartitionBatch,
+        record_indexes: Vec<u32>,
+    ) -> (oneshot::Sender<Result<Placed, Failure>>, Self) {
+        let (sender, response) = oneshot::channel();
+        let pending = Self {
+            topic: Arc::clone(&topic.topic),
+            number: batch.partition,
+            record_count: batch.batch.summary.record_count,
+            bytes: batch.batch.records.len(),
+            record_indexes,
+            response,
+        };
+        (sender, pending)
+    }
+
+    /// A batch whose outcome is known without the log.
+    pub(super) fn answered(
+        topic: &TopicHandle,
+        batch: &PartitionBatch,
+        outcome: Result<Placed, Failure>,
+    ) -> Self {
+        let (sender, pending) = Self::new(topic, batch, batch.record_indexes.clone());
+        sender.send(outcome).expect("the receiver is still here");
+        pending
+    }
+
+    /// Waits until the batch is committed. To be called once.
+    pub(super) async fn wait(&mut self, conditions: &Conditions) -> Result<Placed, Error> {
+        let outcome = (&mut self.response).await.map_err(|_| Error::NotReady)?;
+        outcome.map_err(|failure| {
+            explain(
+                (&self.topic.name, self.number),
+                failure,
+                conditions.session.as_ref(),
+                conditions.expected_offset,
+            )
+        })
+    }
+}
+
+fn explain(
+    place: (&str, PartitionNumber),
+    failure: Failure,
+    session: Option<&SessionStamp>,
+    expected_offset: Option<i64>,
+) -> Error {
+    let rejection = match failure {
+        Failure::Propose(error) => return unavailable(place, &error),
+        Failure::Broker(error) => return *error,
+        Failure::Rejected(rejection) => rejection,
+    };
+    let stamp = || session.cloned().unwrap_or_default();
+    match rejection {
+        Rejection::UnexpectedOffset { next_offset } => Error::ExpectedOffsetMismatch {
+            expected: expected_offset.unwrap_or_default(),
+            next: next_offset,
+        },
+        Rejection::Fenced { current_epoch } => {
+            let SessionStamp { id, epoch, .. } = stamp();
+            Error::ProducerFenced {
+                session: id,
+                epoch,
+                current_epoch,
+            }
+        }
+        Rejection::SequenceOutOfOrder { expected_sequence } => {
+            let SessionStamp { id, sequence, .. } = stamp();
+            Error::SequenceOutOfOrder {
+                session: id,
+                sequence,
+                expected_sequence,
+            }
+        }
+        Rejection::DuplicateForgotten { last_sequence } => {
+            let SessionStamp { id, sequence, .. } = stamp();
+            Error::SequenceOutOfOrder {
+                session: id,
+                sequence,
+                expected_sequence: last_sequence.saturating_add(1),
+            }
+        }
+        Rejection::StaleSchema => SchemaError::Changed.into(),
+        Rejection::NotOwned => Error::SessionNotOwned,
+        Rejection::KeyReused => Error::IdempotencyKeyReused,
+        Rejection::OtherPartitionCount { partition_count } => {
+            Error::OtherPartitionCount { partition_count }
+        }
+        Rejection::TooManyKeys { limit } => Error::TooManyIdempotencyKeys {
+            topic: place.0.to_owned(),
+            partition: place.1,
+            limit,
+        },
+        Rejection::Malformed => Error::Internal {
+            detail: "a proposed batch was malformed".to_owned(),
+        },
+    }
+}

@@ -1,0 +1,248 @@
+//! Appends the records of a backup at their old offsets. Each batch names its offset, so no repeat or race can misplace it.
+
+mod entries;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::FutureExt as _;
+use kelda_admission::Client;
+use kelda_consensus::{
+    ProposeError,
+    peers::{CallError, PeerClient},
+};
+use kelda_proto::{
+    internal::v1::{
+        PartitionCommand, RestoreRequest,
+        partition_command::{Append, Command},
+    },
+    v1::RestoreRecordsRequest,
+};
+use kelda_storage::Part;
+use kelda_types::{Amount, PartitionNumber, TopicId};
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+
+use super::{PERMIT_BYTES_MIN, Producer, pending::Origin};
+use crate::{
+    Cost, Error, Proof, Throttle,
+    log::{Log, unavailable},
+    may,
+    partition::Partition,
+    read::remote::offset,
+    route::{LeaderCall, Router},
+    timing::ROUTE_TIMEOUT,
+};
+
+/// How long a request waits for those before it.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Batches that are decompressed in one turn, which cannot be cancelled.
+const BATCHES_PER_TURN: usize = 32;
+
+/// Restores the records of partitions, wherever they are led.
+pub struct Restorer {
+    producer: Arc<Producer>,
+    router: Arc<Router>,
+}
+
+/// A request that has its part of the in-flight budget.
+struct Admitted<'a> {
+    request: &'a RestoreRecordsRequest,
+    client: &'a Client,
+    bytes: u64,
+    permit: Arc<OwnedSemaphorePermit>,
+}
+
+impl Restorer {
+    pub(crate) fn new(producer: Arc<Producer>, router: Arc<Router>) -> Self {
+        Self { producer, router }
+    }
+
+    /// Returns the end of the log, once the batches are committed.
+    pub async fn restore(
+        &self,
+        proof: &Proof<may::Manage>,
+        request: &RestoreRecordsRequest,
+        client: &Client,
+        throttle: &Throttle,
+    ) -> Result<i64, Error> {
+        proof.check_covers(&request.topic)?;
+        proof.and::<may::Produce>(&request.topic).await?;
+        let amount = entries::check_request(request)?;
+        throttle.admit(&request.topic, Cost::Restore(amount))?;
+        let admitted = self.admit(request, client, amount, Origin::Client).await?;
+        self.router.call_leader(&*self.producer, &admitted).await
+    }
+
+    /// As [`Restorer::restore`] for another node, if this one leads the partition.
+    pub async fn restore_here(
+        &self,
+        request: &RestoreRecordsRequest,
+        client: &Client,
+    ) -> Result<i64, Error> {
+        let amount = entries::check_request(request)?;
+        let admitted = self.admit(request, client, amount, Origin::Node).await?;
+        let partition = self
+            .router
+            .led_here(admitted.partition(), admitted.topic_id())
+            .await?;
+        admitted.local(&self.producer, &partition).boxed().await
+    }
+
+    async fn admit<'a>(
+        &self,
+        request: &'a RestoreRecordsRequest,
+        client: &'a Client,
+        Amount { bytes, .. }: Amount,
+        origin: Origin,
+    ) -> Result<Admitted<'a>, Error> {
+        let producer = &self.producer;
+        producer.readiness.check()?;
+        let handle = producer
+            .lookup
+            .find(&request.topic, Some(TopicId(request.topic_id)))
+            .await?;
+        if !handle.topic.is_restoring() {
+            return Err(Error::invalid(
+                "topic",
+                "must be one whose restore is begun and not finished",
+            ));
+        }
+        let memory = bytes + (request.batches.len() * PERMIT_BYTES_MIN) as u64;
+        let permit = Arc::new(
+            producer
+                .capacity
+                .acquire_permit(memory as u32, origin)
+                .await?,
+        );
+        Ok(Admitted {
+            request,
+            client,
+            bytes,
+            permit,
+        })
+    }
+}
+
+impl Admitted<'_> {
+    async fn append(&self, producer: &Producer, log: &Arc<Log>) -> Result<(), Error> {
+        let request = self.request;
+        let Some(first) = request
+            .batches
+            .first()
+            .and_then(entries::offsets)
+            .map(|it| it.start)
+            .or(request.no_records.then_some(request.log_start_offset))
+        else {
+            return Ok(());
+        };
+        let mut batches = Vec::with_capacity(request.batches.len());
+        for some in request.batches.chunks(BATCHES_PER_TURN) {
+            let some = some.to_vec();
+            batches.extend(
+                producer
+                    .decompression
+                    .run(self.client, move || entries::check_records(some))
+                    .await??,
+            );
+        }
+        if end(log) == 0 && (1..=request.log_start_offset).contains(&first) {
+            log.carry_out(Command::StartAt(first)).await?;
+        }
+        let mut view = log.raft_group.watch();
+        let is_next = timeout(ORDER_TIMEOUT, view.wait_for(|it| it.end >= offset(first)))
+            .await
+            .is_ok_and(|it| it.is_ok());
+        if is_next {
+            producer
+                .capacity
+                .check_free_space([&**log].into_iter(), self.bytes)?;
+            // A task, so that the permit lasts as long as the entries, also if the caller gives up.
+            let committing = commit(
+                Arc::clone(log),
+                entries::entries(batches, end(log)),
+                Arc::clone(&self.permit),
+            );
+            tokio::spawn(committing)
+                .await
+                .map_err(|_| Error::NotReady)??;
+        }
+        let last = request.batches.last().and_then(entries::offsets);
+        if end(log) < last.map_or(first, |it| it.end) {
+            let mismatch = Error::ExpectedOffsetMismatch {
+                expected: first,
+                next: log.bounds().end,
+            };
+            return Err(log.gone().unwrap_or(mismatch));
+        }
+        Ok(())
+    }
+}
+
+impl LeaderCall for Admitted<'_> {
+    type Response = i64;
+    type Handler = Producer;
+
+    fn partition(&self) -> (&str, PartitionNumber) {
+        (&self.request.topic, PartitionNumber(self.request.partition))
+    }
+
+    fn topic_id(&self) -> Option<TopicId> {
+        Some(TopicId(self.request.topic_id))
+    }
+
+    fn wait_max(&self) -> Duration {
+        ORDER_TIMEOUT
+    }
+
+    async fn local(&self, producer: &Producer, partition: &Arc<Partition>) -> Result<i64, Error> {
+        let log = partition.log()?;
+        self.append(producer, log).await?;
+        // Also without batches: the call that appended the first may have ended before its trim.
+        let (bounds, start) = (log.bounds(), offset(self.request.log_start_offset));
+        if bounds.log_start < start.min(bounds.end) {
+            log.trim(start).await?;
+        }
+        Ok(end(log))
+    }
+
+    async fn remote(&self, mut client: PeerClient) -> Result<Result<i64, Error>, CallError> {
+        let records = Some(self.request.clone());
+        let response = client.restore(RestoreRequest { records }).await;
+        let response = response
+            .map_err(|status| CallError::from(&status))?
+            .into_inner();
+        Ok(match response.error {
+            Some(error) => Err(Error::Remote(Box::new(error))),
+            None => Ok(response.end_offset),
+        })
+    }
+}
+
+fn end(log: &Log) -> i64 {
+    log.bounds().end.into()
+}
+
+async fn commit(
+    log: Arc<Log>,
+    entries: Vec<(Append, Vec<Part>)>,
+    _permit: Arc<OwnedSemaphorePermit>,
+) -> Result<(), Error> {
+    let committing = async {
+        let mut proposals = Vec::with_capacity(entries.len());
+        for (append, parts) in entries {
+            let command = Some(Command::Append(append));
+            proposals.push(
+                log.raft_group
+                    .propose(&PartitionCommand { command }, parts)
+                    .await?,
+            );
+        }
+        for proposal in proposals {
+            proposal.wait().await?;
+        }
+        Ok(())
+    };
+    let committed = timeout(ROUTE_TIMEOUT, committing)
+        .await
+        .unwrap_or(Err(ProposeError::Indefinite));
+    committed.map_err(|error| unavailable((&log.topic, log.number), &error))
+}

@@ -1,0 +1,441 @@
+//! Pages: consecutive records, decompressed and indexed. Members of consumer groups take a few records of a batch at a time;
+//! without the node's cache of pages, each would read and decompress the whole batch again.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use futures::FutureExt as _;
+use kelda_machine::consumer_group::PartitionId;
+use kelda_proto::{
+    batch::{Records, Rules, framed_len},
+    internal::v1::ReadResponse,
+    v1::{Compression, LogRecord, RecordBatch, StoredBatch},
+};
+use kelda_storage::Damage;
+use kelda_types::lock::Locked as _;
+use prost::encoding::{
+    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
+};
+
+use super::{Reader, remote::offset};
+use crate::Error;
+
+/// Memory of the cache: two of the largest batches.
+const CACHE_BYTES: usize = 36 << 20;
+/// A page ends with the batch that takes it beyond this.
+pub(super) const PAGE_BYTES: usize = 256 << 10;
+/// Memory of a page beside its records, about.
+const PAGE_EXTRA_BYTES: usize = 256;
+/// How long a page is used on a node that has no replica, and so does not hear when records are deleted.
+const UNCHECKED: Duration = Duration::from_secs(1);
+
+/// See the module. Do not keep one while waiting: only the cache is bounded.
+pub struct Page {
+    base_offset: i64,
+    /// Encoded records, one after the other.
+    bytes: Vec<u8>,
+    rows: Vec<Row>,
+    /// The log start when it was read, and that time.
+    log_start: (i64, Instant),
+}
+
+/// A record of a page, or of a batch that is being unpacked.
+#[derive(Clone, Copy, Debug)]
+pub struct PageRecord<'a> {
+    /// Offset.
+    pub offset: i64,
+    /// An encoded `LogRecord`, whose structure is checked.
+    pub encoded: &'a [u8],
+    /// When it was appended.
+    pub append_time_ms: i64,
+    /// Whether the producer gave it a timestamp.
+    pub has_timestamp: bool,
+}
+
+struct Row {
+    bytes: Range<u32>,
+    append_time_ms: i64,
+    has_timestamp: bool,
+}
+
+/// The newest pages of a node.
+#[derive(Default)]
+pub(crate) struct Pages(Mutex<Cache>);
+
+#[derive(Default)]
+struct Cache {
+    pages: BTreeMap<(PartitionId, i64), Arc<Page>>,
+    /// Oldest first, with those that a newer read has replaced.
+    order: VecDeque<(PartitionId, Arc<Page>)>,
+    bytes: usize,
+}
+
+impl Page {
+    /// Its records from an offset on; none if it lacks that one.
+    pub fn records_from(&self, offset: i64) -> impl Iterator<Item = PageRecord<'_>> {
+        let first = usize::try_from(offset.saturating_sub(self.base_offset)).ok();
+        let rows = first
+            .and_then(|first| self.rows.get(first..))
+            .unwrap_or_default();
+        rows.iter().zip(offset..).map(|(row, offset)| PageRecord {
+            offset,
+            encoded: &self.bytes[row.bytes.start as usize..row.bytes.end as usize],
+            append_time_ms: row.append_time_ms,
+            has_timestamp: row.has_timestamp,
+        })
+    }
+
+    pub(super) fn has(&self, offset: i64) -> bool {
+        self.records_from(offset).next().is_some()
+    }
+
+    fn memory(&self) -> usize {
+        self.bytes.len() + self.rows.len() * size_of::<Row>() + PAGE_EXTRA_BYTES
+    }
+
+    /// `None` if the batches cannot be decoded.
+    pub(super) fn unpack(read: &ReadResponse) -> Option<Self> {
+        let mut page = Self {
+            base_offset: read.batches.first()?.base_offset,
+            bytes: Vec::with_capacity(packed(read).map(|it| it.records.len()).sum()),
+            rows: Vec::new(),
+            log_start: (read.log_start_offset, Instant::now()),
+        };
+        for batch in &read.batches {
+            if page.memory() < PAGE_BYTES {
+                page.add(batch)?;
+            }
+        }
+        page.bytes.shrink_to_fit();
+        page.rows.shrink_to_fit();
+        Some(page)
+    }
+
+    fn add(&mut self, stored: &StoredBatch) -> Option<()> {
+        let batch = stored.batch.as_ref()?;
+        let compression = Compression::try_from(batch.compression).ok()?;
+        let mut records = Records::new(compression, &batch.records, &Rules::default()).ok()?;
+        while let Some((record, timestamp_ms)) = records.next_record().ok()? {
+            let start = self.bytes.len() as u32;
+            self.bytes.extend_from_slice(record);
+            self.rows.push(Row {
+                bytes: start..self.bytes.len() as u32,
+                append_time_ms: stored.append_time_ms,
+                has_timestamp: timestamp_ms.is_some(),
+            });
+        }
+        Some(())
+    }
+}
+
+fn packed(read: &ReadResponse) -> impl Iterator<Item = &RecordBatch> {
+    read.batches
+        .iter()
+        .filter_map(|stored| stored.batch.as_ref())
+}
+
+impl Pages {
+    pub(super) fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
+        let cache = self.0.locked();
+        let (_, page) = cache
+            .pages
+            .range((id, i64::MIN)..=(id, offset))
+            .next_back()?;
+        page.has(offset).then(|| Arc::clone(page))
+    }
+
+    pub(super) fn add(&self, id: PartitionId, page: &Arc<Page>) {
+        let mut cache = self.0.locked();
+        cache.bytes += page.memory();
+        cache.pages.insert((id, page.base_offset), Arc::clone(page));
+        cache.order.push_back((id, Arc::clone(page)));
+        while cache.bytes > CACHE_BYTES
+            && let Some((id, old)) = cache.order.pop_front()
+        {
+            cache.bytes -= old.memory();
+            let key = (id, old.base_offset);
+            if cache
+                .pages
+                .get(&key)
+                .is_some_and(|it| Arc::ptr_eq(it, &old))
+            {
+                cache.pages.remove(&key);
+            }
+        }
+    }
+}
+
+impl Reader {
+    /// A page that has the record at an offset, wherever the partition is led.
+    ///
+    /// # Errors
+    /// [`Error::OffsetOutOfRange`] if the log has no such record, and those of any read.
+    pub(crate) async fn page(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        at: i64,
+    ) -> Result<Arc<Page>, Error> {
+        let cached = self.path.pages.get(id, at);
+        if let Some(page) = cached.filter(|page| self.is_still_there(topic, id, page, at)) {
+            return Ok(page);
+        }
+        let read = self.fetch_nearby(topic, id, at, PAGE_BYTES).boxed().await?;
+        if read.batches.is_empty() {
+            return Err(out_of_range(at, &read));
+        }
+        let is_plain = packed(&read)
+            .all(|it| it.compression() == Compression::None && it.records.len() <= PAGE_BYTES);
+        let path = Arc::clone(&self.path);
+        // It is kept also if the caller gives up meanwhile, or one with little time would never get it.
+        let unpack = move || {
+            let page = Arc::new(Page::unpack(&read).filter(|page| page.has(at))?);
+            path.pages.add(id, &page);
+            Some(page)
+        };
+        let page = if is_plain {
+            unpack()
+        } else {
+            self.decompress(unpack).await?
+        };
+        page.ok_or_else(|| Error::CorruptData {
+            topic: topic.to_owned(),
+            partition: id.number,
+            damage: Damage::Changed,
+        })
+    }
+
+    /// What `take` makes of the records at these ascending offsets. Fails as [`Reader::page`].
+    pub(crate) async fn pick<T>(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        offsets: &[i64],
+        take: fn(PageRecord<'_>) -> T,
+    ) -> Result<Vec<T>, Error> {
+        let mut picked = Vec::with_capacity(offsets.len());
+        self.pick_each(topic, id, offsets, |record| picked.push(take(record)))
+            .await?;
+        Ok(picked)
+    }
+
+    /// As [`Reader::pick`], for a caller that keeps the first records if the others fail or take too long.
+    pub(crate) async fn pick_each(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        mut offsets: &[i64],
+        mut take: impl FnMut(PageRecord<'_>),
+    ) -> Result<(), Error> {
+        while let [first, ..] = offsets {
+            let page = self.page(topic, id, *first).await?;
+            while let [next, rest @ ..] = offsets
+                && let Some(record) = page.records_from(*next).next()
+            {
+                take(record);
+                offsets = rest;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_still_there(&self, topic: &str, id: PartitionId, page: &Page, at: i64) -> bool {
+        let directory = self.path.lookup.directory();
+        let Ok(handle) = directory.topic_of(topic, Some(id.topic)) else {
+            return false;
+        };
+        let (log_start, read) = page.log_start;
+        at >= log_start
+            && match handle.partition(id.number).and_then(|it| it.log()) {
+                Ok(log) => at >= log.bounds().log_start.into(),
+                Err(_) => read.elapsed() < UNCHECKED,
+            }
+    }
+}
+
+fn out_of_range(at: i64, read: &ReadResponse) -> Error {
+    Error::OffsetOutOfRange {
+        offset: at,
+        log_start: offset(read.log_start_offset),
+        end: offset(read.end_offset),
+    }
+}
+
+impl PageRecord<'_> {
+    /// Its size as a `ConsumedRecord`.
+    pub fn consumed_len(&self) -> usize {
+        1 + encoded_len_varint(self.offset.cast_unsigned()) + framed_len(self.record_len())
+    }
+
+    /// Adds it to a field of a message as a `ConsumedRecord`, without decoding it. `more` has further encoded fields of that.
+    pub fn append_consumed(&self, field: u32, more: &[u8], message: &mut Vec<u8>) {
+        const OFFSET: u32 = 1;
+        const RECORD: u32 = 2;
+        const RECORD_TIMESTAMP: u32 = 4;
+
+        encode_key(field, WireType::LengthDelimited, message);
+        encode_varint((self.consumed_len() + more.len()) as u64, message);
+        encode_key(OFFSET, WireType::Varint, message);
+        encode_varint(self.offset.cast_unsigned(), message);
+        encode_key(RECORD, WireType::LengthDelimited, message);
+        encode_varint(self.record_len() as u64, message);
+        message.extend_from_slice(self.encoded);
+        if !self.has_timestamp {
+            encode_key(RECORD_TIMESTAMP, WireType::Varint, message);
+            encode_varint(self.append_time_ms.cast_unsigned(), message);
+        }
+        message.extend_from_slice(more);
+    }
+
+    /// Shows it to `take`, without unknown groups. These may be nested too deeply for the decoder of a larger message, and
+    /// one such record would fail its whole lease.
+    pub(crate) fn flattened(self, take: impl FnOnce(PageRecord<'_>)) {
+        const HEADERS: u32 = 3;
+
+        if check_flat(self.encoded, Some(HEADERS)).is_some() {
+            return take(self);
+        }
+        take(PageRecord {
+            offset: self.offset,
+            encoded: &prost::Message::encode_to_vec(&self.decode()),
+            append_time_ms: self.append_time_ms,
+            has_timestamp: true,
+        });
+    }
+
+    /// The append time stands in for a missing timestamp.
+    fn record_len(&self) -> usize {
+        let timestamp = 1 + encoded_len_varint(self.append_time_ms.cast_unsigned());
+        self.encoded.len() + if self.has_timestamp { 0 } else { timestamp }
+    }
+
+    /// A copy, with the append time if it has no timestamp.
+    pub(crate) fn decode(self) -> LogRecord {
+        let decoded: Result<LogRecord, _> = prost::Message::decode(self.encoded);
+        // It passed `Records`, which lets through only what can be decoded.
+        let mut record = decoded.unwrap_or_default();
+        record.timestamp_ms.get_or_insert(self.append_time_ms);
+        record
+    }
+}
+
+/// `Some` if a message, and those in its field `nested`, have only varints and bytes.
+fn check_flat(mut message: &[u8], nested: Option<u32>) -> Option<()> {
+    while !message.is_empty() {
+        let (field, wire_type) = decode_key(&mut message).ok()?;
+        let number = decode_varint(&mut message).ok()?;
+        let content = match wire_type {
+            WireType::Varint => continue,
+            WireType::LengthDelimited => message.split_off(..usize::try_from(number).ok()?)?,
+            _ => return None,
+        };
+        if nested == Some(field) {
+            check_flat(content, None)?;
+        }
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::batch::pack;
+
+    use super::*;
+
+    fn page(offsets: Range<i64>, bytes: usize) -> Arc<Page> {
+        let row = |_| Row {
+            bytes: 0..0,
+            append_time_ms: 0,
+            has_timestamp: false,
+        };
+        Arc::new(Page {
+            base_offset: offsets.start,
+            bytes: vec![0; bytes],
+            rows: offsets.map(row).collect(),
+            log_start: (0, Instant::now()),
+        })
+    }
+
+    #[test]
+    fn a_page_is_found_only_by_its_partition_and_its_offsets() {
+        let (pages, id) = (Pages::default(), PartitionId::new(1, 1));
+        pages.add(id, &page(1..3, 0));
+        pages.add(id, &page(4..5, 0));
+        let found = [i64::MIN, 0, 1, 2, 3, 4, 5, i64::MAX]
+            .map(|at| pages.get(id, at).map(|it| it.base_offset));
+        assert_eq!(
+            found,
+            [None, None, Some(1), Some(1), None, Some(4), None, None]
+        );
+        for other in [PartitionId::new(1, 2), PartitionId::new(2, 1)] {
+            assert!(pages.get(other, 4).is_none());
+        }
+    }
+
+    #[test]
+    fn a_full_cache_frees_its_oldest_page_but_not_the_one_that_replaced_it() {
+        let (pages, id) = (Pages::default(), PartitionId::new(1, 0));
+        // Three fit.
+        let added = [0, 1, 0, 2, 3].map(|at| page(at..at + 1, CACHE_BYTES / 4));
+        added.iter().for_each(|page| pages.add(id, page));
+        assert_eq!(
+            [0, 1, 2, 3].map(|at| pages.get(id, at).is_some()),
+            [true, false, true, true]
+        );
+        assert_eq!(
+            added.map(|page| Arc::strong_count(&page) > 1),
+            [false, false, true, true, true]
+        );
+    }
+
+    #[test]
+    fn only_a_record_with_unknown_groups_is_encoded_anew() {
+        // A value or a header, then the timestamp. 0x4b and 0x4c are the ends of a group.
+        let cases: [(&[u8], &[u8]); 3] = [
+            (
+                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
+                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
+            ),
+            (b"\x12\x01v\x4b\x4c", b"\x12\x01v\x20\x07"),
+            (b"\x1a\x02\x4b\x4c", b"\x1a\x00\x20\x07"),
+        ];
+        for (encoded, expected) in cases {
+            let record = PageRecord {
+                offset: 0,
+                encoded,
+                append_time_ms: 7,
+                has_timestamp: false,
+            };
+            let mut seen = Vec::new();
+            record.flattened(|it| seen.extend_from_slice(it.encoded));
+            assert_eq!(seen, expected);
+        }
+    }
+
+    #[test]
+    fn a_page_ends_with_the_batch_that_fills_it() {
+        let record = LogRecord {
+            value: Some(vec![7; PAGE_BYTES / 3].into()),
+            ..Default::default()
+        };
+        let batch = pack(&[record.clone(), record], Compression::Lz4).unwrap();
+        let stored = |base_offset| StoredBatch {
+            base_offset,
+            append_time_ms: 100 * base_offset,
+            batch: Some(batch.clone()),
+        };
+        let read = ReadResponse {
+            batches: [4, 6, 8].map(stored).into(),
+            ..Default::default()
+        };
+        let page = Page::unpack(&read).unwrap();
+        let times = page
+            .records_from(5)
+            .map(|it| (it.offset, it.decode().timestamp_ms()));
+        assert_eq!(Vec::from_iter(times), [(5, 400), (6, 600), (7, 600)]);
+    }
+}

@@ -1,0 +1,168 @@
+//! Compiles the newest schema of a topic at its first use, and keeps those that were used last.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+
+use bytes::Bytes;
+use kelda_machine::catalog::Topic;
+use kelda_schema::Schema;
+use kelda_types::lock::Locked as _;
+use kelda_validate::Validator;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::SchemaError;
+use crate::{Error, blocking::run_blocking};
+
+/// Memory of all compiled schemas, about.
+const CACHE_BYTES_MAX: usize = 128 << 20;
+/// Memory that a byte of a descriptor set takes when it is loaded, about.
+const LOADED_BYTES_PER_BYTE: usize = 24;
+const COMPILED_AT_ONCE: usize = 2;
+
+/// See the module. Clones share the schemas, and so do topics.
+#[derive(Clone)]
+pub(crate) struct SchemaCache {
+    entries: Arc<Mutex<Entries<Arc<Compiled>>>>,
+    compilers: Arc<Semaphore>,
+}
+
+/// A schema with its rules.
+pub(super) struct Compiled {
+    pub(super) schema: Schema,
+    pub(super) validator: Validator,
+}
+
+/// Hash of the descriptor set, and name of the message.
+type Key = (Bytes, String);
+
+struct Entries<T> {
+    by_key: HashMap<Key, Entry<T>>,
+    uses: u64,
+}
+
+struct Entry<T> {
+    value: T,
+    bytes: usize,
+    last_use: u64,
+}
+
+impl Default for SchemaCache {
+    fn default() -> Self {
+        Self {
+            entries: Arc::new(Mutex::new(Entries::new())),
+            compilers: Arc::new(Semaphore::new(COMPILED_AT_ONCE)),
+        }
+    }
+}
+
+impl SchemaCache {
+    /// The newest schema of a topic, if it has one.
+    pub(crate) async fn schema(&self, topic: &Topic) -> Result<Option<Schema>, Error> {
+        Ok(self.compiled(topic).await?.map(|it| it.schema.clone()))
+    }
+
+    pub(super) async fn compiled(&self, topic: &Topic) -> Result<Option<Arc<Compiled>>, Error> {
+        let Some((current, newest)) = topic.current_schema().zip(topic.schema_versions().last())
+        else {
+            return Ok(None);
+        };
+        let key = (newest.sha256.clone(), current.message_name.clone());
+        if let Some(compiled) = self.entries.locked().get(&key) {
+            return Ok(Some(compiled));
+        }
+        let (cache, set) = (self.clone(), newest.descriptor_set.clone());
+        // A stream that nobody polls would keep a permit that it is handed, so a task waits for it.
+        let compiling = AbortOnDropHandle::new(tokio::spawn(cache.compile(key, set)));
+        compiling.await.unwrap_or(Err(Error::NotReady)).map(Some)
+    }
+
+    async fn compile(self, key: Key, set: Bytes) -> Result<Arc<Compiled>, Error> {
+        let Self { entries, compilers } = self;
+        let permit = compilers.acquire_owned().await;
+        let compiled = run_blocking(move || {
+            let _permit = permit;
+            // Another caller may have compiled it meanwhile.
+            if let Some(compiled) = entries.locked().get(&key) {
+                return Ok(compiled);
+            }
+            let compiled = Arc::new(Compiled::new(&set, &key.1)?);
+            let bytes = set.len() * LOADED_BYTES_PER_BYTE + compiled.validator.memory_bytes();
+            entries.locked().insert(key, Arc::clone(&compiled), bytes);
+            Ok(compiled)
+        });
+        compiled
+            .await?
+            .map_err(|error: SchemaError| Error::Internal {
+                detail: format!("the stored schema does not compile: {error}"),
+            })
+    }
+}
+
+impl Compiled {
+    pub(super) fn new(descriptor_set: &[u8], message_name: &str) -> Result<Self, SchemaError> {
+        let schema = Schema::load(descriptor_set, message_name).map_err(SchemaError::invalid)?;
+        let validator = Validator::new(&schema).map_err(SchemaError::invalid)?;
+        Ok(Self { schema, validator })
+    }
+}
+
+impl<T: Clone> Entries<T> {
+    fn new() -> Self {
+        Self {
+            by_key: HashMap::new(),
+            uses: 0,
+        }
+    }
+
+    fn get(&mut self, key: &Key) -> Option<T> {
+        let entry = self.by_key.get_mut(key)?;
+        self.uses += 1;
+        entry.last_use = self.uses;
+        Some(entry.value.clone())
+    }
+
+    /// It goes through all entries, which costs less than the compilation before it.
+    fn insert(&mut self, key: Key, value: T, bytes: usize) {
+        let mut total = bytes + self.by_key.values().map(|it| it.bytes).sum::<usize>();
+        if total > CACHE_BYTES_MAX {
+            let mut entries: Vec<_> = self.by_key.drain().collect();
+            entries.sort_unstable_by_key(|(_, it)| Reverse(it.last_use));
+            while let Some((_, oldest)) = entries.pop_if(|_| total > CACHE_BYTES_MAX) {
+                total -= oldest.bytes;
+            }
+            self.by_key.extend(entries);
+        }
+        self.uses += 1;
+        let last_use = self.uses;
+        self.by_key.insert(
+            key,
+            Entry {
+                value,
+                bytes,
+                last_use,
+            },
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schemas_that_were_used_longest_ago_make_room() {
+        let key = |number: usize| (Bytes::new(), number.to_string());
+        let mut entries = Entries::new();
+        for number in 0..4 {
+            entries.insert(key(number), number, CACHE_BYTES_MAX / 4);
+        }
+        assert_eq!(entries.get(&key(0)), Some(0));
+        entries.insert(key(4), 4, CACHE_BYTES_MAX / 2);
+        let kept: Vec<_> = (0..5).filter_map(|it| entries.get(&key(it))).collect();
+        assert_eq!(kept, [0, 3, 4]);
+    }
+}

@@ -1,0 +1,148 @@
+//! Checks the values of one produce against a schema, and collects the invalid ones.
+
+use std::sync::Arc;
+
+use kelda_machine::catalog::Topic;
+use kelda_proto::{
+    limits::{INVALID_RECORDS_MAX, REQUEST_BYTES_MAX},
+    v1::{LogRecord, RecordViolation},
+};
+use kelda_schema::{Schema, json};
+use kelda_validate::{Batch, Options, TEXT_BYTES_MAX};
+
+use super::{SchemaCache, cache::Compiled};
+use crate::Error;
+
+/// So many bytes with few, cheap rules are checked on a thread that serves connections.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
+/// See the module.
+pub(crate) struct Checker {
+    compiled: Arc<Compiled>,
+    options: Options,
+    pub(crate) found: Findings,
+}
+
+/// One pass over the records, in their order. They share a limit on their cost.
+pub(crate) struct Pass<'a> {
+    schema: &'a Schema,
+    batch: Batch<'a>,
+    index: i32,
+    found: &'a mut Findings,
+}
+
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// Records with a value.
+    pub(crate) checked: usize,
+    pub(crate) invalid: usize,
+    /// The first invalid ones.
+    pub(crate) listed: Vec<RecordViolation>,
+    /// Index of the record at which the request ran out of fuel. It and the later ones are neither valid nor invalid.
+    pub(crate) unchecked_from: Option<usize>,
+}
+
+impl Checker {
+    /// `None` if the topic has no schema.
+    pub(crate) async fn new(
+        cache: &SchemaCache,
+        topic: &Topic,
+        now_ms: i64,
+    ) -> Result<Option<Box<Self>>, Error> {
+        let found = cache.compiled(topic).await?.zip(topic.current_schema());
+        Ok(found.map(|(compiled, current)| {
+            Box::new(Self {
+                compiled,
+                options: Options {
+                    now_ms,
+                    allow_unknown_fields: current.allow_unknown_fields,
+                },
+                found: Findings::default(),
+            })
+        }))
+    }
+
+    /// Whether so many bytes of records must be checked on the blocking pool.
+    pub(crate) fn takes_long(&self, bytes: usize) -> bool {
+        bytes > INLINE_BYTES_MAX || !self.compiled.validator.is_cheap()
+    }
+
+    pub(crate) fn pass(&mut self) -> Pass<'_> {
+        Pass {
+            schema: &self.compiled.schema,
+            batch: self.compiled.validator.batch(self.options),
+            index: 0,
+            found: &mut self.found,
+        }
+    }
+}
+
+impl Pass<'_> {
+    /// Checks the value of the next record.
+    pub(crate) fn check(&mut self, value: Option<&[u8]>) {
+        if let Some(value) = value
+            && self.found.unchecked_from.is_none()
+        {
+            match self.batch.check(value) {
+                Ok(()) => self.found.checked += 1,
+                Err(_) if self.batch.is_exhausted() => {
+                    self.found.unchecked_from = Some(self.index as usize);
+                }
+                Err(found) => self.note(&found.field, &found.rule, &found.message),
+            }
+        }
+        self.index += 1;
+    }
+
+    /// Checks plain records. Values that `are_json` are first replaced by their binary form, if they have one.
+    pub(crate) fn check_all(
+        &mut self,
+        records: &mut [LogRecord],
+        are_json: bool,
+    ) -> Result<(), Error> {
+        let mut size_bytes = 0;
+        for record in records {
+            if are_json && let Some(value) = &mut record.value {
+                match json::encode(self.schema, value) {
+                    Ok(encoded) => *value = encoded.into(),
+                    Err(error) => {
+                        self.note(&error.field, "json", &error.message);
+                        self.index += 1;
+                        continue;
+                    }
+                }
+                // The binary form can be several times as large.
+                size_bytes += value.len();
+                if size_bytes > REQUEST_BYTES_MAX {
+                    return Err(Error::BatchTooLarge {
+                        size_bytes,
+                        limit_bytes: REQUEST_BYTES_MAX,
+                    });
+                }
+            }
+            self.check(record.value.as_deref());
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, field: &str, rule: &str, cause: &str) {
+        self.found.checked += 1;
+        self.found.invalid += 1;
+        if self.found.listed.len() < INVALID_RECORDS_MAX {
+            self.found.listed.push(RecordViolation {
+                record_index: self.index,
+                field: cut(field),
+                rule: cut(rule),
+                cause: cut(cause),
+            });
+        }
+    }
+}
+
+/// Shortens a text that may quote a record.
+pub(super) fn cut(text: &str) -> String {
+    let mut ends = (0..=text.len().min(TEXT_BYTES_MAX)).rev();
+    ends.find_map(|end| text.get(..end))
+        .unwrap_or_default()
+        .to_owned()
+}

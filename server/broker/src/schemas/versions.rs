@@ -1,0 +1,193 @@
+//! Works out the schema that a request gives a topic. It compiles schemas, so it belongs on the blocking pool.
+
+use bytes::Bytes;
+use kelda_machine::catalog::Topic;
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
+    internal::v1::{CatalogSchema, CatalogSchemaVersion},
+    v1::{self, SchemaIncompatibility, ValidationMode},
+};
+use kelda_schema::{Schema, evolution};
+use kelda_telemetry::clock;
+use kelda_types::access::AUDIT_TOPIC;
+use sha2::{Digest as _, Sha256};
+
+use super::{SchemaError, cache::Compiled};
+use crate::Error;
+
+/// Highest number of a restored version, so that counting on from it cannot overflow.
+const RESTORED_VERSION_MAX: i32 = 1 << 30;
+
+/// The schema of a new topic.
+pub(super) fn first(
+    topic: &str,
+    given: &v1::Schema,
+    config: v1::SchemaConfig,
+) -> Result<CatalogSchema, Error> {
+    check_takes_schema(topic)?;
+    let mut next = CatalogSchema {
+        revision: 1,
+        ..CatalogSchema::default()
+    };
+    configure(&mut next, config, "schema_config")?;
+    let compiled = Compiled::new(&given.descriptor_set, &given.message_name)?;
+    push(&mut next, &compiled.schema, 1, clock::now_ms());
+    Ok(next)
+}
+
+/// The schema of a restored topic. Its versions are not compared again: the rules may have changed since the backup.
+pub(super) fn restored(
+    topic: &str,
+    current: &v1::SchemaSummary,
+    versions: &[v1::SchemaVersion],
+) -> Result<CatalogSchema, Error> {
+    check_takes_schema(topic)?;
+    let are_whole = versions.is_sorted_by(|a, b| a.version < b.version)
+        && versions
+            .iter()
+            .all(|it| (1..=RESTORED_VERSION_MAX).contains(&it.version))
+        && versions.last().map(|it| it.version) == Some(current.version);
+    if !are_whole {
+        let rule = "must rise, and end with the version of source.schema";
+        return Err(Error::invalid("schema_versions", rule));
+    }
+    let mut next = CatalogSchema {
+        revision: 1,
+        ..CatalogSchema::default()
+    };
+    let config = v1::SchemaConfig {
+        validation: current.validation,
+        allow_unknown_fields: Some(current.allow_unknown_fields),
+    };
+    configure(&mut next, config, "source.schema")?;
+    for given in versions {
+        let set = given.schema.clone().unwrap_or_default().descriptor_set;
+        let schema = if given.version == current.version {
+            Compiled::new(&set, &current.message_name)?.schema
+        } else {
+            Schema::load(&set, &current.message_name).map_err(SchemaError::invalid)?
+        };
+        push(&mut next, &schema, given.version, given.create_time_ms);
+    }
+    Ok(next)
+}
+
+/// The schema of `topic` after an update, still with its old revision, and the reasons that speak against it.
+pub(super) fn updated(
+    topic: &Topic,
+    update: &v1::UpdateSchemaRequest,
+) -> Result<(CatalogSchema, Vec<SchemaIncompatibility>), Error> {
+    check_takes_schema(&topic.name)?;
+    let mut next = topic.schema_state().unwrap_or_default();
+    let old = next.current.clone().unwrap_or_default();
+    configure(&mut next, update.config.unwrap_or_default(), "config")?;
+    let Some(given) = &update.schema else {
+        if next.versions.is_empty() {
+            return Err(SchemaError::not_found(&topic.name, 0).into());
+        }
+        return Ok((next, Vec::new()));
+    };
+    let message_name = match given.message_name.as_str() {
+        "" => old.message_name.as_str(),
+        given => given,
+    };
+    let schema = Compiled::new(&given.descriptor_set, message_name)?.schema;
+    let newest = topic.schema_versions().last().map(|it| &it.descriptor_set);
+    let mut reasons = Vec::new();
+    if newest != Some(schema.descriptor_set()) || schema.message_name() != old.message_name {
+        if !update.replace {
+            reasons = compare(topic.schema_versions(), &old.message_name, &schema)?;
+        }
+        push(
+            &mut next,
+            &schema,
+            old.version.saturating_add(1),
+            clock::now_ms(),
+        );
+    }
+    if update.replace {
+        next.versions = Vec::from_iter(next.versions.pop());
+    }
+    Ok((next, reasons))
+}
+
+/// Only the last number stays, so that it is not used again.
+pub(super) fn deleted(topic: &Topic) -> CatalogSchema {
+    CatalogSchema {
+        revision: topic.schema_revision(),
+        current: Some(v1::SchemaSummary {
+            version: topic.schema_version(),
+            ..v1::SchemaSummary::default()
+        }),
+        versions: Vec::new(),
+    }
+}
+
+/// Loads one earlier version at a time: all of them could take hundreds of megabytes.
+fn compare(
+    earlier: &[CatalogSchemaVersion],
+    message_name: &str,
+    new: &Schema,
+) -> Result<Vec<SchemaIncompatibility>, Error> {
+    let mut failure = None;
+    let loaded = earlier.iter().rev().map_while(|it| {
+        let schema = load(it, message_name).map_err(|error| failure = Some(error));
+        Some((it.version, schema.ok()?))
+    });
+    let breaches = evolution::check_all(loaded, new).into_iter();
+    let reasons = breaches.map(|(version, breach)| SchemaIncompatibility {
+        version,
+        path: breach.field,
+        rule: breach.rule.to_owned(),
+        cause: breach.message,
+    });
+    failure.map_or_else(|| Ok(reasons.collect()), Err)
+}
+
+pub(super) fn load(stored: &CatalogSchemaVersion, message_name: &str) -> Result<Schema, Error> {
+    Schema::load(&stored.descriptor_set, message_name).map_err(|error| Error::Internal {
+        detail: format!("version {} does not load: {error}", stored.version),
+    })
+}
+
+fn push(next: &mut CatalogSchema, schema: &Schema, version: i32, create_time_ms: i64) {
+    let current = next.current.get_or_insert_default();
+    current.version = version;
+    schema.message_name().clone_into(&mut current.message_name);
+    next.versions.push(CatalogSchemaVersion {
+        version,
+        create_time_ms,
+        sha256: Bytes::copy_from_slice(&Sha256::digest(schema.descriptor_set())),
+        descriptor_set: schema.descriptor_set().clone(),
+    });
+}
+
+/// `field` is the place of `config` in its request.
+fn configure(next: &mut CatalogSchema, config: v1::SchemaConfig, field: &str) -> Result<(), Error> {
+    let current = next.current.get_or_insert_default();
+    let mode = match (
+        ValidationMode::try_from(config.validation),
+        current.validation(),
+    ) {
+        (Ok(ValidationMode::Unspecified), ValidationMode::Unspecified) => ValidationMode::Enforce,
+        (Ok(ValidationMode::Unspecified), mode) | (Ok(mode), _) => mode,
+        (Err(_), _) => {
+            let rule = "must be VALIDATION_MODE_ENFORCE or VALIDATION_MODE_COUNT";
+            return Err(Error::invalid(format!("{field}.validation"), rule));
+        }
+    };
+    current.set_validation(mode);
+    if let Some(allowed) = config.allow_unknown_fields {
+        current.allow_unknown_fields = allowed;
+    }
+    Ok(())
+}
+
+/// The broker writes these topics itself, and a refusal would stop a queue or the audit log.
+fn check_takes_schema(topic: &str) -> Result<(), Error> {
+    if topic.ends_with(DEAD_LETTER_SUFFIX) || [GROUPS_TOPIC, AUDIT_TOPIC].contains(&topic) {
+        let rule = "must not be given to a dead-letter topic or a topic of the broker";
+        return Err(Error::invalid("schema", rule));
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Figures for dashboards. The node that is called asks every node about the things that it leads, and adds the answers up.
+//!
+//! Nothing here goes through the router or confirms a leader, because that would wake Raft groups. So for a moment two nodes
+//! may answer for one partition, or none. Start reading at [`Stats::cluster`]; `lag.rs` measures the consumer groups.
+
+mod gather;
+mod lag;
+mod validation;
+
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
+
+use gather::Gathered;
+use kelda_consensus::{CatalogGroup, Groups};
+use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
+use kelda_proto::{GROUPS_TOPIC, internal::v1::MeasureRequest, v1};
+use kelda_telemetry::Metrics;
+use lag::Snapshot;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use super::{
+    NodeStatus, Proof, Resources, Visibility, contract::count, directory::lookup::TopicLookup, may,
+};
+
+/// Consumer groups that are named for one topic.
+const TOPIC_GROUPS_MAX: usize = 20;
+
+/// See the module.
+pub struct Stats {
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    lookup: Arc<TopicLookup>,
+    status: Arc<NodeStatus>,
+    metrics: Arc<Metrics>,
+    start_time_ms: i64,
+    started: Instant,
+    /// The consumer groups of this node, as they were measured last.
+    snapshot: watch::Sender<Option<Arc<Snapshot>>>,
+    snapshot_wanted: Notify,
+}
+
+impl Stats {
+    pub(super) fn new(
+        resources: &Resources,
+        lookup: Arc<TopicLookup>,
+        status: Arc<NodeStatus>,
+    ) -> Self {
+        Self {
+            catalog: resources.catalog.clone(),
+            raft_groups: resources.raft_groups.clone(),
+            lookup,
+            status,
+            metrics: Arc::clone(&resources.metrics),
+            start_time_ms: resources.start_time_ms,
+            started: Instant::now(),
+            snapshot: watch::Sender::default(),
+            snapshot_wanted: Notify::new(),
+        }
+    }
+
+    /// The counters of all nodes, and the totals of all consumer groups.
+    pub async fn cluster(&self, _: &Proof<may::DescribeCluster>) -> v1::GetClusterStatsResponse {
+        let request = MeasureRequest {
+            node: true,
+            tables: true,
+            ..MeasureRequest::default()
+        };
+        let found = self.gather(&request).await;
+        let catalog = self.catalog.view();
+        let mut sum = v1::GetClusterStatsResponse {
+            groups_incomplete: self.lacks_tables(&found),
+            nodes: found.nodes,
+            missing_node_ids: found.missing_node_ids,
+            topic_count: count(catalog.topic_count()),
+            partition_count: count(catalog.partition_count()),
+            ..v1::GetClusterStatsResponse::default()
+        };
+        for table in found.tables.values() {
+            sum.group_count = sum.group_count.saturating_add(table.group_count);
+            add(&mut sum.lag_records, table.lag_records);
+            add(&mut sum.dead_letters, table.dead_letters);
+            sum.groups_incomplete |= table.incomplete;
+        }
+        sum
+    }
+
+    /// Those of these topics that exist and are visible.
+    pub async fn topics(
+        &self,
+        visible: &Visibility,
+        names: BTreeSet<String>,
+    ) -> v1::GetTopicStatsResponse {
+        let catalog = self.catalog.view();
+        let topics: Vec<&Topic> = names
+            .iter()
+            .filter_map(|name| catalog.topic(name))
+            .filter(|it| it.has_records() && visible.has_topic(&it.name))
+            .collect();
+        let request = MeasureRequest {
+            topics: topics.iter().map(|it| it.name.clone()).collect(),
+            tables: true,
+            ..MeasureRequest::default()
+        };
+        let found = self.gather(&request).await;
+        v1::GetTopicStatsResponse {
+            topics: topics
+                .iter()
+                .map(|it| topic_stats(it, &found, visible))
+                .collect(),
+            groups_incomplete: self.lacks_tables(&found),
+        }
+    }
+
+    /// Those of these consumer groups that exist and are visible.
+    pub async fn groups(
+        &self,
+        visible: &Visibility,
+        names: BTreeSet<String>,
+    ) -> v1::GetGroupStatsResponse {
+        let request = MeasureRequest {
+            groups: names
+                .into_iter()
+                .filter(|it| visible.has_group(it))
+                .collect(),
+            tables: true,
+            ..MeasureRequest::default()
+        };
+        let found = self.gather(&request).await;
+        let groups_incomplete = self.lacks_tables(&found);
+        let mut groups: Vec<_> = found
+            .tables
+            .into_values()
+            .flat_map(|it| it.groups)
+            .collect();
+        groups.sort_unstable_by(|a, b| a.group.cmp(&b.group));
+        v1::GetGroupStatsResponse {
+            groups,
+            groups_incomplete,
+        }
+    }
+
+    fn lacks_tables(&self, found: &Gathered) -> bool {
+        let catalog = self.catalog.view();
+        catalog
+            .topic(GROUPS_TOPIC)
+            .is_some_and(|it| found.tables.len() < it.partitions.len())
+    }
+}
+
+fn topic_stats(topic: &Topic, found: &Gathered, visible: &Visibility) -> v1::TopicStats {
+    let readers = found.tables.values().flat_map(|it| &it.readers);
+    let mut groups: Vec<_> = readers
+        .filter(|it| it.topic_id == topic.id.0)
+        .flat_map(|it| &it.groups)
+        .filter(|it| visible.has_group(&it.group))
+        .collect();
+    groups.sort_unstable_by_key(|&it| (Reverse(it.lag_records), &it.group));
+    let mut sum = v1::TopicStats {
+        topic: topic.name.clone(),
+        topic_id: topic.id.0,
+        group_count: count(groups.len()),
+        groups: groups.into_iter().take(TOPIC_GROUPS_MAX).cloned().collect(),
+        ..v1::TopicStats::default()
+    };
+    for number in 0..count(topic.partitions.len()) {
+        let Some(log) = found.logs.get(&PartitionId::new(topic.id.0, number)) else {
+            sum.missing_partition_count += 1;
+            continue;
+        };
+        add(&mut sum.records, log.end_offset - log.start_offset);
+        add(&mut sum.size_bytes, log.size_bytes);
+        add(&mut sum.produced_records, log.end_offset);
+        add(&mut sum.produced_bytes, log.end_bytes);
+    }
+    sum
+}
+
+/// It saturates, because restored partitions may have huge offsets.
+fn add(sum: &mut i64, amount: i64) {
+    *sum = sum.saturating_add(amount);
+}

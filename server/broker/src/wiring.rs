@@ -1,0 +1,241 @@
+//! Builds the parts of the broker, and starts their background tasks.
+//!
+//! A part is given only parts that were built before it, so no two parts depend on each other. At run time there is one
+//! cycle of references all the same: see `Running::context` in `consumer_groups/coordinator/running.rs`.
+
+use std::{sync::Arc, time::Duration};
+
+use kelda_consensus::{CatalogGroup, Groups};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+
+use super::{
+    AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
+    Registrar, Resources, Restorer, SchemaAdmin, Stats, Threads, TopicAdmin,
+    access::follow::follow,
+    audit::AuditWriter,
+    blocking::Decompression,
+    cluster::{gauges, liveness::NodeHealth, placement},
+    directory::{Directory, lookup::TopicLookup},
+    maintenance::{
+        self,
+        deleting::Deleter,
+        reconcile::{self, Opener},
+    },
+    produce::{capacity::Capacity, forward::Forwarder},
+    readiness::Readiness,
+    route::{Leaders, Router},
+    to_the_end::ChangeRunner,
+    topics,
+};
+
+impl Broker {
+    /// Starts a broker on the current runtime, which from then on carries its coordinators, and waits until every partition
+    /// of the catalog is open or known to be broken. Its background tasks come with it.
+    pub async fn start(resources: Resources) -> (Self, JoinSet<()>) {
+        let Resources {
+            storage,
+            raft_groups,
+            catalog,
+            threads,
+            config,
+            ..
+        } = &resources;
+        raft_groups.count_absences();
+        let opener = Opener::new(raft_groups.clone());
+        let mut tasks = JoinSet::new();
+        let reconciler = (&mut tasks, &threads.metadata);
+        let directory = reconcile::follow(opener, catalog.watch(), storage, reconciler).await;
+        let interval = config.members_interval;
+        keep_raft_groups(
+            &mut tasks,
+            raft_groups,
+            catalog,
+            &directory,
+            threads,
+            interval,
+        );
+        let leaders = Arc::new(Leaders::default());
+        let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders));
+        gauges::register(&broker.status, &resources.metrics);
+        let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
+        tasks.spawn_on(scrubber.run(), &threads.background);
+        let deleter = Deleter {
+            directory: directory.clone(),
+            consumer_groups: Arc::clone(&broker.consumer_groups),
+            storage: storage.clone(),
+        };
+        let freeing = deleter
+            .clone()
+            .free_backlogs(Arc::clone(&broker.producer.backlog));
+        tasks.spawn_on(freeing, &threads.background);
+        let retention = maintenance::retention::run(
+            deleter,
+            (raft_groups.clone(), catalog.clone()),
+            leaders,
+            config.retention_interval,
+        );
+        tasks.spawn_on(retention, &threads.background);
+        let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone(), directory);
+        tasks.spawn_on(disk, &threads.background);
+        broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
+        (broker, tasks)
+    }
+
+    // One argument a line would spread the graph over three screens.
+    #[rustfmt::skip]
+    fn build(
+        resources: &Resources,
+        directory: watch::Receiver<Arc<Directory>>,
+        leaders: Arc<Leaders>,
+    ) -> Self {
+        let Resources { storage, config, .. } = resources;
+        let catalog = || resources.catalog.clone();
+        let raft_groups = || resources.raft_groups.clone();
+        let metrics = || Arc::clone(&resources.metrics);
+        // A leader of the catalog has the current one, and is ready at once.
+        let leads = resources.catalog.group().leads();
+
+        let readiness = shared(Readiness::new(leads));
+        let lookup = shared(TopicLookup::new(directory, catalog(), raft_groups(), leads));
+        let router = shared(Router::new(lookup(), raft_groups(), readiness(), leaders));
+        let health = NodeHealth::new(resources.liveness.clone(), raft_groups(), readiness());
+        let changes = ChangeRunner::new(Handle::current());
+        let decompression = Decompression::default();
+
+        let quotas = shared(Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics()));
+        let access =
+            AccessAdmin::new(catalog(), raft_groups(), readiness(), config.oidc_issuers.clone());
+        let reader = Reader::new(
+            lookup(), router(), raft_groups(), readiness(), metrics(), decompression.clone(),
+        );
+        let forwarder =
+            Forwarder::new(lookup(), router(), raft_groups(), metrics(), Handle::current());
+        let capacity =
+            Capacity::new(config.in_flight_bytes_max, storage.clone(), raft_groups(), metrics());
+        let producer = shared(Producer::new(
+            lookup(), Arc::new(forwarder), capacity, reader.clone(), raft_groups(), readiness(),
+            metrics(), decompression,
+        ));
+        let placement = shared(Placement::new(
+            catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
+        ));
+        let topics = shared(TopicAdmin::new(
+            catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
+            changes.clone(),
+        ));
+        let consumer_groups = ConsumerGroups::new(
+            catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
+            readiness(), metrics(), quotas(), changes,
+        );
+        let status = shared(NodeStatus::new(
+            catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
+            resources.start_time_ms, config.tells_cluster_id,
+        ));
+        let stats = shared(Stats::new(resources, lookup(), status()));
+        let schemas = SchemaAdmin::new(lookup(), topics(), stats(), readiness());
+        Self {
+            catalog: catalog(),
+            authenticator: resources.authenticator.clone(),
+            audit: AuditWriter::new(resources, lookup(), topics(), producer()),
+            lookup: lookup(),
+            readiness: readiness(),
+            access: Arc::new(access),
+            quotas: quotas(),
+            reader,
+            producer: producer(),
+            restorer: Arc::new(Restorer::new(producer(), router())),
+            placement: placement(),
+            topics: topics(),
+            consumer_groups: Arc::new(consumer_groups),
+            registrar: Arc::new(Registrar::new(catalog(), raft_groups())),
+            status: status(),
+            stats: stats(),
+            schemas: Arc::new(schemas),
+        }
+    }
+
+    fn spawn_tasks(
+        &self,
+        tasks: &mut JoinSet<()>,
+        raft_groups: &Groups,
+        threads: &Threads,
+        config: &Config,
+    ) {
+        let Threads {
+            metadata,
+            background,
+        } = threads;
+        let readiness = maintenance::readiness::keep(
+            Arc::clone(&self.readiness),
+            Arc::clone(&self.lookup),
+            self.catalog.clone(),
+            raft_groups.clone(),
+        );
+        tasks.spawn_on(readiness, metadata);
+        let absence = maintenance::absence::catch_up(
+            Arc::clone(&self.lookup),
+            self.catalog.clone(),
+            raft_groups.clone(),
+        );
+        tasks.spawn_on(absence, metadata);
+        if let Some(authenticator) = self.authenticator.clone() {
+            let following = follow(authenticator, self.catalog.clone(), raft_groups.clone());
+            tasks.spawn_on(following, metadata);
+        }
+        let catch_up = maintenance::catch_up::CatchUp {
+            readiness: Arc::clone(&self.readiness),
+            lookup: Arc::clone(&self.lookup),
+            raft_groups: raft_groups.clone(),
+            ready_after_replacement: config.ready_after_replacement,
+        };
+        tasks.spawn_on(catch_up.run(), metadata);
+        tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog(), metadata);
+        let report = placement::report(Arc::clone(&self.placement), config.load_report_interval);
+        tasks.spawn_on(report, metadata);
+        let balance = placement::balance(Arc::clone(&self.placement), config.rebalance_interval);
+        tasks.spawn_on(balance, background);
+        tasks.spawn_on(
+            topics::creating::finish(Arc::clone(&self.topics)),
+            background,
+        );
+        if let Some(audit) = self.audit.clone() {
+            tasks.spawn_on(audit.run(), background);
+        }
+        self.consumer_groups.spawn_tasks(tasks, background);
+        tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
+        #[cfg(feature = "tomorrow")]
+        tasks.spawn(super::tomorrow::leave_notes(
+            self.catalog.clone(),
+            Arc::clone(&self.lookup),
+        ));
+    }
+}
+
+/// Returns a function that makes a new reference to `part`.
+fn shared<T>(part: T) -> impl Fn() -> Arc<T> {
+    let part = Arc::new(part);
+    move || Arc::clone(&part)
+}
+
+/// Keeps the groups of this node as they are to be.
+fn keep_raft_groups(
+    tasks: &mut JoinSet<()>,
+    raft_groups: &Groups,
+    catalog: &CatalogGroup,
+    directory: &watch::Receiver<Arc<Directory>>,
+    threads: &Threads,
+    check_interval: Duration,
+) {
+    let Threads {
+        metadata,
+        background,
+    } = threads;
+    let (catalog, raft_groups) = (|| catalog.clone(), || raft_groups.clone());
+    let keeping = maintenance::members::keep_catalog(catalog(), raft_groups(), check_interval);
+    tasks.spawn_on(keeping, background);
+    let keeping =
+        maintenance::members::keep_partitions(directory.clone(), raft_groups(), check_interval);
+    tasks.spawn_on(keeping, background);
+    let noticing = maintenance::members::notice_removal(catalog(), raft_groups().node());
+    tasks.spawn_on(noticing, metadata);
+}

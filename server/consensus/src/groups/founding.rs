@@ -1,0 +1,154 @@
+//! How a group that was opened takes part: it leads alone, waits for the others, or founds the group with them.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use openraft::{
+    RaftMetrics, ServerState,
+    errors::{InitializeError, RaftError},
+};
+
+use kelda_types::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{Group, Member, Raft, TypeConfig, home::Home, leadership::asking, quiet::seat::Seat};
+
+/// How long a group of one voter may take to lead and to apply its log when it is opened.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a founder waits for each one before it to found the group, and how long if that one lives: then it is only slow.
+const FOUND_AFTER: Duration = Duration::from_secs(2);
+const FOUND_AFTER_LIVING: Duration = Duration::from_secs(30);
+/// Groups that a node founds at a time. The questions and votes of thousands would wait for each other until their candidates
+/// give up, and begin anew.
+pub(crate) const FOUNDED_AT_ONCE: usize = 32;
+/// How long a group may wait for others, or for its first leader, before the next one has its turn.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Group {
+    /// Takes part in a group that was just opened. `founders` found it if it is new; none: others have.
+    pub(crate) async fn take_part(&self, home: &Home, founders: &[NodeId]) -> io::Result<()> {
+        let me = home.peers.node();
+        let voters = self.stored_voters().await?;
+        if !self.seat.has_come_back() {
+            // What its log says of voters is of a time before it left, and others have the group.
+            return Ok(());
+        }
+        if voters == [me] || (voters.is_empty() && founders == [me]) {
+            return self.lead_alone(me).await;
+        }
+        if voters.is_empty() && founders.contains(&me) {
+            self.found_together(home, founders);
+        }
+        Ok(())
+    }
+
+    /// The voters as the log has them. Metrics may not know them yet.
+    async fn stored_voters(&self) -> io::Result<Vec<NodeId>> {
+        let voters = self.raft.with_raft_state(|state| {
+            let membership = state.membership_state.effective().membership();
+            membership.voter_ids().collect()
+        });
+        voters.await.map_err(io::Error::other)
+    }
+
+    /// Founds the group with this node as its one voter if it is new, takes the lead, and applies its log.
+    async fn lead_alone(&self, node: NodeId) -> io::Result<()> {
+        let members = BTreeMap::from([(node, Member::default())]);
+        match self.raft.initialize(members).await {
+            // A new group elects its first leader by itself.
+            Ok(()) => {}
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) if self.raft.is_leader() => {}
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+                let elected = self.raft.trigger().elect(false).await;
+                elected.map_err(io::Error::other)?;
+            }
+            Err(error) => return Err(io::Error::other(error)),
+        }
+        let wait = self.raft.wait(Some(OPEN_TIMEOUT));
+        wait.state(ServerState::Leader, "the only voter leads")
+            .await
+            .map_err(io::Error::other)?;
+        // What is behind the log is this leader's first entry; once that is applied, the log is.
+        let applied = |metrics: &RaftMetrics<TypeConfig>| {
+            let term = metrics.vote.leader_id().term;
+            metrics
+                .last_applied
+                .is_some_and(|id| id.leader_id.term == term)
+        };
+        wait.metrics(applied, "the log is applied")
+            .await
+            .map_err(io::Error::other)?;
+        Ok(())
+    }
+
+    /// Founds the group with all its founders as voters. Each of them may, since all name the same members and only one
+    /// of their first entries can be committed; the first does, so that there is one election, and the others only if it
+    /// does not.
+    fn found_together(&self, home: &Home, founders: &[NodeId]) {
+        let (home, seat) = (home.clone(), Arc::clone(&self.seat));
+        let founders = founders.to_vec();
+        // Nobody can be elected before others have opened the group, and they may wait for this node to open another.
+        tokio::spawn(async move {
+            let me = seat.node();
+            for before in founders.iter().take_while(|founder| **founder != me) {
+                if was_founded_by(*before, &seat, &home).await {
+                    return;
+                }
+            }
+            found_in_turn(&home, &seat, &founders).await;
+        });
+    }
+}
+
+/// Founds a group as soon as enough others have opened it for one of them all to be elected, and waits until one is.
+async fn found_in_turn(home: &Home, seat: &Seat, founders: &[NodeId]) {
+    let begun = Instant::now();
+    loop {
+        // It is never closed.
+        let _permit = home.founding.acquire().await;
+        if is_founded(home, seat).await {
+            return;
+        }
+        let others = asking::wait_for_quorum(home, seat, founders);
+        let are_there = timeout(TURN_TIMEOUT, others).await.is_ok();
+        // Without them it is founded all the same in the end, and elects a leader when they come.
+        if !are_there && begun.elapsed() < FOUND_AFTER_LIVING {
+            continue;
+        }
+        let members = founders.iter().map(|node| (*node, Member::default()));
+        // It fails only with the group, which says so itself.
+        if let Err(error) = found(&seat.raft, members.collect()).await {
+            tracing::debug!(raft_group = %seat.id, %error, "cannot found a Raft group from this node");
+        }
+        let elected = seat.raft.wait(Some(TURN_TIMEOUT));
+        let elected = elected.metrics(|it| it.current_leader.is_some(), "it has a leader");
+        // Otherwise it is looked after like any group without a leader.
+        let _ = elected.await;
+        return;
+    }
+}
+
+/// Whether there is nothing to found: others were faster, or the group has stopped.
+async fn is_founded(home: &Home, seat: &Seat) -> bool {
+    home.inbox.seat(seat.id).is_none() || seat.raft.is_initialized().await.unwrap_or(true)
+}
+
+/// Waits for a founder whose turn is earlier. Whether there is nothing to found then.
+async fn was_founded_by(founder: NodeId, seat: &Seat, home: &Home) -> bool {
+    let begun = Instant::now();
+    loop {
+        sleep(FOUND_AFTER).await;
+        if is_founded(home, seat).await {
+            return true;
+        }
+        if !home.inbox.signs().lives(founder) || begun.elapsed() > FOUND_AFTER_LIVING {
+            return false;
+        }
+    }
+}
+
+async fn found(raft: &Raft, members: BTreeMap<NodeId, Member>) -> io::Result<()> {
+    match raft.initialize(members).await {
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+        Err(error) => Err(io::Error::other(error)),
+    }
+}

@@ -1,0 +1,170 @@
+//! Carries out the forced recovery that the catalog has decided, before a replica is opened (ADR 0040).
+//!
+//! The survivor continues its log in a term that no old replica can reach:
+//!
+//! ```text
+//!   applied entries | gap in the offsets | unapplied commands | membership: only this node
+//! ```
+//!
+//! The new entries are one append, and their term says that it is done. So a crash makes the next start do it again, or not at all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kelda_machine::{
+    catalog::Partition,
+    recovery::{first_term, recoveries_before, skip_used_offsets},
+};
+use kelda_proto::{
+    batch::crc32c,
+    internal::v1::{PartitionCommand, partition_command},
+};
+use kelda_storage::{Entry, EntryId, Part, RaftGroupState};
+use kelda_types::{LogIndex, NodeId, RaftGroupId};
+use openraft::{EntryPayload, async_runtime::WatchReceiver as _};
+
+use super::unapplied;
+use crate::{
+    Command, Groups, Member, Membership, OpenError, Raft, RaftEntry, Vote,
+    encode::{self, Invalid},
+};
+
+/// The stored vote, with the entry that once left this node out. A survivor's new entries replace both until it votes again.
+pub(crate) fn vote_of(state: &RaftGroupState) -> Result<Option<(Vote, Option<LogIndex>)>, Invalid> {
+    let stored = state.vote.as_ref().map(encode::decode_vote).transpose()?;
+    let seen = stored.map_or(0, |(vote, _)| recoveries_before(vote.leader_id().term));
+    let newer = state
+        .last
+        .filter(|last| recoveries_before(last.term) > seen);
+    Ok(newer
+        .map(|last| (Vote::new(last.term, last.leader), None))
+        .or(stored))
+}
+
+/// Whether a replica has all entries of the last recovery. Until then its log names the old voters, which must elect nobody.
+pub(crate) fn has_passed(raft: &Raft, recoveries: u32) -> bool {
+    if recoveries == 0 {
+        return true;
+    }
+    let first = first_term(recoveries);
+    let last = raft.data_metrics().borrow_watched().last_log;
+    last.map(|id| id.leader_id)
+        .is_some_and(|by| by.term > first || (by.term == first && by.node_id == *raft.node_id()))
+}
+
+impl Groups {
+    /// The partition of a group, if it was ever recovered, and whether it has records.
+    pub(super) fn recovered(&self, id: RaftGroupId) -> Option<(Partition, bool)> {
+        let catalog = self.home.inbox.catalog()?;
+        let placed = catalog
+            .placement_of_group(id)
+            .filter(|it| it.recovery.count > 0)?;
+        let topic = catalog.topic(catalog.partition_of_group(id)?.0)?;
+        Some((placed.clone(), topic.has_records()))
+    }
+
+    /// Makes the stored replica one of the recovered partition, unless it is that already.
+    pub(super) async fn carry_out_recovery(
+        &self,
+        placed: &Partition,
+        has_records: bool,
+    ) -> Result<(), OpenError> {
+        let (id, recovery) = (placed.group, placed.recovery);
+        let term = first_term(recovery.count);
+        let state = self.storage.group(id).load().await?;
+        if vote_of(&state)?.is_some_and(|(vote, _)| vote.leader_id().term >= term) {
+            return Ok(());
+        }
+        let empty = |term| {
+            self.storage
+                .empty_group(id, encode::encode_vote(&Vote::new(term, NodeId(0)), None))
+        };
+        if placed.founders != [self.node()] {
+            // Its data stays until the partition has a leader: the survivor may be lost before that, too.
+            if !placed.replicas.contains(&self.node()) {
+                return Err(OpenError::Fenced);
+            }
+            return Ok(empty(term).await?);
+        }
+        if recovery.emptied_count == recovery.count {
+            empty(0).await?;
+        } else if state.last.is_none() && state.applied.is_none() {
+            return Err(Invalid::new("log").into());
+        }
+        self.continue_alone(placed, has_records).await?;
+        tracing::warn!(raft_group = %id, "a partition goes on from this node alone, as an operator has ordered");
+        Ok(())
+    }
+
+    async fn continue_alone(&self, placed: &Partition, has_records: bool) -> Result<(), OpenError> {
+        let store = self.storage.group(placed.group);
+        let state = store.load().await?;
+        let kept = last_kept(&state, has_records)?;
+        let (me, term) = (self.node(), first_term(placed.recovery.count));
+        let next = LogIndex(kept.map_or(0, |id| id.index.0 + 1));
+        let alone = Membership::new(
+            vec![BTreeSet::from([me])],
+            BTreeMap::from([(me, Member::default())]),
+        );
+        let alone = EntryPayload::Membership(alone.expect("its voter is a member"));
+        // Every log starts with its founders.
+        let mut payloads = Vec::from_iter(kept.is_none().then(|| (0, alone.clone())));
+        if has_records {
+            let seen = kept.map_or(0, |id| recoveries_before(id.term));
+            let skips = skip_used_offsets(&placed.recovery, seen, self.peers().clocks().now_ms());
+            let skips = skips
+                .into_iter()
+                .map(|(term, it)| (term, without_records(it)));
+            let moved = unapplied::take(&store, &state, next)
+                .await?
+                .into_iter()
+                .map(|it| (term, it));
+            payloads.extend(
+                skips
+                    .chain(moved)
+                    .map(|(term, it)| (term, EntryPayload::Normal(it))),
+            );
+        }
+        payloads.push((term, alone));
+        let entries = (next.0..).zip(payloads).map(|(index, (term, payload))| {
+            let log_id = encode::log_id(EntryId {
+                term,
+                leader: me,
+                index: LogIndex(index),
+            })?;
+            Ok(encode::encode_entry(&RaftEntry { log_id, payload }))
+        });
+        let entries = entries.collect::<Result<Vec<Entry>, Invalid>>()?;
+        store.append(entries, Box::new(drop)).await?;
+        Ok(self.storage.flush().await?)
+    }
+}
+
+/// The last entry that stays in its place. Unapplied records do not: the lost majority may have given their offsets to others.
+fn last_kept(state: &RaftGroupState, has_records: bool) -> Result<Option<EntryId>, Invalid> {
+    if !has_records {
+        return Ok(state.last);
+    }
+    let applied = state
+        .applied
+        .as_ref()
+        .map(encode::decode_applied)
+        .transpose()?;
+    let applied = applied
+        .and_then(|it| it.applied)
+        .map(|id| encode::entry_id(&id));
+    Ok(applied
+        .into_iter()
+        .chain(state.purged)
+        .max_by_key(|id| id.index))
+}
+
+fn without_records(command: partition_command::Command) -> Command {
+    let is_append = matches!(command, partition_command::Command::Append(_));
+    let part = is_append.then(|| Part {
+        bytes: Bytes::new(),
+        crc32c: crc32c(&[]),
+    });
+    let command = Some(command);
+    Command::partition(&PartitionCommand { command }, Vec::from_iter(part))
+}

@@ -1,0 +1,148 @@
+//! Takes the unapplied entries out of a survivor's log, so that `recovery.rs` can append their commands after the gap.
+//!
+//! The truncation and that append are two transactions. A copy in a state row outlives a crash between them.
+
+use bytes::Bytes;
+use kelda_proto::internal::v1::raft_request::AppendRequest;
+use kelda_storage::{Applied, RaftGroupState, RaftGroupStore};
+use kelda_types::LogIndex;
+use openraft::EntryPayload;
+use prost::Message as _;
+
+use crate::{
+    Command, OpenError, RaftEntry,
+    encode::{self, AppliedState, Invalid},
+    wire::{self, Known},
+};
+
+/// Most bytes of unapplied entries that a survivor keeps.
+const BYTES_MAX: usize = 16 << 20;
+/// It has the prefix of saved states, so the partition deletes it as an obsolete one when it applies its next entry.
+const COPY_KEY: Bytes = Bytes::from_static(b"\xffunapplied");
+
+/// Truncates the log at `from`, and returns the commands that it had there, up to the first damaged one. Safe to repeat.
+pub(super) async fn take(
+    store: &RaftGroupStore,
+    state: &RaftGroupState,
+    from: LogIndex,
+) -> Result<Vec<Command>, OpenError> {
+    let entries = if state.last.is_some_and(|last| last.index >= from) {
+        let entries = read(store, from).await?;
+        // Storage writes these two in order.
+        store.apply(with_copy(state, &entries)).await?;
+        store.truncate(from).await?;
+        entries
+    } else {
+        copied(state, from)?
+    };
+    let command = |entry: RaftEntry| match entry.payload {
+        EntryPayload::Normal(command) => Some(command),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    };
+    Ok(entries.into_iter().filter_map(command).collect())
+}
+
+async fn read(store: &RaftGroupStore, from: LogIndex) -> Result<Vec<RaftEntry>, OpenError> {
+    let entries = match store.read(from, LogIndex(u64::MAX), BYTES_MAX).await {
+        Err(error) if error.is_corrupt() => Vec::new(),
+        entries => entries?,
+    };
+    let entries = entries.into_iter().map(encode::decode_entry);
+    Ok(entries.collect::<Result<_, _>>()?)
+}
+
+fn with_copy(state: &RaftGroupState, entries: &[RaftEntry]) -> Applied {
+    let copy = AppendRequest {
+        entries: entries.iter().map(wire::replicated).collect(),
+        ..AppendRequest::default()
+    };
+    let nothing = || encode::encode_applied(&AppliedState::default());
+    Applied {
+        state: state.applied.clone().unwrap_or_else(nothing),
+        state_rows: vec![(COPY_KEY, Some(copy.encode_to_vec().into()))],
+        ..Applied::default()
+    }
+}
+
+fn copied(state: &RaftGroupState, from: LogIndex) -> Result<Vec<RaftEntry>, Invalid> {
+    const WHAT: &str = "copy of unapplied entries";
+    let Some((_, row)) = state.state_rows.iter().find(|(key, _)| *key == COPY_KEY) else {
+        return Ok(Vec::new());
+    };
+    let entries = encode::whole::<AppendRequest>(row, WHAT)?.entries;
+    entries
+        .into_iter()
+        .filter(|it| it.id.is_some_and(|id| id.index >= from.0))
+        .map(|it| wire::from_replicated(it, Known(0)).map_err(|_| Invalid::new(WHAT)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_machine::{catalog::Partition, recovery::GAP_RECORDS};
+    use kelda_proto::{
+        batch::crc32c,
+        internal::v1::{BatchHeader, PartitionCommand, PartitionRecovery, partition_command},
+    };
+    use kelda_storage::{Config, EntryId, Hooks, Part, Storage};
+    use kelda_types::RaftGroupId;
+
+    use super::*;
+    use crate::{Groups, peers::Peers};
+
+    fn seven_records() -> Command {
+        let append = partition_command::Append {
+            batches: vec![BatchHeader {
+                record_count: 7,
+                ..BatchHeader::default()
+            }],
+            ..Default::default()
+        };
+        let command = Some(partition_command::Command::Append(append));
+        let part = Part {
+            bytes: "records".into(),
+            crc32c: crc32c(b"records"),
+        };
+        Command::partition(&PartitionCommand { command }, vec![part])
+    }
+
+    #[tokio::test]
+    async fn unapplied_records_follow_the_gap_once_despite_crashes_after_the_truncation() {
+        for crashes in 0..3 {
+            let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+            let groups = Groups::new(storage.clone(), Peers::alone());
+            let (id, me, index) = (RaftGroupId(1), groups.node(), LogIndex(0));
+            let store = storage.group(id);
+            store.load().await.unwrap();
+            let entry = encode::encode_entry(&RaftEntry {
+                log_id: encode::log_id(EntryId {
+                    term: 1,
+                    leader: me,
+                    index,
+                })
+                .unwrap(),
+                payload: EntryPayload::Normal(seven_records()),
+            });
+            store.append(vec![entry], Box::new(drop)).await.unwrap();
+            for _ in 0..crashes {
+                let state = store.load().await.unwrap();
+                take(&store, &state, index).await.unwrap();
+            }
+            let placed = Partition {
+                group: id,
+                replicas: vec![me],
+                founders: vec![me],
+                recovery: PartitionRecovery {
+                    count: 1,
+                    ..Default::default()
+                },
+            };
+            for _ in 0..2 {
+                groups.carry_out_recovery(&placed, true).await.unwrap();
+            }
+            let partition = groups.open_partition(id, &[me]).await.unwrap();
+            assert_eq!(partition.view().end.0, u64::from(GAP_RECORDS) + 7);
+            assert!(store.load().await.unwrap().state_rows.is_empty());
+        }
+    }
+}

@@ -1,0 +1,492 @@
+//! Messages from the other nodes. What does not come from a member is refused before openraft sees it: it could
+//! raise a group's term and depose its leader.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, OnceLock, RwLock,
+        atomic::{AtomicU32, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use kelda_machine::{
+    catalog::Rejection,
+    protocol::{self, FIRST, PROTOCOL},
+};
+use kelda_proto::internal::v1::{RaftRequest, raft_request as request, raft_response as response};
+use kelda_types::{AHEAD_MAX, CATALOG_GROUP, NodeId, Offset, RaftGroupId, lock::Shared as _};
+use openraft::{
+    async_runtime::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+};
+use tokio::{sync::watch, time::timeout};
+
+use super::{
+    CatalogView, Groups, Raft, TypeConfig, encode,
+    leadership::{
+        loss::{Loss, Losses},
+        progress::Contact,
+    },
+    observer::Traces,
+    quiet::{seat::Seat, signs::Signs, stir::Stir},
+    wire::{self, Known},
+};
+
+/// How long a founder waits for a group that is not open yet: it may be quicker than this node.
+const OPENING_PATIENCE: Duration = Duration::from_secs(1);
+
+const NO_ROOM: response::Message = response::Message::NoRoom(response::NoRoom {});
+
+/// Why a message did not reach its group.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("this node does not have the Raft group")]
+    NoGroup,
+    #[error("node #{0} is not a member of the Raft group")]
+    NotAMember(NodeId),
+    #[error("node #{0} does not belong to this cluster, or was removed")]
+    Stranger(NodeId),
+    #[error("this node has left the Raft group, and has not joined it again yet")]
+    NotBack,
+    #[error("node #{from} claims to be node #{claimed}")]
+    Impostor { from: NodeId, claimed: NodeId },
+    #[error("node #{0} leads the Raft group and is alive")]
+    LeaderLives(NodeId),
+    #[error("this node has just started, and may have promised not to vote yet")]
+    MayHavePromised,
+    #[error(transparent)]
+    Loss(#[from] Loss),
+    #[error(transparent)]
+    Malformed(#[from] wire::Malformed),
+    #[error("the Raft group failed: {0}")]
+    Group(String),
+}
+
+/// The groups that run on this node, for what other nodes say to them. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Inbox {
+    groups: Arc<RwLock<BTreeMap<RaftGroupId, Arc<Seat>>>>,
+    catalog: Arc<OnceLock<watch::Receiver<CatalogView>>>,
+    /// Version of the protocol that the catalog had when it was last asked.
+    protocol: Arc<AtomicU32>,
+    signs: Signs,
+    stir: Arc<Stir>,
+    /// Counts the messages that made no sense.
+    malformed: Arc<AtomicU64>,
+    losses: Losses,
+}
+
+impl Inbox {
+    pub(super) fn add(&self, seat: Arc<Seat>) {
+        let mut groups = self.groups.writing();
+        groups.insert(seat.id, seat);
+        self.stir.stir();
+    }
+
+    /// For what wakes a group, or tells of a node that has come or gone.
+    pub(super) fn stir(&self) -> &Arc<Stir> {
+        &self.stir
+    }
+
+    pub(super) fn remove(&self, group: RaftGroupId) {
+        let mut groups = self.groups.writing();
+        groups.remove(&group);
+    }
+
+    /// All groups, in order of their ids.
+    pub(super) fn seats(&self) -> Vec<Arc<Seat>> {
+        let groups = self.groups.reading();
+        groups.values().cloned().collect()
+    }
+
+    /// When other nodes were heard of.
+    pub(super) fn signs(&self) -> &Signs {
+        &self.signs
+    }
+
+    /// Whom the catalog knows, to tell members from strangers. Only the first one counts.
+    pub(super) fn set_catalog(&self, catalog: watch::Receiver<CatalogView>) {
+        let _ = self.catalog.set(catalog);
+    }
+
+    /// Checks that all nodes understand a command: in the log, it would stop the replicas that do not.
+    ///
+    /// # Errors
+    /// [`Rejection::ProtocolTooNew`] if one may not.
+    pub(super) fn check_command(&self, command: &impl protocol::Command) -> Result<(), Rejection> {
+        if self.check_protocol(PROTOCOL).is_ok() {
+            return Ok(());
+        }
+        protocol::check(command, self.protocol.load(Ordering::Relaxed))
+            .map_err(|protocol| Rejection::ProtocolTooNew { protocol })
+    }
+
+    /// Checks that all nodes know a version of the protocol.
+    pub(super) fn check_protocol(&self, protocol: u32) -> Result<(), Rejection> {
+        // The cluster never goes back, so the catalog, which has a lock, is asked only about a later version.
+        if protocol <= self.protocol.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let catalog = self.catalog.get().map(|catalog| catalog.borrow());
+        let spoken = catalog.map_or(FIRST, |catalog| catalog.protocol());
+        self.protocol.store(spoken, Ordering::Relaxed);
+        if protocol <= spoken {
+            Ok(())
+        } else {
+            Err(Rejection::ProtocolTooNew { protocol })
+        }
+    }
+
+    /// Delivers a message to its group.
+    pub(super) async fn receive(
+        &self,
+        groups: &Groups,
+        from: NodeId,
+        request: RaftRequest,
+        traces: Traces,
+    ) -> response::Message {
+        let group = RaftGroupId(request.group);
+        if !self.knows(from) {
+            // Not even its pulse is answered: it was removed, and must not take itself for one of us.
+            return response::Message::Error(Refusal::Stranger(from).to_string());
+        }
+        if let Some(request::Message::Pulse(pulse)) = request.message {
+            if self.signs.hear_pulse(from, pulse.life, pulse.deaf) {
+                self.stir.stir();
+            }
+            return response::Message::Pulse(response::Pulse {});
+        }
+        self.signs.hear(from);
+        match self
+            .deliver(groups, from, group, request.message, traces)
+            .await
+        {
+            Ok(answer) => answer,
+            Err(refusal) => {
+                self.log(groups, from, group, &refusal);
+                response::Message::Error(refusal.to_string())
+            }
+        }
+    }
+
+    fn log(&self, groups: &Groups, from: NodeId, group: RaftGroupId, refusal: &Refusal) {
+        if let Refusal::Malformed(error) = refusal {
+            let count = self.malformed.fetch_add(1, Ordering::Relaxed) + 1;
+            // Its sender repeats it, as often as it likes.
+            if count.is_power_of_two() {
+                tracing::warn!(node = %from, node_name = %groups.peers().name(from), raft_group = %group, %error, count, "refused malformed messages from another node");
+            }
+        }
+        tracing::debug!(node = %from, raft_group = %group, error = %refusal, "refused a message");
+    }
+
+    pub(super) fn catalog(&self) -> Option<CatalogView> {
+        Some(self.catalog.get()?.borrow().clone())
+    }
+
+    /// The nodes that are to have a replica of a partition's group.
+    pub(super) fn replicas(&self, group: RaftGroupId) -> Vec<NodeId> {
+        let catalog = self.catalog();
+        let replicas = catalog.as_ref().and_then(|it| it.replicas_of_group(group));
+        replicas.map(|nodes| nodes.to_vec()).unwrap_or_default()
+    }
+
+    /// Whether a node belongs to the cluster. This one may have missed anything but that ids are never given twice: one
+    /// that is higher than all it knows belongs to a node that joined meanwhile, unless nobody can have come so far.
+    pub(super) fn knows(&self, node: NodeId) -> bool {
+        let Some(catalog) = self.catalog.get() else {
+            return true;
+        };
+        let catalog = catalog.borrow();
+        let next = catalog.next_node().0;
+        catalog.node(node).is_some() || (next..next + AHEAD_MAX).contains(&node.0)
+    }
+
+    pub(super) fn seat(&self, group: RaftGroupId) -> Option<Arc<Seat>> {
+        let groups = self.groups.reading();
+        groups.get(&group).cloned()
+    }
+
+    async fn deliver(
+        &self,
+        groups: &Groups,
+        from: NodeId,
+        group: RaftGroupId,
+        message: Option<request::Message>,
+        traces: Traces,
+    ) -> Result<response::Message, Refusal> {
+        let message = message.ok_or(wire::Malformed("content"))?;
+        let seat = match message {
+            request::Message::Vote(_) | request::Message::Lead(_) => self.seat_soon(group).await,
+            _ => self.seat(group),
+        };
+        let seat = seat.ok_or(Refusal::NoGroup)?;
+        let is_back = seat.has_come_back();
+        // A replica that was left out may ask who leads. It would take a refusal for a resignation, also after its return.
+        let is_probe = matches!(message, request::Message::Lead(_));
+        if !is_probe && !self.is_member((&seat.raft, is_back), group, from, &message) {
+            return Err(Refusal::NotAMember(from));
+        }
+        let elects = matches!(
+            message,
+            request::Message::Vote(_)
+                | request::Message::PreVote(_)
+                | request::Message::Transfer(_)
+        );
+        if elects && !is_back {
+            return Err(Refusal::NotBack);
+        }
+        let asks = match &message {
+            request::Message::Append(append) => !append.entries.is_empty(),
+            request::Message::Lead(_) => false,
+            _ => true,
+        };
+        if asks {
+            seat.touch();
+        }
+        let answer = self.carry_out(groups, from, &seat, message, traces).await;
+        if elects {
+            // The group may be without a leader now.
+            self.stir.stir();
+        }
+        answer
+    }
+
+    /// The group, as soon as it is open here.
+    async fn seat_soon(&self, group: RaftGroupId) -> Option<Arc<Seat>> {
+        let opened = async {
+            loop {
+                let count = self.stir.count();
+                if let Some(seat) = self.seat(group) {
+                    return seat;
+                }
+                self.stir.stirred(count).await;
+            }
+        };
+        timeout(OPENING_PATIENCE, opened).await.ok()
+    }
+
+    async fn carry_out(
+        &self,
+        groups: &Groups,
+        from: NodeId,
+        seat: &Seat,
+        message: request::Message,
+        traces: Traces,
+    ) -> Result<response::Message, Refusal> {
+        let raft = &seat.raft;
+        let known = Known::of(&raft.server_metrics().borrow_watched().vote);
+        let failed = |error: &dyn std::fmt::Display| Refusal::Group(error.to_string());
+        match message {
+            request::Message::Vote(vote) => {
+                let vote = wire::from_vote_request(vote, known)?;
+                speaks_for_itself(from, vote.vote.leader_id().node_id)?;
+                let _promising = seat.promise().await;
+                if !vote.leadership_transfer {
+                    self.may_elect(from, seat).await?;
+                }
+                let answer = raft.vote(vote).await.map_err(|error| failed(&error))?;
+                if answer.vote_granted {
+                    seat.note_vote();
+                }
+                Ok(wire::vote_response(&answer))
+            }
+            request::Message::PreVote(vote) => {
+                let vote = wire::from_vote_request(vote, known)?;
+                speaks_for_itself(from, vote.vote.leader_id().node_id)?;
+                self.may_elect(from, seat).await?;
+                let answer = raft.pre_vote(vote).await.map_err(|error| failed(&error))?;
+                Ok(wire::vote_response(&answer))
+            }
+            request::Message::Append(append) => {
+                let log_start = Offset(append.log_start_offset);
+                let mut append = wire::from_append_request(append, known)?;
+                traces.give_to(&mut append.entries);
+                speaks_for_itself(from, append.vote.leader_id().node_id)?;
+                self.losses.check_append(groups, seat, &append).await?;
+                if !groups.takes_entries(seat, &append) {
+                    return follow_without_room(seat, append, log_start).await;
+                }
+                let answer = follow(seat, append).await?;
+                Ok(wire::append_response(&answer))
+            }
+            request::Message::Snapshot(_) if !groups.takes_snapshot(seat) => Ok(NO_ROOM),
+            request::Message::Snapshot(snapshot) => {
+                let (vote, snapshot) = wire::from_snapshot_request(snapshot, known)?;
+                speaks_for_itself(from, vote.leader_id().node_id)?;
+                self.losses
+                    .check(groups, seat, &vote, snapshot.meta.last_log_id)
+                    .await?;
+                let answer = raft.install_full_snapshot(vote, snapshot).await;
+                let answer = answer.map_err(|error| failed(&error))?;
+                Ok(response::Message::Snapshot(encode::stored_vote(
+                    &answer.vote,
+                )))
+            }
+            request::Message::Transfer(transfer) => {
+                let transfer = wire::from_transfer_request(transfer, known)?;
+                speaks_for_itself(from, transfer.from_leader().leader_id().node_id)?;
+                seat.resign(*transfer.from_leader());
+                let answer = raft.handle_transfer_leader(transfer).await;
+                let refusal = match answer.map_err(|error| failed(&error))? {
+                    Ok(()) => String::new(),
+                    Err(refusal) => refusal.to_string(),
+                };
+                Ok(response::Message::Transfer(response::TransferResponse {
+                    refusal,
+                }))
+            }
+            request::Message::Lead(_) => Ok(leads(seat).await),
+            request::Message::Pulse(_) => Ok(response::Message::Pulse(response::Pulse {})),
+        }
+    }
+
+    /// Whether another leader may be elected: not while one lives that has not given up, and not by a node that may have
+    /// promised a leader its lease before it was started again.
+    async fn may_elect(&self, candidate: NodeId, seat: &Seat) -> Result<(), Refusal> {
+        if self.signs.may_have_promised() {
+            return Err(Refusal::MayHavePromised);
+        }
+        // openraft forgets what it has promised a leader once its lease was ended.
+        let promised = seat.promised_to().filter(|leader| *leader != candidate);
+        if let Some(leader) = promised {
+            return Err(Refusal::LeaderLives(leader));
+        }
+        let leader = seat.leader().filter(|leader| *leader != candidate);
+        if leader == Some(seat.node()) && seat.is_leader() {
+            // The candidate has not heard of it: now it will.
+            seat.tell_members().await;
+            return Err(Refusal::LeaderLives(seat.node()));
+        }
+        if let Some(leader) = leader.filter(|leader| self.signs.lives(*leader)) {
+            // Its node may live without leading the group.
+            seat.doubt();
+            return Err(Refusal::LeaderLives(leader));
+        }
+        seat.end_lease().await;
+        Ok(())
+    }
+
+    /// Whether a node may say this to a group.
+    ///
+    /// What this node knows of the members may be old, so the catalog's word counts too. A replica that does not know yet
+    /// that it is a member takes entries of any leader: it begins with those of long ago, when others were, and the one
+    /// that leads now may be about to leave. A node that was removed is a member of nothing, whatever groups that
+    /// have not left it out yet say.
+    fn is_member(
+        &self,
+        (raft, is_back): (&Raft, bool),
+        group: RaftGroupId,
+        from: NodeId,
+        message: &request::Message,
+    ) -> bool {
+        let metrics = raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        if members.get_node(&from).is_some() {
+            return true;
+        }
+        let is_outside = !is_back || members.get_node(&metrics.id).is_none();
+        drop(metrics);
+        let from_leader = matches!(
+            message,
+            request::Message::Append(_) | request::Message::Snapshot(_)
+        );
+        if is_outside && from_leader {
+            return true;
+        }
+        if group == CATALOG_GROUP {
+            return true;
+        }
+        let Some(catalog) = self.catalog.get() else {
+            return false;
+        };
+        let catalog = catalog.borrow();
+        catalog
+            .replicas_of_group(group)
+            .is_some_and(|replicas| replicas.contains(&from))
+    }
+}
+
+/// Takes entries or a heartbeat of a leader.
+async fn follow(
+    seat: &Seat,
+    append: AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendEntriesResponse<TypeConfig>, Refusal> {
+    {
+        // Before the leader can hear of it.
+        let _promising = seat.promise().await;
+        let own = seat.raft.server_metrics().borrow_watched().vote;
+        let is_deposed = append.vote.leader_id().term < own.leader_id().term;
+        if !is_deposed && !seat.has_resigned(&append.vote) {
+            seat.follow(Contact::of(&append));
+        }
+    }
+    let answer = seat.raft.append_entries(append).await;
+    answer.map_err(|error| Refusal::Group(error.to_string()))
+}
+
+/// Takes all of an append but its entries: the leader, what is committed, and where the log starts.
+async fn follow_without_room(
+    seat: &Seat,
+    mut append: AppendEntriesRequest<TypeConfig>,
+    log_start: Offset,
+) -> Result<response::Message, Refusal> {
+    append.entries.clear();
+    let answer = follow(seat, append).await?;
+    // By a conflict, the leader learns that it must send a snapshot.
+    if !matches!(answer, AppendEntriesResponse::Success) {
+        return Ok(wire::append_response(&answer));
+    }
+    if let Some(partition) = &seat.partition {
+        partition.hide_before(log_start);
+    }
+    Ok(NO_ROOM)
+}
+
+/// Says whether this node leads. If it does, all members hear of it, not only the one that asks.
+async fn leads(seat: &Seat) -> response::Message {
+    let leads = seat.is_leader();
+    if leads {
+        seat.tell_members().await;
+    }
+    let damaged = seat.is_damaged();
+    response::Message::Lead(response::LeadResponse { leads, damaged })
+}
+
+fn speaks_for_itself(from: NodeId, claimed: NodeId) -> Result<(), Refusal> {
+    if from == claimed {
+        Ok(())
+    } else {
+        Err(Refusal::Impostor { from, claimed })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_machine::catalog::Catalog;
+    use kelda_proto::internal::v1::CatalogState;
+
+    use super::*;
+
+    #[test]
+    fn a_version_is_refused_until_the_catalog_says_that_all_nodes_know_it() {
+        let inbox = Inbox::default();
+        let (catalog, view) = watch::channel(CatalogView::default());
+        let too_new = |protocol| Err(Rejection::ProtocolTooNew { protocol });
+        assert_eq!(inbox.check_protocol(FIRST), Ok(()), "there is no catalog");
+        inbox.set_catalog(view);
+        assert_eq!(inbox.check_protocol(2), too_new(2));
+        assert_eq!(inbox.check_protocol(FIRST), Ok(()));
+        let raised = CatalogState {
+            protocol: 2,
+            ..Catalog::new().state()
+        };
+        let raised = Catalog::restore(raised).expect("it is valid");
+        catalog.send_replace(Arc::new(raised));
+        assert_eq!(inbox.check_protocol(2), Ok(()));
+        assert_eq!(inbox.check_protocol(3), too_new(3));
+        assert_eq!(inbox.check_protocol(2), Ok(()));
+    }
+}

@@ -1,0 +1,364 @@
+//! Deleting the front of a group's log once no reader needs it (ADR 0036).
+//!
+//! Crash order: the trim is committed first, so readers no longer see the records; then the snapshot at the retention
+//! point and the purge go to disk in one transaction; the rows go last. A crash in between is finished by the next run.
+
+use std::{io, sync::Arc, time::Duration};
+
+use kelda_proto::internal::v1::PartitionCommand;
+use kelda_storage::{self as storage, EntryHead, EntryKind, Search};
+use kelda_types::{LogIndex, Offset};
+use openraft::async_runtime::WatchReceiver;
+
+use super::{
+    Group, LogId, PartitionGroup, StoredMembership,
+    encode::{self, Invalid},
+    machines::{Extent, RetentionPoint},
+};
+
+/// Entry heads that one step reads. A head describes up to some thousand batches.
+const STEP_ENTRIES: usize = 64;
+/// Fewer entries before a partition's first record stay. Every new partition has two, and a commit for each of thousands of
+/// partitions keeps a core busy for half a minute.
+const FIRST_ENTRIES_KEPT: u64 = 16;
+/// Trimmed entries after the last saved state stay while they are at most this part of the retained bytes.
+const REMAINDER_PART: u64 = 16;
+/// Reads of all purges of a node at a time: thousands of partitions may be trimmed together.
+pub(super) const READS_AT_ONCE: usize = 8;
+/// How long a snapshot and a purge may take.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The trimmed front of a log, as far as its offset rows can be read.
+#[derive(Default)]
+struct Trimmed {
+    /// Index of an entry that holds no visible record and has none in front of it.
+    last: Option<u64>,
+    bytes: u64,
+}
+
+impl PartitionGroup {
+    /// Deletes entries in front of the first one that holds a visible record. Returns whether it has deleted any.
+    ///
+    /// Storage is not asked again as long as nothing was applied since: most partitions are idle most of the time.
+    pub async fn purge(&self) -> Result<bool, io::Error> {
+        let mut done_at = self.machine().purging.lock().await;
+        let now = self.extent();
+        if *done_at == Some(now) {
+            return Ok(false);
+        }
+        let trimmed = self.trimmed(&now).await?;
+        self.move_point(&now, &trimmed).await?;
+        let (at, end, end_bytes) = self.point();
+        let (upto, start_bytes) = if end <= now.view.log_start {
+            (at.map(|id| id.index), trimmed.bytes.max(end_bytes))
+        } else {
+            (trimmed.last, trimmed.bytes)
+        };
+        let upto = upto.filter(|upto| self.group().purged() < Some(LogIndex(*upto)));
+        if let (Some(at), Some(upto)) = (at, upto) {
+            self.group().purge_with(at, upto).await?;
+        }
+        self.machine()
+            .note_purge(at.filter(|_| upto.is_some()), start_bytes);
+        *done_at = Some(now);
+        Ok(upto.is_some())
+    }
+
+    /// Whether [`PartitionGroup::purge`] has anything to check; `None` while it runs.
+    pub fn is_purge_due(&self) -> Option<bool> {
+        let done_at = self.machine().purging.try_lock().ok()?;
+        Some(*done_at != Some(self.extent()))
+    }
+
+    /// Where the log is now.
+    fn extent(&self) -> Extent {
+        let data = self.group().raft.data_metrics();
+        let applied = data.borrow_watched().last_applied;
+        // The view is read last, so it has all records up to `applied`.
+        Extent {
+            applied: applied.map(|id| LogIndex(id.index)),
+            view: self.view(),
+            // A new replica could not copy a damaged entry, trimmed or not.
+            is_urgent: self.group().peers.rooms().lacks_here() || self.store().damage().is_some(),
+        }
+    }
+
+    /// The entry, the end offset and the bytes of the retention point.
+    fn point(&self) -> (Option<LogId>, Offset, u64) {
+        let point = self.machine().retention_point();
+        (
+            point.at,
+            point.partition.next_offset(),
+            point.partition.end_bytes(),
+        )
+    }
+
+    async fn trimmed(&self, now: &Extent) -> Result<Trimmed, storage::Error> {
+        let start = now.view.log_start;
+        if start == now.view.end {
+            let last = now.applied.map(|index| index.0);
+            return Ok(Trimmed {
+                last: last.filter(|last| start > Offset(0) || *last >= FIRST_ENTRIES_KEPT),
+                bytes: now.view.end_bytes,
+            });
+        }
+        if start == Offset(0) {
+            return Ok(Trimmed::default());
+        }
+        let _reading = self.purge_reads.acquire().await;
+        let rows = self.store().bracket(Search::Contains(start)).await?;
+        // If the row of the first visible batch is lost, that batch may be in the same entry as the one before.
+        let first = rows
+            .after
+            .filter(|row| row.base_offset <= start)
+            .or(rows.before);
+        // Without a row before, nothing was trimmed since the last purge.
+        let known = self
+            .machine()
+            .start_bytes()
+            .min(rows.after.map_or(u64::MAX, |row| row.end_bytes));
+        Ok(Trimmed {
+            last: first.and_then(|row| row.index.0.checked_sub(1)),
+            bytes: rows.before.map_or(known, |row| row.end_bytes),
+        })
+    }
+
+    /// Moves the retention point to the last saved state before the log start, and further if that would free too little.
+    async fn move_point(&self, now: &Extent, trimmed: &Trimmed) -> Result<(), io::Error> {
+        let (machine, start) = (self.machine(), now.view.log_start);
+        machine.advance(machine.saved_before(start).unwrap_or_default());
+        let (at, _, end_bytes) = self.point();
+        let Some(last) = trimmed
+            .last
+            .filter(|last| at.map(|id| id.index) < Some(*last))
+        else {
+            return Ok(());
+        };
+        if start == now.view.end {
+            let newest = self.newest_state().await?;
+            if newest.partition.next_offset() == start {
+                machine.advance(newest);
+                return Ok(());
+            }
+        }
+        let retained = now.view.end_bytes.saturating_sub(trimmed.bytes);
+        let may_stay =
+            !now.is_urgent && trimmed.bytes.saturating_sub(end_bytes) <= retained / REMAINDER_PART;
+        // Twice, since a read error may pass, and the way around damage holds up new replicas.
+        if may_stay || self.replay(last).await? || self.replay(last).await? {
+            return Ok(());
+        }
+        // One of several replicas is replaced instead, so that it can always give another a snapshot.
+        if self
+            .group()
+            .members()
+            .voters
+            .iter()
+            .eq([&self.group().seat.node()])
+        {
+            machine.advance(match machine.saved_after(start) {
+                Some(saved) => saved,
+                None => self.newest_state().await?,
+            });
+        }
+        Ok(())
+    }
+
+    async fn newest_state(&self) -> Result<RetentionPoint, io::Error> {
+        let machine = Arc::clone(&self.machine);
+        // Nothing is applied meanwhile.
+        let taking = self.group().raft.with_state_machine(move |applying| {
+            let (at, membership) = applying.position();
+            let partition = machine.partition().clone();
+            Box::pin(async move {
+                RetentionPoint {
+                    at,
+                    membership,
+                    partition,
+                }
+            })
+        });
+        taking.await.map_err(io::Error::other)
+    }
+
+    /// Moves the retention point to an entry, by applying the heads in between again. Returns false if it stops at damage.
+    async fn replay(&self, last: u64) -> Result<bool, io::Error> {
+        let mut point = self.machine().retention_point().clone();
+        let is_whole = loop {
+            let next = point.at.map_or(0, |at| at.index + 1);
+            if next > last {
+                break true;
+            }
+            let _reading = self.purge_reads.acquire().await;
+            let heads = self
+                .store()
+                .read_heads(LogIndex(next), LogIndex(last + 1), STEP_ENTRIES);
+            let heads = match heads.await {
+                Err(error) if error.is_corrupt() => break false,
+                heads => heads?,
+            };
+            if heads.is_empty() {
+                return Err(Invalid::new("log in front of the retention point").into());
+            }
+            for head in heads {
+                replay_entry(&mut point, &head)?;
+            }
+            tokio::task::yield_now().await;
+        };
+        self.machine().advance(point);
+        Ok(is_whole)
+    }
+}
+
+fn replay_entry(point: &mut RetentionPoint, head: &EntryHead) -> Result<(), Invalid> {
+    let id = encode::log_id(head.id)?;
+    match head.kind {
+        EntryKind::Blank => {}
+        EntryKind::Membership => {
+            let membership = encode::decode_membership(&head.header)?;
+            point.membership = StoredMembership::new(Some(id), membership);
+        }
+        EntryKind::Command => {
+            let command: PartitionCommand = encode::whole(&head.header, "command")?;
+            let part_bytes: Vec<_> = head
+                .part_lengths
+                .iter()
+                .map(|length| u64::from(*length))
+                .collect();
+            point.partition.apply(head.id.index, &command, &part_bytes);
+        }
+    }
+    point.at = Some(id);
+    Ok(())
+}
+
+impl Group {
+    pub(super) fn purged(&self) -> Option<LogIndex> {
+        let data = self.raft.data_metrics();
+        let purged = data.borrow_watched().purged;
+        purged.map(|id| LogIndex(id.index))
+    }
+
+    /// Purges the log up to and with an entry that the next snapshot stands for.
+    pub(super) async fn purge(&self, upto: LogId) -> Result<(), io::Error> {
+        self.purge_with(upto, upto.index).await
+    }
+
+    /// The same with a snapshot that may be of a later entry.
+    async fn purge_with(&self, snapshot: LogId, upto: u64) -> Result<(), io::Error> {
+        self.raft
+            .trigger()
+            .snapshot()
+            .await
+            .map_err(io::Error::other)?;
+        let wait = self.raft.wait(Some(PURGE_TIMEOUT));
+        wait.metrics(
+            |metrics| metrics.snapshot >= Some(snapshot),
+            "the snapshot is taken",
+        )
+        .await
+        .map_err(io::Error::other)?;
+        self.raft
+            .trigger()
+            .purge_log(upto)
+            .await
+            .map_err(io::Error::other)?;
+        wait.metrics(
+            |metrics| metrics.purged.map(|id| id.index) >= Some(upto),
+            "the log is purged",
+        )
+        .await
+        .map_err(io::Error::other)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use kelda_proto::internal::v1::{
+        BatchHeader,
+        partition_command::{Append, Command as Kind, Trim},
+    };
+    use kelda_storage::{Config, Hooks, Part, Storage};
+    use kelda_types::RaftGroupId;
+
+    use super::*;
+    use crate::{Groups, peers::Peers};
+
+    async fn propose(partition: &PartitionGroup, command: Kind, parts: Vec<Part>) {
+        let command = PartitionCommand {
+            command: Some(command),
+        };
+        let proposal = partition.propose(&command, parts).await;
+        proposal.expect("proposed").wait().await.expect("applied");
+    }
+
+    async fn append(partition: &PartitionGroup) {
+        let batch = BatchHeader {
+            record_count: 1,
+            ..BatchHeader::default()
+        };
+        let append = Append {
+            append_time_ms: 1,
+            batches: vec![batch],
+            ..Append::default()
+        };
+        let part = Part {
+            bytes: Bytes::from_static(b"x"),
+            // Nothing here reads the part.
+            crc32c: 0,
+        };
+        propose(partition, Kind::Append(append), vec![part]).await;
+    }
+
+    /// Whether the next call will not look.
+    fn rests(partition: &PartitionGroup) -> bool {
+        partition.is_purge_due() == Some(false)
+    }
+
+    async fn partition() -> (Storage, PartitionGroup) {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+        let groups = Groups::new(storage.clone(), Peers::alone());
+        let founders = [groups.node()];
+        let opened = groups.open_partition(RaftGroupId(1), &founders).await;
+        (storage, opened.expect("opened"))
+    }
+
+    #[tokio::test]
+    async fn a_partition_without_records_is_purged_only_after_many_entries() {
+        let (_storage, partition) = partition().await;
+        let nothing = || propose(&partition, Kind::Append(Append::default()), Vec::new());
+        nothing().await;
+        assert!(!partition.purge().await.expect("looked"));
+        for _ in 0..2 * FIRST_ENTRIES_KEPT {
+            nothing().await;
+        }
+        assert!(partition.purge().await.expect("purged"));
+    }
+
+    #[tokio::test]
+    async fn storage_is_asked_again_once_something_was_applied_and_after_a_failure() {
+        let (storage, partition) = partition().await;
+        append(&partition).await;
+        while partition.purge().await.expect("looked") {}
+        assert!(rests(&partition), "a record is kept");
+        append(&partition).await;
+        assert!(!rests(&partition), "a record has come");
+        assert!(!partition.purge().await.expect("looked"));
+        assert!(rests(&partition), "both are kept");
+
+        let log_start_offset = 2;
+        let trim = Kind::Trim(Trim { log_start_offset });
+        propose(&partition, trim, Vec::new()).await;
+        assert!(!rests(&partition), "records are out of sight");
+        assert!(partition.purge().await.expect("purged"));
+        assert!(!partition.purge().await.expect("looked"));
+        assert!(rests(&partition), "nothing is kept");
+
+        append(&partition).await;
+        storage.close().await.expect("closed");
+        partition.purge().await.expect_err("it cannot look");
+        assert!(!rests(&partition), "it did not look");
+    }
+}

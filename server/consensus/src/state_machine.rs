@@ -1,0 +1,216 @@
+//! openraft's state machine over the room's machines. Acknowledges (answers the proposer) only what is committed and
+//! visible to readers; what applying changed reaches the disk with a later commit, and is applied again after a
+//! crash.
+
+use std::io;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt};
+use kelda_storage::{Applied, RaftGroupStore};
+use kelda_types::{LogIndex, lock::Locked as _};
+use openraft::{
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    alias::SnapshotOf,
+    storage::{EntryResponder, RaftStateMachine},
+};
+
+use super::{
+    LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig,
+    encode::{self, AppliedState},
+    log_store::SnapshotSlot,
+    machines::Machine,
+    observer::Observer,
+};
+
+/// Entries whose effects are stored together.
+const APPLY_CHUNK: usize = 64;
+
+type Snapshot = SnapshotOf<TypeConfig, Bytes>;
+
+/// State machine of one group.
+pub(crate) struct StateMachine {
+    store: RaftGroupStore,
+    machine: Box<dyn Machine>,
+    applied: Option<LogId>,
+    membership: StoredMembership,
+    snapshot: SnapshotSlot,
+    observer: Observer,
+}
+
+impl StateMachine {
+    pub(super) fn new(
+        store: RaftGroupStore,
+        machine: Box<dyn Machine>,
+        state: &AppliedState,
+        snapshot: SnapshotSlot,
+        observer: Observer,
+    ) -> Self {
+        Self {
+            store,
+            machine,
+            applied: state.applied,
+            membership: state.membership.clone(),
+            snapshot,
+            observer,
+        }
+    }
+
+    /// The last applied entry, and the members as of it.
+    pub(super) fn position(&self) -> (Option<LogId>, StoredMembership) {
+        (self.applied, self.membership.clone())
+    }
+
+    fn set_snapshot(&self, snapshot: Bytes) {
+        *self.snapshot.locked() = Some(snapshot);
+    }
+
+    async fn save(&mut self, mut applied: Applied) -> Result<(), io::Error> {
+        if let Some(machine) = self.machine.state_to_save() {
+            applied.state = self.encoded(machine);
+            self.store.apply(applied).await?;
+        }
+        Ok(())
+    }
+
+    /// What is stored of the state, with that of the machine.
+    fn encoded(&self, machine: Bytes) -> Bytes {
+        encode::encode_applied_parts(self.applied.as_ref(), &self.membership, machine)
+    }
+
+    async fn apply_chunk(
+        &mut self,
+        entries: Vec<Result<EntryResponder<TypeConfig>, io::Error>>,
+    ) -> Result<(), io::Error> {
+        let mut applied = Applied::default();
+        let mut replies = Vec::with_capacity(entries.len());
+        let mut spans = Vec::new();
+        for entry in entries {
+            let (entry, responder) = entry?;
+            let trace = self.observer.trace(&entry.log_id);
+            spans.extend(trace.map(|trace| trace.span("apply")));
+            let reply = match entry.payload {
+                EntryPayload::Blank => Reply::Nothing,
+                EntryPayload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    Reply::Nothing
+                }
+                EntryPayload::Normal(command) => {
+                    let index = LogIndex(entry.log_id.index);
+                    let reply = self.machine.apply(index, &command, &mut applied);
+                    reply.inspect_err(|error| {
+                        let group = self.store.id();
+                        tracing::error!(raft_group = %group, %index, %error, "this replica cannot continue, and stops");
+                    })?
+                }
+            };
+            self.applied = Some(entry.log_id);
+            self.machine
+                .after_entry(entry.log_id, &self.membership, &mut applied);
+            replies.push((responder, reply));
+        }
+        // Readers find the rows before anybody hears of them.
+        self.save(applied).await?;
+        self.machine.publish();
+        drop(spans);
+        for (responder, reply) in replies {
+            if let Some(responder) = responder {
+                responder.send(reply);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Bytes;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        Ok(self.position())
+    }
+
+    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        // Each chunk is allocated in full, and most calls bring one entry.
+        let (_, most) = entries.size_hint();
+        let chunk = most.unwrap_or(APPLY_CHUNK).clamp(1, APPLY_CHUNK);
+        let mut chunks = entries.ready_chunks(chunk);
+        while let Some(chunk) = chunks.next().await {
+            self.apply_chunk(chunk).await?;
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        let (last_log_id, last_membership, machine) = self
+            .machine
+            .snapshot(self.applied.as_ref(), &self.membership);
+        let meta = SnapshotMeta {
+            last_log_id,
+            last_membership,
+        };
+        self.set_snapshot(encode::encode_snapshot(&meta, &machine));
+        Builder { meta, machine }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        machine: Bytes,
+    ) -> Result<(), io::Error> {
+        let mut applied = Applied::default();
+        let state = self.machine.install(
+            meta.last_log_id.as_ref(),
+            &meta.last_membership,
+            &machine,
+            &mut applied,
+        )?;
+        self.applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        applied.state = self.encoded(state);
+        let snapshot = encode::encode_snapshot(meta, &machine);
+        self.set_snapshot(snapshot.clone());
+        // With the purge that openraft asks for next: a state that is ahead of its log is of no use to a restart. And
+        // durably, since the leader counts on this node from here on.
+        match &meta.last_log_id {
+            Some(last) => {
+                let upto = encode::entry_id(last);
+                self.store.install(applied, upto, snapshot).await?;
+            }
+            None => self.store.apply(applied).await?,
+        }
+        self.machine.publish();
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+        let snapshot = self.snapshot.locked().clone();
+        let Some(snapshot) = snapshot else {
+            return Ok(None);
+        };
+        let (meta, machine) = encode::decode_snapshot(&snapshot)?;
+        Ok(Some(Snapshot {
+            meta,
+            snapshot: machine,
+        }))
+    }
+}
+
+/// A snapshot that is already built: it is small, metadata only.
+pub(crate) struct Builder {
+    meta: SnapshotMeta,
+    machine: Bytes,
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for Builder {
+    type SnapshotData = Bytes;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        Ok(Snapshot {
+            meta: self.meta.clone(),
+            snapshot: self.machine.clone(),
+        })
+    }
+}

@@ -1,0 +1,124 @@
+//! `kelda.v1.BackupService`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream::BoxStream};
+use kelda_admission::Client;
+use kelda_broker::{Restorer, SchemaAdmin, Throttle, TopicAdmin, may};
+use kelda_proto::v1::{self, backup_service_server::BackupService};
+use kelda_types::TopicId;
+use prost::Message as _;
+use tonic::{Request, Response, Status};
+
+use super::{
+    answers::room_of,
+    audited::audit,
+    groups::{Answered, ConsumerGroupService, check_import, respond},
+    proofs::{on_cluster, on_name},
+    status::status,
+};
+
+/// The calls of backup programs.
+pub(super) struct Backup {
+    pub(super) groups: ConsumerGroupService,
+    pub(super) topics: Arc<TopicAdmin>,
+    pub(super) restorer: Arc<Restorer>,
+    pub(super) schemas: Arc<SchemaAdmin>,
+}
+
+#[tonic::async_trait]
+impl BackupService for Backup {
+    type ExportGroupStream = BoxStream<'static, Result<v1::ExportGroupResponse, Status>>;
+
+    async fn export_group(
+        &self,
+        request: Request<v1::ExportGroupRequest>,
+    ) -> Answered<Self::ExportGroupStream> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
+        let caller = self
+            .groups
+            .caller::<may::DescribeGroup, _>(&request, &request.get_ref().group)
+            .await?;
+        let answer = room_of(&request);
+        let pages = caller
+            .export(&proof)
+            .await
+            .map_err(|error| status(&error))?;
+        let responses = pages.then(move |page| {
+            let answer = Arc::clone(&answer);
+            async move {
+                let page = page.map_err(|error| status(&error))?;
+                answer.hold(page.encoded_len()).await;
+                Ok(v1::ExportGroupResponse { page: Some(page) })
+            }
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+
+    async fn begin_restore(
+        &self,
+        request: Request<v1::BeginRestoreRequest>,
+    ) -> Answered<v1::BeginRestoreResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
+        let client = Client::of(request.extensions());
+        let begun = self
+            .schemas
+            .begin_restore(&proof, request.into_inner(), &client)
+            .await;
+        respond(begun.map(|it| v1::BeginRestoreResponse { topic: Some(it) }))
+    }
+
+    async fn restore_records(
+        &self,
+        request: Request<v1::RestoreRecordsRequest>,
+    ) -> Answered<v1::RestoreRecordsResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let client = Client::of(request.extensions());
+        let throttle = Throttle::new(&self.groups.quotas, &client, proof.principal());
+        let restored = self
+            .restorer
+            .restore(&proof, request.get_ref(), &client, &throttle)
+            .await;
+        respond(restored.map(|end_offset| v1::RestoreRecordsResponse { end_offset }))
+    }
+
+    async fn import_group(
+        &self,
+        request: Request<v1::ImportGroupRequest>,
+    ) -> Answered<v1::ImportGroupResponse> {
+        audit(&request);
+        let page = request.get_ref().page.as_ref();
+        let proof =
+            on_name::<may::ManageGroup, _>(&request, page.map_or("", |it| &it.group)).await?;
+        check_import(request.get_ref()).map_err(|error| status(&error))?;
+        let caller = self.groups.caller_with(&request, proof)?;
+        respond(caller.import(request.into_inner()).await)
+    }
+
+    async fn finish_restore(
+        &self,
+        request: Request<v1::FinishRestoreRequest>,
+    ) -> Answered<v1::FinishRestoreResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let finished = self.topics.finish_restore(&proof, request.get_ref()).await;
+        respond(finished.map(|()| v1::FinishRestoreResponse {}))
+    }
+
+    async fn release_topic(
+        &self,
+        request: Request<v1::ReleaseTopicRequest>,
+    ) -> Answered<v1::ReleaseTopicResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let topic_id = request.get_ref().topic_id;
+        let released = self
+            .topics
+            .release_topic(&proof, topic_id.map(TopicId))
+            .await;
+        respond(released.map(|released| v1::ReleaseTopicResponse { released }))
+    }
+}

@@ -1,0 +1,62 @@
+//! Server reflection, v1 and v1alpha: tools such as grpcurl need no proto files.
+
+use std::{convert::Infallible, sync::LazyLock};
+
+use http::{Request, Response};
+use kelda_admission::ReceiveBody;
+use prost::{DecodeError, Message as _};
+use prost_types::FileDescriptorProto;
+use tonic::body::Body;
+use tonic_reflection::server::{Builder, Error};
+use tower::util::BoxCloneSyncService;
+
+use super::health_list;
+
+/// A gRPC service whose type nobody needs to name.
+pub(super) type Boxed = BoxCloneSyncService<Request<ReceiveBody<Body>>, Response<Body>, Infallible>;
+
+/// Descriptors of everything that a node serves, on both ports, and stores, and of the details of its errors, which a
+/// tool can then show in words. The contract comes first.
+pub(super) static DESCRIPTORS: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
+    vec![
+        kelda_proto::DESCRIPTORS,
+        tonic_types::pb::FILE_DESCRIPTOR_SET,
+        health_list::descriptors().leak(),
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ]
+});
+
+/// Package of what nodes say to each other, on another port.
+const INTERNAL: &str = "kelda.internal.v1";
+
+/// The services of v1 and v1alpha, for a port with the contract of these descriptors.
+pub(super) fn services(contract: &'static [u8]) -> Result<(Boxed, Boxed), Error> {
+    let mut files = public_files(contract)?;
+    files.extend(&DESCRIPTORS[1..]);
+    let builder = || {
+        // They are among the descriptors, both of them.
+        let builder = Builder::configure().include_reflection_service(false);
+        files
+            .iter()
+            .copied()
+            .fold(builder, Builder::register_encoded_file_descriptor_set)
+    };
+    Ok((
+        BoxCloneSyncService::new(builder().build_v1()?),
+        BoxCloneSyncService::new(builder().build_v1alpha()?),
+    ))
+}
+
+/// Cuts a set into sets of one file. They stay encoded, since prost would drop custom options, such as those of `ErrorReason`.
+fn public_files(mut set: &[u8]) -> Result<Vec<&[u8]>, DecodeError> {
+    let mut files = Vec::new();
+    // Each file follows a tag of one byte.
+    while let Some(mut rest) = set.get(1..) {
+        if FileDescriptorProto::decode_length_delimited(&mut rest)?.package() != INTERNAL {
+            files.push(&set[..set.len() - rest.len()]);
+        }
+        set = rest;
+    }
+    Ok(files)
+}

@@ -1,0 +1,95 @@
+//! `kelda.v1.SchemaService`.
+
+use std::sync::Arc;
+
+use kelda_admission::{Client, FromRoute};
+use kelda_broker::{DECODED_BYTES_MAX, SchemaAdmin};
+use kelda_proto::{
+    limits::{REQUEST_BYTES_MAX, SCHEMA_VERSIONS_MAX},
+    v1::{
+        self,
+        schema_service_server::{SchemaService, SchemaServiceServer},
+    },
+};
+use kelda_schema::limits::{PROTO_TEXT_BYTES_MAX, SCHEMA_BYTES_MAX};
+use tonic::Request;
+
+use super::{
+    answers::List,
+    audited::audit,
+    groups::{Answered, respond},
+    proofs::on_name,
+};
+
+/// Room for a descriptor set with its text and its template.
+const VERSION_BYTES: usize = 2 * SCHEMA_BYTES_MAX + PROTO_TEXT_BYTES_MAX;
+
+/// Manages the schemas of topics.
+pub(super) struct Schemas(Arc<SchemaAdmin>);
+
+impl Schemas {
+    pub(super) fn server(schemas: &Arc<SchemaAdmin>) -> SchemaServiceServer<Self> {
+        SchemaServiceServer::new(Self(Arc::clone(schemas)))
+            .max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+}
+
+#[tonic::async_trait]
+impl SchemaService for Schemas {
+    async fn update_schema(
+        &self,
+        request: Request<v1::UpdateSchemaRequest>,
+    ) -> Answered<v1::UpdateSchemaResponse> {
+        audit(&request);
+        let client = Client::of(request.extensions());
+        let update = request.get_ref();
+        respond(if update.validate_only {
+            let proof = on_name(&request, &update.topic).await?;
+            self.0.check(&proof, update, &client).await
+        } else {
+            let proof = on_name(&request, &update.topic).await?;
+            self.0.update(&proof, update, &client).await
+        })
+    }
+
+    async fn get_schema(
+        &self,
+        request: Request<v1::GetSchemaRequest>,
+    ) -> Answered<v1::GetSchemaResponse> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let client = Client::of(request.extensions());
+        let room = List::of_bytes(&request, VERSION_BYTES).await;
+        room.made(self.0.get(&proof, request.get_ref(), &client).await)
+    }
+
+    async fn list_schema_versions(
+        &self,
+        request: Request<v1::ListSchemaVersionsRequest>,
+    ) -> Answered<v1::ListSchemaVersionsResponse> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let room = List::of(&request, SCHEMA_VERSIONS_MAX).await;
+        room.made(self.0.list(&proof, request.get_ref().topic_id).await)
+    }
+
+    async fn delete_schema(
+        &self,
+        request: Request<v1::DeleteSchemaRequest>,
+    ) -> Answered<v1::DeleteSchemaResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let deleted = self.0.delete(&proof, request.get_ref().topic_id).await;
+        respond(deleted.map(|deleted| v1::DeleteSchemaResponse { deleted }))
+    }
+
+    async fn decode_values(
+        &self,
+        request: Request<v1::DecodeValuesRequest>,
+    ) -> Answered<v1::DecodeValuesResponse> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let client = Client::of(request.extensions());
+        // A plain HTTP route holds room for its records while they are decoded, so waiting for more could deadlock.
+        let has_room = request.extensions().get::<FromRoute>().is_some();
+        let room = List::of_bytes(&request, if has_room { 0 } else { DECODED_BYTES_MAX }).await;
+        room.made(self.0.decode(&proof, request.into_inner(), &client).await)
+    }
+}

@@ -1,0 +1,75 @@
+//! `kelda.v1.StatsService`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kelda_broker::{Error, Stats};
+use kelda_proto::{
+    limits::GROUP_REQUEST_BYTES_MAX,
+    v1::{
+        self,
+        stats_service_server::{StatsService, StatsServiceServer},
+    },
+};
+use tonic::{Request, Status};
+
+use super::{
+    answers::List,
+    groups::Answered,
+    proofs::{on_cluster, visibility},
+    status::status,
+};
+
+/// Names in a request.
+const TOPICS_MAX: usize = 100;
+const GROUPS_MAX: usize = 1000;
+/// List elements that a topic with its consumer groups counts for, and all nodes together.
+const TOPIC_ELEMENTS: usize = 10;
+const CLUSTER_ELEMENTS: usize = 100;
+
+/// Figures for dashboards.
+pub(super) struct StatsApi(Arc<Stats>);
+
+impl StatsApi {
+    pub(super) fn server(stats: &Arc<Stats>) -> StatsServiceServer<Self> {
+        StatsServiceServer::new(Self(Arc::clone(stats)))
+            .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX)
+    }
+}
+
+#[tonic::async_trait]
+impl StatsService for StatsApi {
+    async fn get_cluster_stats(
+        &self,
+        request: Request<v1::GetClusterStatsRequest>,
+    ) -> Answered<v1::GetClusterStatsResponse> {
+        let proof = on_cluster(&request).await?;
+        let list = List::of(&request, CLUSTER_ELEMENTS).await;
+        list.made(Ok(self.0.cluster(&proof).await))
+    }
+
+    async fn get_topic_stats(
+        &self,
+        request: Request<v1::GetTopicStatsRequest>,
+    ) -> Answered<v1::GetTopicStatsResponse> {
+        let names = distinct("topics", &request.get_ref().topics, TOPICS_MAX)?;
+        let list = List::of(&request, names.len() * TOPIC_ELEMENTS).await;
+        list.made(Ok(self.0.topics(&visibility(&request), names).await))
+    }
+
+    async fn get_group_stats(
+        &self,
+        request: Request<v1::GetGroupStatsRequest>,
+    ) -> Answered<v1::GetGroupStatsResponse> {
+        let names = distinct("groups", &request.get_ref().groups, GROUPS_MAX)?;
+        let list = List::of(&request, names.len()).await;
+        list.made(Ok(self.0.groups(&visibility(&request), names).await))
+    }
+}
+
+fn distinct(field: &str, names: &[String], max: usize) -> Result<BTreeSet<String>, Status> {
+    if names.len() > max {
+        let rule = format!("must be at most {max} names: ask about the others in another call");
+        return Err(status(&Error::invalid(field, rule)));
+    }
+    Ok(names.iter().cloned().collect())
+}

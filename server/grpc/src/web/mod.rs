@@ -1,0 +1,133 @@
+//! The client port for those without a gRPC library: Connect, the routes of `kelda_rest`, and files (ADR 0045).
+//!
+//! Calls become gRPC in front of the client stack, so its permissions, quotas and budgets hold for them too.
+
+mod descriptors;
+mod drain;
+mod files;
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, OnceLock},
+};
+
+use futures::future::BoxFuture;
+use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
+use kelda_admission::{FromRoute, stacks::ClientStack};
+use kelda_connect::{Backend, Connect, Grpc, Room};
+use kelda_rest::TypeOf;
+use kelda_telemetry::clock;
+use tonic::body::Body;
+use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
+use tower_http::cors::CorsLayer;
+
+pub(super) use self::drain::drained;
+pub use self::files::ConsoleFiles;
+use self::files::Files;
+use super::{http::refused, reused::Reused};
+
+/// A browser must neither keep records, nor run them as the script of another origin's page.
+const PRIVATE: [(&str, &str); 3] = [
+    ("cache-control", "no-store"),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+];
+
+pub(super) type Responding = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+/// See the module.
+pub(super) struct Site {
+    calls: Reused<BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>>,
+    without_cors: Reused<BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>>,
+    pub(super) files: Files,
+}
+
+struct Translators {
+    backend: Backend,
+    type_of: TypeOf,
+    /// Made by the first call: most nodes never need the descriptors in this form.
+    connect: OnceLock<Connect>,
+}
+
+impl Site {
+    /// `grpc` must be in `stack`.
+    pub(super) fn new(
+        stack: &ClientStack,
+        grpc: Grpc,
+        cors: &CorsLayer,
+        console: ConsoleFiles,
+        type_of: TypeOf,
+    ) -> Self {
+        let budget = stack.clone();
+        let backend = Backend::new(grpc).with_budget(move |request| {
+            let received = budget.received(request);
+            Room::new(move |bytes| received.fit(bytes))
+        });
+        let translators = Arc::new(Translators {
+            connect: OnceLock::new(),
+            backend,
+            type_of,
+        });
+        let calls =
+            service_fn(move |request: Request<Body>| Arc::clone(&translators).translate(request));
+        let exposed = ["retry-after", "connect-content-encoding"]
+            .iter()
+            .chain(kelda_rest::EXPOSED_HEADERS);
+        let exposed: Vec<_> = exposed.copied().map(HeaderName::from_static).collect();
+        let without_cors = stack.translated_without_cors(calls.clone());
+        let calls = stack.translated(calls, &cors.clone().expose_headers(exposed));
+        Self {
+            calls: Reused::new(BoxCloneSyncService::new(
+                calls.map_response(|it| it.map(Body::new)),
+            )),
+            without_cors: Reused::new(BoxCloneSyncService::new(
+                without_cors.map_response(|it| it.map(Body::new)),
+            )),
+            files: Files::new(console),
+        }
+    }
+
+    /// Serves a Connect call or a route.
+    pub(super) fn call(&self, request: Request<Body>) -> Responding {
+        // No browser sends this and no cache keeps its response, and the CORS headers are larger than an ack.
+        if request.method() == Method::POST && !request.headers().contains_key(ORIGIN) {
+            return self.without_cors.call(request);
+        }
+        self.calls.call(request)
+    }
+}
+
+impl Translators {
+    async fn translate(
+        self: Arc<Self>,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Infallible> {
+        let is_get = request.method() == Method::GET;
+        let mut response = if kelda_rest::serves(request.uri().path()) {
+            request.extensions_mut().insert(FromRoute);
+            Box::pin(kelda_rest::serve(
+                self.backend.clone(),
+                Arc::clone(&self.type_of),
+                request,
+                clock::now_ms(),
+            ))
+            .await
+        } else {
+            let make = || Connect::new(self.backend.clone(), &descriptors::served());
+            let connect = self.connect.get_or_init(make);
+            match connect.check(&request) {
+                Ok(call) => connect.call(call, request).await,
+                Err(no_call) => refused((no_call.status, no_call.advice)).map(Body::new),
+            }
+        };
+        if is_get {
+            for (name, value) in PRIVATE {
+                response
+                    .headers_mut()
+                    .entry(name)
+                    .or_insert(HeaderValue::from_static(value));
+            }
+        }
+        Ok(response)
+    }
+}
