@@ -5,6 +5,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  # A push skips the suites that it does not concern, so the whole runs each night.
+  schedule:
+    - cron: "43 1 * * *"
 
 permissions:
   contents: read
@@ -36,13 +39,10 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.target }}
-          workspaces: |
-            .
-            tests/simulation
       - run: make ${{ matrix.target }}
 
   test-all:
-    name: make test-all
+    name: make ${{ github.event_name == 'schedule' && 'test-all' || 'test-changed' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 75
     # Debian, whose packages tools/install names. Privileged, since the tests cut networks and start a Docker engine.
@@ -74,7 +74,6 @@ jobs:
           workspaces: |
             .
             fuzz
-            tests/simulation
       - uses: actions/cache@v4
         with:
           path: |
@@ -83,4 +82,4 @@ jobs:
             /root/.m2/repository
           key: tools-${{ hashFiles('tools/install', 'tools/installing/*', 'clients/*/pom.xml', 'clients/*/package-lock.json', 'clients/*/requirements-dev.txt') }}
       # The forge sets CI=true, so this installs system packages too.
-      - run: make test-all
+      - run: make ${{ github.event_name == 'schedule' && 'test-all' || 'test-changed' }}

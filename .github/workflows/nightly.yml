@@ -25,8 +25,6 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
-        with:
-          workspaces: tests/simulation
       # Each run takes seeds that no run before it had.
       - run: make simulation SEEDS=1000 FROM=$((GITHUB_RUN_NUMBER * 1000))
 

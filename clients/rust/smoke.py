@@ -25,7 +25,8 @@ PROJECT = Path(WORK.name)
 RELEASES = {folder.parts[-3]: folder for folder in ROOT.glob("tests/releases/*/clients/rust")}
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
 OVERRIDES = tomllib.loads((ROOT / "Cargo.toml").read_text())["profile"]["dev"]["package"]
-UNOPTIMISED = {name for name, profile in OVERRIDES.items() if profile.get("opt-level") == 0}
+# The library needs the compiler of protos only in a build script.
+UNOPTIMISED = {name for name, profile in OVERRIDES.items() if profile.get("opt-level") == 0} - {"miette", "protox", "protox-parse"}
 # Seconds that a program may take.
 PATIENCE = 120
 
@@ -57,6 +58,7 @@ smoke.opt-level = 0
 PACKAGES = f"""
 [dependencies.kelda-client]
 version = "{VERSION}"
+features = ["json", "tls"]
 
 [dependencies.kelda-proto]
 version = "{VERSION}"
@@ -120,6 +122,7 @@ def build_on_packages(manifest):
     (PROJECT / "Cargo.toml").write_text(manifest + PACKAGES)
     shutil.copy(ROOT / "Cargo.lock", PROJECT)
     shutil.copy(ROOT / "rust-toolchain.toml", PROJECT)
+    shutil.copytree(ROOT / ".cargo", PROJECT / ".cargo")
     cargo("build", "--offline", cwd=PROJECT)
 
 

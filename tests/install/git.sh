@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs `cargo install --git` of docs/start/install.md on a repository outside the checkout: tests/install/git.sh [release]
 #
-# It compiles Kelda's own crates without optimisation, and takes the other crates from the build of the tests. With
+# It compiles Kelda's own crates without optimisation, and takes the other crates from the build of the tests. It adds the
+# feature `tomorrow`, and keeps the binary for the rolling upgrades, which then need no build of their own. With
 # `release`, it runs the command unchanged, which compiles everything.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -21,7 +22,7 @@ if (($# == 0)); then
     # Only the intermediate files are shared, so target/debug/kelda stays as it is.
     export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-$PWD/target}
     # The features that the tests add. Without them, cargo would compile all that depends on tokio again.
-    options+=(--debug --features "kelda-client/tls,rustix/thread,tokio/test-util")
+    options+=(--debug --features "tomorrow,kelda-client/tls,rustix/thread,tokio/test-util" --config "$PWD/.cargo/config.toml")
     for member in $(cargo tree --workspace --locked --edges normal --depth 0 | cut -d ' ' -f 1); do
         # No other build has 5 units, so these files never replace those of the checkout.
         options+=(--config "profile.dev.package.$member.opt-level=0" --config "profile.dev.package.$member.codegen-units=5")
@@ -43,3 +44,4 @@ grep -Eq "(Compiling|Fresh) base2histogram .*$name" "$work/cargo.log" || fail "c
 expect "it installs one program" kelda "$(ls "$work/root/bin")"
 expect "--version names the commit" "kelda $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ($(head_of "$work/$name"))" "$(kelda --version)"
 quick_start "$PWD/tools/with-broker" kelda
+(($# > 0)) || install "$work/root/bin/kelda" "$CARGO_BUILD_BUILD_DIR/debug/kelda-tomorrow"

@@ -1,6 +1,7 @@
 """Runs the Rust tests, each in a process of its own and many at once: python3 tools/runner [--ignored] [NAME].
 
-Most tests with real nodes wait for timeouts, so `cargo test` leaves the cores idle. docs/internals/testing.md has the rules.
+Most tests with real nodes wait for timeouts, so `cargo test` leaves the cores idle.
+docs/internals/testing.md has the rules.
 """
 
 import argparse
@@ -30,11 +31,19 @@ def main() -> int:
         "name", nargs="?", default="", help="run the tests whose path has this in it, also ignored ones"
     )
     parser.add_argument("--ignored", action="store_true", help="run only the tests that are marked #[ignore]")
+    # Cargo would wait for the builds that run beside the tests.
+    parser.add_argument("--build", action="store_true", help="only build all tests")
+    parser.add_argument("--built", action="store_true", help="run the binaries of the last --build, without Cargo")
     arguments = parser.parse_args()
     # An exception lets the schedule end the running tests.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    found = [test for test in discovery.build(arguments.name) if arguments.name in str(test)]
+    messages = discovery.BUILT.read_text() if arguments.built else discovery.build(arguments.name)
+    if arguments.build:
+        discovery.BUILT.parent.mkdir(exist_ok=True)
+        discovery.BUILT.write_text(messages)
+        return 0
+    found = [test for test in discovery.tests_of(messages) if arguments.name in str(test)]
     tests = [test for test in found if test.ignored == arguments.ignored or (arguments.name and test.ignored)]
     if not tests:
         print(f"no test has {arguments.name!r} in its name", file=sys.stderr)

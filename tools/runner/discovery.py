@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+# The messages of the last whole build.
+BUILT = ROOT / "target/test-binaries.jsonl"
 
 # The binaries of tests/. The longest tests go first, so that the run does not end waiting for one of them.
 INTEGRATION = ("faults", "cluster", "operate", "security", "groups", "typed", "web", "api", "repository")
@@ -28,11 +30,23 @@ class Test:
         return f"{self.target}::{self.name}"
 
 
+def library_of(file: str) -> str:
+    """Returns the package whose unit tests this file may hold; an empty name for any other file."""
+    if file.startswith("proto/"):
+        return "kelda-proto"
+    folder, is_source, _ = file.partition("/src/")
+    if not is_source or not (ROOT / folder / "src/lib.rs").is_file() or folder == "fuzz":
+        return ""
+    name = re.search(r'^name = "(.*)"', (ROOT / folder / "Cargo.toml").read_text(), re.MULTILINE)
+    return name[1] if name else ""
+
+
 def selection(files: list[str]) -> list[str]:
     """Returns the arguments with which Cargo builds the tests of these files, and little else."""
-    for crate in ("machine", "storage"):
-        if files and all(file.startswith(f"server/{crate}/") for file in files):
-            return ["--package", f"kelda-{crate}", "--lib"]
+    packages = {library_of(file) for file in files}
+    if packages and all(packages):
+        # The command line has no library to test. It only gives the dependencies the features of the other tests.
+        return [*sorted(f"--package={name}" for name in packages), "--package=kelda-cli", "--lib"]
     # Any other choice of packages would have other features, and build the large dependencies again.
     folders = {Path(*Path(file).parts[:2]) for file in files}
     if folders and all(it.parent.name == "tests" and it.name in INTEGRATION for it in folders):
@@ -55,14 +69,20 @@ def names(binary: Path, *arguments: str) -> list[str]:
     return [line.removesuffix(": test") for line in listed.splitlines() if line.endswith(": test")]
 
 
-def build(name: str) -> list[Test]:
-    """Builds the binaries that may have a test with this in its path, and returns all their tests."""
+def build(name: str) -> str:
+    """Builds the binaries that may have a test with this in its path, and returns the messages of Cargo."""
     command = ["cargo", "test", "--locked", "--no-run", "--message-format=json-render-diagnostics"]
-    built = subprocess.run(command + selection(files_with(name)), cwd=ROOT, stdout=subprocess.PIPE, check=False)
+    command += selection(files_with(name))
+    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit(built.returncode)
+    return built.stdout
+
+
+def tests_of(messages: str) -> list[Test]:
+    """Returns all tests of the binaries that Cargo has reported."""
     tests = []
-    for message in map(json.loads, built.stdout.splitlines()):
+    for message in map(json.loads, messages.splitlines()):
         if message.get("executable") and message["profile"]["test"]:
             binary, directory = Path(message["executable"]), Path(message["manifest_path"]).parent
             ignored = set(names(binary, "--ignored"))

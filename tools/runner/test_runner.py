@@ -1,6 +1,6 @@
 """The runner must never take a test for passed that has not passed, and must leave no process behind."""
 
-import os
+import subprocess
 import tempfile
 import time
 import unittest
@@ -58,7 +58,7 @@ class Schedule(unittest.TestCase):
             time.sleep(0.01)
 
     def test_one_test_for_each_core_runs_at_once(self):
-        count = len(os.sched_getaffinity(0))
+        count = schedule.cores()
         meet = f"touch here.$1; until [ $(ls here.* | wc -l) = {count} ]; do sleep 0.01; done; {PASS}"
         outcomes = self.run_all([self.script(f"meets_{number}", meet) for number in range(count)])
         self.assertEqual([outcome.passed for outcome in outcomes.values()], [True] * count)
@@ -66,7 +66,19 @@ class Schedule(unittest.TestCase):
 
 class Selection(unittest.TestCase):
     def test_a_state_machine_is_tested_without_the_server(self):
-        self.assertIn("kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
+        self.assertIn("--package=kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
+
+    def test_a_unit_test_builds_one_library_with_the_dependencies_of_all_tests(self):
+        def features(*selection):
+            command = ["cargo", "tree", "--locked", "--edges=normal,build,dev", "--prefix=none", "--format={p} {f}"]
+            lines = subprocess.check_output([*command, *selection], cwd=discovery.ROOT, text=True).splitlines()
+            return {line.removesuffix(" (*)") for line in lines}
+
+        compiled = features("--workspace")
+        for crate in ("broker", "grpc", "consensus", "node", "storage"):
+            *packages, targets = discovery.selection([f"server/{crate}/src/lib.rs"])
+            self.assertEqual(targets, "--lib")
+            self.assertEqual(features(*packages) - compiled, set(), "add these to the dev-dependencies of cli/")
 
     def test_a_test_with_nodes_gets_its_binary_and_the_broker(self):
         selected = discovery.selection(["tests/cluster/quiet.rs"])

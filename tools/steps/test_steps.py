@@ -1,0 +1,167 @@
+"""A run must never skip a suite that a change may concern, nor take a failed or missing step for passed."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import changes
+import plan
+import scheduler
+from plan import Lane, Step
+
+ROOT = Path(__file__).resolve().parents[2]
+SUITES = """
+[DEFAULT]
+known = *.md
+[all]
+after = always outside
+[always]
+run = echo ran always; test ! -e fail.md
+[outside]
+after = only-for-outside
+paths = outside/
+run = echo ran outside
+[only-for-outside]
+run = echo ran only-for-outside
+[clients-check]
+[clients-smoke]
+"""
+
+
+class Run(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(ROOT / "tools/steps", self.root / "tools/steps")
+        self.write("tools/install", "#!/bin/sh\n").chmod(0o755)
+        self.write("tests/suites.ini", SUITES)
+        self.write("outside/file")
+        self.write(changes.RECORD)
+        self.git("init")
+        self.commit()
+        self.assertEqual(self.steps("--record")[0], 0)
+        self.commit()
+
+    def write(self, name, text="text"):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def git(self, *arguments):
+        return changes.git(self.root, "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments)
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--no-gpg-sign", "--no-verify", "--message=Test")
+
+    def steps(self, *arguments):
+        command = [sys.executable, "-B", self.root / "tools/steps", *arguments, "all"]
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+        return result.returncode, result.stdout
+
+    def assert_skips(self, expected, reason=""):
+        status, output = self.steps("--changed")
+        self.assertEqual(status, 0)
+        self.assertIn("ran always", output)
+        self.assertIn(reason, output)
+        for line in ("ran outside", "ran only-for-outside"):
+            self.assertEqual(line not in output, expected, output)
+
+    def test_a_suite_is_skipped_until_one_of_its_paths_changes(self):
+        self.write("README.md")
+        self.assert_skips(True, "skipped outside: unchanged since")
+        self.write("outside/new file")
+        self.assert_skips(False)
+        self.commit()
+        self.assert_skips(False)
+
+    def test_a_file_that_moves_out_of_a_suite_has_changed(self):
+        self.git("mv", "outside/file", "file.md")
+        self.commit()
+        self.assert_skips(False)
+
+    def test_an_unknown_path_runs_all(self):
+        self.write("elsewhere")
+        self.assert_skips(False, "elsewhere has changed")
+
+    def test_a_missing_commit_runs_all(self):
+        for text in ("f" * 40, "", "--all"):
+            self.write(changes.RECORD, text)
+            self.assert_skips(False, "lacks the commit")
+
+    def test_only_a_green_whole_run_of_a_commit_moves_the_record(self):
+        record = self.root / changes.RECORD
+        before = record.read_text()
+        self.assertEqual(self.steps("--changed")[0], 0)
+        self.write("README.md")
+        self.assertEqual(self.steps("--record")[0], 0)
+        self.write("fail.md")
+        self.commit()
+        status, output = self.steps("--record")
+        self.assertEqual(status, 1)
+        self.assertIn("ran outside", output)
+        self.assertEqual(record.read_text(), before)
+        self.git("rm", "fail.md")
+        self.commit()
+        self.assertEqual(self.steps("--record")[0], 0)
+        self.assertEqual(record.read_text(), self.git("rev-parse", "HEAD"))
+
+    def test_a_step_does_not_run_after_its_prerequisite_has_failed(self):
+        self.write("tests/suites.ini", SUITES.replace("echo ran only-for-outside", "false | true\n  true"))
+        status, output = self.steps()
+        self.assertEqual(status, 1)
+        self.assertNotIn("ran outside", output)
+        self.assertIn("did not run", output)
+
+
+class Queue(unittest.TestCase):
+    def test_lanes_and_locks_decide_what_starts(self):
+        alone, shared, background = (Step(lane.value, "true", lane=lane) for lane in Lane)
+        locked = Step("locked", "true", locks=("cargo",))
+        for waiting, running, expected in [
+            ([shared], [shared], shared),
+            ([shared], [shared, shared], None),
+            ([shared, background], [alone], background),
+            ([alone], [background, background], alone),
+            ([alone, shared], [shared], None),
+            ([background], [background, background], None),
+            ([locked, shared], [locked], shared),
+        ]:
+            self.assertEqual(scheduler.startable(waiting, running, set()), expected, (waiting, running))
+
+
+class Suites(unittest.TestCase):
+    def setUp(self):
+        self.plan = plan.parse((ROOT / "tests/suites.ini").read_text())
+
+    def test_a_misspelt_key_or_prerequisite_is_refused(self):
+        for text in ("[a]\npath = b", "[a]\nafter = b", "[a]\nlane = b"):
+            self.assertRaises(ValueError, plan.parse, text)
+
+    def test_every_declared_path_exists(self):
+        files = changes.git(ROOT, "ls-files", "--cached", "--others", "--exclude-standard").splitlines()
+        for path in {*self.plan.known, *(path for step in self.plan.steps.values() for path in step.paths)}:
+            self.assertTrue(any(changes.matches(file, [path]) for file in files), path)
+
+    def test_the_tiers_have_every_step(self):
+        in_tiers = {step.name for step in self.plan.needed(["test", "test-all"])}
+        left = {name for name, step in self.plan.steps.items() if step.run} - in_tiers
+        # The first two are parts of root-tests, and the third needs an idle machine.
+        self.assertEqual(left, {"rolling", "s3", "connect-conformance"})
+
+    def test_the_guards_always_run(self):
+        steps = self.plan.needed(["test", "test-all"])
+        skipped = [step.name for step in changes.unaffected(self.plan, steps, [])]
+        always = {step.name for step in self.plan.needed(["test", "test-all"], skipped)}
+        guards = {"rust-tests", "root-tests", "short-simulation", "simulation", "conformance", "buf", "legacy"}
+        self.assertLessEqual(guards | set(self.plan.steps["clients-smoke"].after), always)
+
+    def test_make_knows_every_suite(self):
+        command = ["make", "--dry-run", *self.plan.steps]
+        environment = {name: value for name, value in os.environ.items() if name != "MAKEFLAGS"}
+        output = subprocess.check_output(command, cwd=ROOT, env=environment, text=True)
+        self.assertEqual(output.count("tools/steps"), len(self.plan.steps))
