@@ -7,6 +7,7 @@ readonly TOOLS=$PWD/.tools
 readonly STAMPS=$TOOLS/installed
 
 # What is missing: sentences for the user, and names of system packages.
+# The bash 3.2 of macOS takes an empty array for an unset one, so each use of these says what then stands in its place.
 manual=() apt=()
 # Entries of the form "NAME VERSION PACKAGE".
 conda=() pypi=() npm=() go=() cargo=()
@@ -15,7 +16,7 @@ deb=()
 
 # `has` asks about the system. What is in .tools/ is judged by its stamp, though make puts it on the PATH.
 PATH=:$PATH:
-while [[ $PATH == *":$TOOLS/bin:"* ]]; do PATH=${PATH/":$TOOLS/bin:"/:}; done
+while [[ $PATH == *":$TOOLS/bin:"* ]]; do PATH=${PATH%%:"$TOOLS"/bin:*}:${PATH#*:"$TOOLS"/bin:}; done
 PATH=${PATH:1:${#PATH}-2}
 
 fail() {
@@ -26,6 +27,7 @@ fail() {
 # Unlike `command -v`, `type` wants all of them.
 has() { type "$@" >/dev/null 2>&1; }
 has_conda() { [[ ${USE_CONDA:-yes} != no ]] && has micromamba; }
+is_macos() { [[ $(uname -s) == Darwin ]]; }
 may_change_system() { [[ ${CI:-} == true || ${INSTALL_SYSTEM_PACKAGES:-} == yes ]]; }
 
 # home_of NAME: the file or folder without which a stamp means nothing.
@@ -43,12 +45,11 @@ installed() { [[ -f $STAMPS/$1 && $(<"$STAMPS/$1") == "$2" && -e $(home_of "$1")
 
 # add_once ARRAY ENTRY
 add_once() {
-    local -n entries=$1
-    local entry
-    for entry in "${entries[@]}"; do
+    local entries="$1[@]" entry
+    for entry in ${!entries+"${!entries}"}; do
         [[ $entry != "$2" ]] || return 0
     done
-    entries+=("$2")
+    eval "$1+=(\"\$2\")"
 }
 
 # want ARRAY NAME VERSION [PACKAGE]
@@ -93,11 +94,12 @@ quietly() {
 
 # specs SEPARATOR ENTRY...: packages with their versions, as a package manager wants them.
 specs() {
-    local separator=$1 entry version package
+    local separator=$1 entry version package words=
     for entry in "${@:2}"; do
         read -r _ version package <<<"$entry"
-        echo "$package$separator$version"
+        words+=" $package$separator$version"
     done
+    echo "${words# }"
 }
 
 # register FOLDER ENTRY...: links the programs from a folder of .tools/ into .tools/bin, and stamps them.
@@ -119,7 +121,7 @@ fetch_apt() {
 
 # With package lists of its own, which needs no root and leaves the system as it is.
 fetch_deb() {
-    local work=$TOOLS/deb program package packages=()
+    local work=$TOOLS/deb program package downloads=()
     local options=(-o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work/cache" -o Acquire::Languages=none)
     rm -rf "$work"
     mkdir -p "$work"/{lists/partial,cache}
@@ -130,9 +132,9 @@ fetch_deb() {
         if [[ $program == promtool && -z $(apt-cache "${options[@]}" search --names-only '^promtool$') ]]; then
             package=prometheus
         fi
-        add_once packages "$package"
+        add_once downloads "$package"
     done
-    (cd "$work" && quietly apt-get "${options[@]}" download "${packages[@]}")
+    (cd "$work" && quietly apt-get "${options[@]}" download ${downloads[@]+"${downloads[@]}"})
     for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$work"; done
     for program in "$@"; do
         mv "$(find "$work/usr" -type f -path "*bin/$program")" "$TOOLS/bin"
@@ -144,7 +146,7 @@ fetch_deb() {
 fetch_conda() {
     local verb=create packages
     [[ ! -d $TOOLS/conda/conda-meta ]] || verb=install
-    mapfile -t packages < <(specs '==' "$@")
+    read -ra packages <<<"$(specs '==' "$@")"
     quietly micromamba "$verb" --yes --root-prefix "$TOOLS/conda-cache" --prefix "$TOOLS/conda" \
         --override-channels --channel conda-forge "${packages[@]}" || fail "USE_CONDA=no does without conda-forge"
     rm -rf "$TOOLS/conda-cache"
@@ -154,7 +156,7 @@ fetch_conda() {
 
 fetch_pypi() {
     local packages
-    mapfile -t packages < <(specs '==' "$@")
+    read -ra packages <<<"$(specs '==' "$@")"
     if [[ ! -x $TOOLS/venv/bin/python || ! -x $TOOLS/venv/bin/pip ]]; then
         rm -f "$STAMPS"/grpcio-*
         quietly python3 -m venv --clear "$TOOLS/venv"
@@ -165,7 +167,7 @@ fetch_pypi() {
 
 fetch_npm() {
     local packages
-    mapfile -t packages < <(specs @ "$@")
+    read -ra packages <<<"$(specs @ "$@")"
     quietly npm install --prefix "$TOOLS/npm" --save-exact --ignore-scripts --no-audit --no-fund "${packages[@]}"
     register npm/node_modules/.bin "$@"
 }
@@ -183,7 +185,7 @@ fetch_go() {
 # Not optimised: that would take far longer than these tools ever run.
 fetch_cargo() {
     local packages
-    mapfile -t packages < <(specs @ "$@")
+    read -ra packages <<<"$(specs @ "$@")"
     CARGO_PROFILE_DEV_DEBUG=false quietly cargo install --locked --debug --force --root "$TOOLS" "${packages[@]}"
     register bin "$@"
 }
@@ -199,17 +201,17 @@ fetch() {
 }
 
 refuse_what_cannot_be_installed() {
-    local missing=("${manual[@]}") command="apt-get install --no-install-recommends ${apt[*]}"
+    local missing=(${manual[@]+"${manual[@]}"}) command="apt-get install --no-install-recommends ${apt[*]-}"
     ((EUID == 0)) || command="sudo $command"
     if ((${#apt[@]} > 0)); then
         if ! has apt-get; then
-            missing+=("what Debian has in these packages: ${apt[*]}")
+            missing+=("what Debian has in these packages: ${apt[*]-}")
         elif ! may_change_system; then
             missing+=("system packages: run '$command', or repeat this with INSTALL_SYSTEM_PACKAGES=yes")
         elif ((EUID != 0)) && ! has sudo; then
             missing+=("system packages: as root, run '${command#sudo }'")
         elif ((${#missing[@]} > 0)); then
-            missing+=("system packages, which are installed once the rest is there: ${apt[*]}")
+            missing+=("system packages, which are installed once the rest is there: ${apt[*]-}")
         fi
     fi
     ((${#missing[@]} == 0)) || fail "nothing was changed. Please install:$(printf '\n  - %s' "${missing[@]}")"
@@ -221,11 +223,11 @@ has_old_layout() { compgen -G "$TOOLS/*.version" >/dev/null; }
 # provide NAME...: fetches what was noted for these names.
 provide() {
     refuse_what_cannot_be_installed
-    if [[ -z ${apt[*]}${deb[*]}${conda[*]}${pypi[*]}${npm[*]}${go[*]}${cargo[*]} ]]; then
+    if [[ -z ${apt[*]-}${deb[*]-}${conda[*]-}${pypi[*]-}${npm[*]-}${go[*]-}${cargo[*]-} ]]; then
         # These use nothing in .tools/.
         [[ ! $* =~ ^((system|test|package) ?)+$ ]] && has_old_layout || return 0
     fi
-    if [[ -z ${TOOLS_ARE_LOCKED:-} ]]; then
+    if [[ -z ${TOOLS_ARE_LOCKED:-} ]] && has flock; then
         # Starts anew, as the call that held the lock may have done the work. With --close, a service that apt starts
         # does not inherit the lock.
         mkdir -p "$TOOLS"
@@ -236,11 +238,11 @@ provide() {
         exec tools/install "$@"
     fi
     mkdir -p "$TOOLS/bin" "$STAMPS"
-    fetch apt "system packages" "${apt[@]}"
-    fetch deb "from Debian's packages" "${deb[@]}"
-    fetch conda "from conda-forge" "${conda[@]}"
-    fetch pypi "from PyPI" "${pypi[@]}"
-    fetch npm "from npm" "${npm[@]}"
-    fetch go "from source, with Go" "${go[@]}"
-    fetch cargo "from source, with cargo" "${cargo[@]}"
+    fetch apt "system packages" ${apt[@]+"${apt[@]}"}
+    fetch deb "from Debian's packages" ${deb[@]+"${deb[@]}"}
+    fetch conda "from conda-forge" ${conda[@]+"${conda[@]}"}
+    fetch pypi "from PyPI" ${pypi[@]+"${pypi[@]}"}
+    fetch npm "from npm" ${npm[@]+"${npm[@]}"}
+    fetch go "from source, with Go" ${go[@]+"${go[@]}"}
+    fetch cargo "from source, with cargo" ${cargo[@]+"${cargo[@]}"}
 }
