@@ -11,7 +11,7 @@ from pathlib import Path
 EXEMPT = Path("tools/linting/exempt.txt")
 
 # `make lint` and `make lint-all` run clippy in them.
-RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml", "tests/simulation/Cargo.toml"]
+RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml"]
 # The `make check` of the Go client vets these.
 CLIENT_GO_MODULES = [Path("clients/go"), Path("clients/go/tools")]
 
@@ -49,6 +49,8 @@ CHECKED_ELSEWHERE = re.compile(
     | clients/python/(src|tests|examples|conformance|scripts)/.*\.pyi?""",
     re.VERBOSE,
 )
+# No linter of batch files runs on Linux, so these may only start a shell script of the same name.
+LAUNCHER_SUFFIX = ".bat"
 # The protos of typed topics. They use what `buf lint` advises against, so only their format is checked.
 SCHEMA = re.compile(r"(bench|fuzz|server/(cel|schema|validate))/")
 WORKFLOW = re.compile(r"\.github/workflows/[^/]+\.ya?ml")
@@ -110,6 +112,8 @@ def language_of(path: Path) -> str | None:
 
 
 def why_unchecked(path: Path, language: str | None) -> str | None:
+    if path.suffix == LAUNCHER_SUFFIX:
+        return None if path.with_suffix(".sh").is_file() else "a batch file may only start the .sh file beside it"
     if language is None and not NOT_CODE.search(path.as_posix()):
         return "its kind is unknown. Give it a linter in tools/linting, or add it to NOT_CODE there if it is no code"
     if language == "go" and folder_with("go.mod", path) is None:

@@ -48,7 +48,7 @@ class Lint(unittest.TestCase):
         )
 
     def test_a_file_that_no_check_covers_is_named(self):
-        strays = ["a.go", "a.rs", "other/src/lib.rs", "a.proto", "a.rb", "script"]
+        strays = ["a.go", "a.rs", "other/src/lib.rs", "a.proto", "a.rb", "a.bat", "script"]
         files = {"Cargo.toml": CARGO, "src/lib.rs": "", "other/Cargo.toml": CARGO, EXEMPT: "gone.py\n"}
         result = lint(files | dict.fromkeys(strays, ""))
         self.assertEqual(result.returncode, 1)
@@ -66,6 +66,8 @@ class Lint(unittest.TestCase):
                 "a/new.py": "from old import f\n\nf(1)\n",
                 "a/test_new.py": "def test(x):\n    return x\n",
                 ".ci/quoted": '#!/bin/sh\necho "$1"\n',
+                "a/run.sh": "#!/bin/sh\n",
+                "a/run.bat": "wsl.exe --exec sh run.sh\r\n",
                 "b/go.mod": "module b\n\ngo 1.25\n",
                 "b/b.go": "package b\n",
                 "c/good.js": "export const x = 1;\n",
