@@ -3,7 +3,7 @@
 //! A later version may add fields to messages, variants to enums and oneofs, and methods to the traits of servers. Build a
 //! message with `..Default::default()`, end a struct pattern with `..`, and give a `match` a `_` arm.
 //!
-//! The deprecated aliases are the names of the release 302415a. They have the fields of today's messages.
+//! The deprecated aliases are the names of release 0.1. They have the fields of today's messages.
 
 #[allow(
     clippy::all,

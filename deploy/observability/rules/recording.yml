@@ -23,7 +23,7 @@ groups:
           process_resident_memory_bytes{job=~"kelda.*"} or process_resident_memory_bytes{app_kubernetes_io_name="kelda"}
           or (process_resident_memory_bytes and on (job, instance, pod) kelda_build_info)
 
-      # Nodes of release 0388e2d export no budget. Its manifests give a pod two workers.
+      # Nodes of release 0.2 export no budget. Its manifests give a pod two workers.
       - record: instance:kelda_cpu:ratio_rate5m
         expr: |
           rate(process_cpu_seconds_total[5m])

@@ -21,13 +21,13 @@ macro_rules! way_out {
 }
 
 /// Ends the message of an error that an old request gets, but a wrong one of today's too.
-pub const ADVICE: &str = way_out!("if the program was written for release 302415a, ");
+pub const ADVICE: &str = way_out!("if the program was written for release 0.1, ");
 
-const OLD_RECORDS: &str = way_out!("its records have the form of release 302415a: ");
-const OLD_COMPRESSION: &str = way_out!("its compression has the number of release 302415a: ");
-const OLD_OFFSET: &str = way_out!("its offset has the form of release 302415a: ");
+const OLD_RECORDS: &str = way_out!("its records have the form of release 0.1: ");
+const OLD_COMPRESSION: &str = way_out!("its compression has the number of release 0.1: ");
+const OLD_OFFSET: &str = way_out!("its offset has the form of release 0.1: ");
 const KEY_ALONE: &str = way_out!(
-    "its record is malformed or has no known content; if the program was written for release 302415a, "
+    "its record is malformed or has no known content; if the program was written for release 0.1, "
 );
 
 type Checked = Result<(), &'static str>;

@@ -168,7 +168,7 @@ impl Server {
         let mut ports = vec![(listener, Either::Left(service))];
         if let Some(listener) = legacy_listener {
             let address = listener.address();
-            tracing::info!(%address, "the legacy port serves the contract of release 302415a");
+            tracing::info!(%address, "the legacy port serves the contract of release 0.1");
             let service = legacy::service(address.port(), broker, stack, browsers, routes, pages);
             ports.push((listener, Either::Right(service)));
         }

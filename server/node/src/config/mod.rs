@@ -68,7 +68,7 @@ pub struct Config {
     /// Port for gRPC, gRPC-Web and HTTP; 0: any free port
     #[arg(long, value_name = "PORT", default_value = "8080")]
     pub port: u16,
-    /// Port for programs that were written for the first release, 302415a; by default there is none
+    /// Port for programs that were written for release 0.1; by default there is none
     ///
     /// It serves the gRPC contract of that release, on --address. See docs/run/upgrading.md.
     #[arg(long, value_name = "PORT")]
