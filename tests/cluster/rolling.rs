@@ -39,10 +39,10 @@ async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_l
     assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs the build of tomorrow: make rolling"]
 #[tokio::test]
-async fn idempotency_keys_are_refused_until_this_build_has_replaced_the_latest_release() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+async fn idempotency_keys_are_refused_until_all_nodes_have_the_version_that_brings_them() {
+    let mut cluster = Cluster::start(2).await;
     cluster.create_topic("orders", 1, 1).await;
     let request = ProduceRequest {
         topic: "orders".to_owned(),
@@ -51,7 +51,7 @@ async fn idempotency_keys_are_refused_until_this_build_has_replaced_the_latest_r
         ..Default::default()
     };
     for (at, expected) in [(0, Err(tonic::Code::Unimplemented)), (1, Ok(Some(0)))] {
-        restart(&mut cluster, at, Build::This).await;
+        restart(&mut cluster, at, Build::Tomorrow).await;
         eventually("the node answers as its cluster allows", async || {
             let mut service = ProduceServiceClient::new(channel(cluster[at].address()));
             let produced = service.produce(request.clone()).await;

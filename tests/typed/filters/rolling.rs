@@ -1,10 +1,7 @@
-//! Filters during an upgrade from a release without them.
+//! Filters during an upgrade to a version that brings them.
 
 use kelda_proto::v1::subscribe_request::Message;
-use support::{
-    cluster::{Build, Cluster, channel},
-    releases::LATEST,
-};
+use support::cluster::{Build, Cluster, channel};
 
 use super::*;
 
@@ -33,14 +30,14 @@ async fn codes(channel: &Channel) -> [Code; 5] {
     errors.map(|it| it.map_or(Code::Ok, |status| status.code()))
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs the build of tomorrow: make rolling"]
 #[tokio::test]
-async fn filters_are_refused_until_this_build_has_replaced_the_latest_release() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+async fn filters_are_refused_until_all_nodes_have_the_version_that_brings_them() {
+    let mut cluster = Cluster::start(2).await;
     cluster.create_topic(TOPIC, 1, 1).await;
     for (at, expected) in [(0, Code::Unimplemented), (1, Code::Ok)] {
         assert!(cluster[at].terminate().await.success());
-        cluster[at].options.build = Build::This;
+        cluster[at].options.build = Build::Tomorrow;
         cluster[at].start();
         cluster.ready().await;
         let node = channel(cluster[at].address());

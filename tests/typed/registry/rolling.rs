@@ -1,22 +1,21 @@
-//! Schemas during an upgrade from a release without them.
+//! Schemas during an upgrade to a version that brings them.
 
 use support::{
     cluster::{Build, Cluster, channel},
-    releases::LATEST,
     wait::eventually,
 };
 use tonic::Code;
 
 use super::*;
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs the build of tomorrow: make rolling"]
 #[tokio::test]
-async fn schemas_are_refused_until_this_build_has_replaced_the_latest_release() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+async fn schemas_are_refused_until_all_nodes_have_the_version_that_brings_them() {
+    let mut cluster = Cluster::start(2).await;
     cluster.create_topic(TOPIC, 1, 1).await;
     for (at, expected) in [(0, Some(Code::Unimplemented)), (1, None)] {
         assert!(cluster[at].terminate().await.success());
-        cluster[at].options.build = Build::This;
+        cluster[at].options.build = Build::Tomorrow;
         cluster[at].start();
         cluster.ready().await;
         let node = channel(cluster[at].address());

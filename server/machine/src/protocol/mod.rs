@@ -17,7 +17,12 @@ use schema::Schema;
 pub const FIRST: u32 = 1;
 
 /// The version from which retention asks the consumer groups, and these store losses, causes and the topics of members.
+#[cfg(not(feature = "tomorrow"))]
 pub const SECOND: u32 = 2;
+/// The test build of the next version holds these features back as if it had brought them, so that tests see their refusal
+/// during a rolling upgrade. It also notes no growth of a topic until then, so those tests must add no partitions.
+#[cfg(feature = "tomorrow")]
+pub const SECOND: u32 = PROTOCOL;
 
 /// The latest version that this software knows.
 #[cfg(not(feature = "tomorrow"))]
