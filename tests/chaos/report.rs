@@ -97,6 +97,7 @@ pub(super) fn save(directory: &Path, name: &str, mut json: Json) -> anyhow::Resu
     fs::create_dir_all(directory).context("cannot make the directory of --results")?;
     json["name"] = name.into();
     json["date"] = today()?.into();
+    json["storage_format"] = kelda_server::storage::FORMAT_VERSION.into();
     let json = serde_json::to_string_pretty(&json)? + "\n";
     fs::write(directory.join(format!("{name}.json")), json).context("cannot write to --results")
 }

@@ -10,8 +10,6 @@ from languages import exempt, folder_with, is_test
 
 HERE = Path(__file__).resolve().parent
 TOOLS = HERE.parent.parent / ".tools"
-# Python programs that add the folder of another to their sys.path.
-IMPORT_PATHS = {"bench/peers": "bench/clients"}
 
 
 def run(*command: str | Path, cwd: Path | None = None) -> bool:
@@ -56,10 +54,7 @@ def mypy(files: list[Path]) -> bool:
     options.append("--follow-imports=silent")
     options += sorted({f"--untyped-calls-exclude={name}" for name in exempt_modules()})
     # One run for each program, as several have a module of the same name.
-    results = [
-        run("env", f"MYPYPATH={IMPORT_PATHS.get(str(root), '')}", "mypy", *options, *program)
-        for root, program in grouped(source(files), import_root).items()
-    ]
+    results = [run("mypy", *options, *program) for program in grouped(source(files), import_root).values()]
     return all(results)
 
 
