@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kelda_machine::catalog::Topic;
 use kelda_proto::{
-    limits::{INVALID_RECORDS_MAX, REQUEST_BYTES_MAX},
+    limits::{INVALID_RECORDS_MAX, RECORD_BYTES_MAX, REQUEST_BYTES_MAX},
     v1::{LogRecord, RecordViolation},
 };
 use kelda_schema::{Schema, json};
@@ -15,6 +15,9 @@ use crate::Error;
 
 /// So many bytes with few, cheap rules are checked on a thread that serves connections.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+
+// Every value that a record can hold has its JSON, and the other way round.
+const _: () = assert!(json::VALUE_BYTES_MAX == RECORD_BYTES_MAX);
 
 /// See the module.
 pub(crate) struct Checker {

@@ -15,8 +15,6 @@ mod well_known;
 
 use std::fmt;
 
-use kelda_proto::limits::RECORD_BYTES_MAX;
-
 pub use self::{
     decode::{decode, decode_known, decode_within},
     encode::encode,
@@ -24,8 +22,9 @@ pub use self::{
 };
 use crate::wire;
 
-/// The largest encoded message.
-pub const VALUE_BYTES_MAX: usize = RECORD_BYTES_MAX;
+/// The largest encoded message: the contract's limit of a record. The broker asserts that, so that a change of the contract does
+/// not compile this crate again.
+pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// The longest JSON of one message.
 pub const TEXT_BYTES_MAX: usize = 16 << 20;
 
