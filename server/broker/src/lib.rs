@@ -65,7 +65,7 @@ pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, Outcome, Submitted, random,
 };
 pub use error::{Error, Violation};
-pub use produce::{PendingProduce, Producer, restore::Restorer};
+pub use produce::{PendingProduce, ProduceOptions, Producer, restore::Restorer};
 pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::stream::BoxStream;
 use kelda_admission::{Caller, Cap, Caps, Client, LoadedKey};
-use kelda_broker::{Broker, Error, Reader, SchemaError};
+use kelda_broker::{Broker, Error, ProduceOptions, Reader, SchemaError};
 use kelda_consensus::{
     Groups,
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
@@ -151,18 +151,13 @@ impl PeerService for PeerApi {
         // All are queued before the first is awaited, in their order, and become few entries of the log.
         let mut pending = Vec::new();
         let mut not_led = None;
-        let ForwardRequest {
-            appends,
-            traceparents,
-            tracestates,
-            session_owners,
-            idempotency,
-            schema_revisions,
-        } = request.into_inner();
+        let mut request = request.into_inner();
+        let appends = std::mem::take(&mut request.appends);
         let root = self.groups.peers().metrics().trace_root();
         for (at, append) in (0..).zip(appends) {
-            let state = tracestates.get(&at).map(String::as_bytes);
-            let trace = traceparents
+            let state = request.tracestates.get(&at).map(String::as_bytes);
+            let trace = request
+                .traceparents
                 .get(&at)
                 .and_then(|it| root.adopt(it.as_bytes(), state));
             let trace = trace.unwrap_or_default();
@@ -170,11 +165,9 @@ impl PeerService for PeerApi {
                 // None behind one that was not taken is taken either, or they would change places.
                 (Some(error), _) => Err(Error::clone(error)),
                 (None, Ok(call)) => {
-                    let owner = session_owners.get(&at).copied().unwrap_or(0);
-                    let stamp = idempotency.get(&at).copied();
-                    let revision = schema_revisions.get(&at).copied().unwrap_or(0);
+                    let options = ProduceOptions::forwarded(&request, at);
                     trace
-                        .within(producer.begin_produce_here(call, owner, stamp, revision, &client))
+                        .within(producer.begin_produce_here(call, options, &client))
                         .await
                 }
                 (None, Err(error)) => Err(error),

@@ -12,7 +12,7 @@ use kelda_types::{PartitionNumber, access::Principal};
 use tokio::time::timeout;
 
 use super::{
-    Producer, check,
+    ProduceOptions, Producer, check,
     fingerprint::stamp,
     outcome::{Conditions, PendingBatch},
     pending::{Checked, Origin, placed},
@@ -70,8 +70,12 @@ impl Producer {
         stamp: IdempotencyStamp,
         client: &Client,
     ) -> Result<Produced, Error> {
+        let options = ProduceOptions {
+            idempotency: Some(stamp),
+            ..ProduceOptions::CLIENT
+        };
         let producing = async {
-            let begun = self.begin(call.clone(), 0, Some(stamp), None, client, Origin::Client);
+            let begun = self.begin(call.clone(), options, client);
             begun.await?.wait().await
         };
         match timeout(TIMEOUT, producing).await {

@@ -7,6 +7,7 @@ mod fields;
 mod fingerprint;
 pub(super) mod forward;
 mod idempotency;
+mod options;
 mod outcome;
 mod owner;
 pub(super) mod pending;
@@ -26,9 +27,9 @@ use forward::Forwarder;
 use kelda_admission::Client;
 use kelda_consensus::Groups;
 use kelda_machine::protocol::SECOND;
-use kelda_proto::internal::v1::IdempotencyStamp;
 use kelda_telemetry::{Direction, Metrics, Span, Trace};
 use kelda_types::{Amount, PartitionNumber, TopicId};
+pub use options::ProduceOptions;
 use outcome::{Conditions, PendingBatch};
 use pending::{Origin, Pending};
 use tokio::task::coop::consume_budget;
@@ -138,50 +139,39 @@ impl Producer {
         client: &Client,
     ) -> Result<PendingProduce, Error> {
         proof.check_covers(&call.topic)?;
-        let owner = call
-            .session
-            .as_ref()
-            .map_or(0, |_| self.session_owner(proof));
-        self.begin(call, owner, None, None, client, Origin::Client)
-            .await
+        let options = ProduceOptions {
+            session_owner: call
+                .session
+                .as_ref()
+                .map_or(0, |_| self.session_owner(proof)),
+            ..ProduceOptions::CLIENT
+        };
+        self.begin(call, options, client).await
     }
 
     /// As [`Producer::begin_produce`], only if this node leads the partitions.
     pub async fn begin_produce_here(
         &self,
         call: Produce,
-        session_owner: u64,
-        idempotency: Option<IdempotencyStamp>,
-        schema_revision: u64,
+        options: ProduceOptions,
         client: &Client,
     ) -> Result<PendingProduce, Error> {
         // The sender knows a newer catalog. The Raft group would refuse a whole entry, with the batches of other producers.
-        if schema_revision > 0 && self.lookup.catalog().protocol() < SECOND {
+        if options.checked_revision.is_some_and(|it| it > 0)
+            && self.lookup.catalog().protocol() < SECOND
+        {
             return Err(Error::NotReady);
         }
-        let checked_by = Some(schema_revision);
-        self.begin(
-            call,
-            session_owner,
-            idempotency,
-            checked_by,
-            client,
-            Origin::Node,
-        )
-        .await
+        self.begin(call, options, client).await
     }
 
-    /// `checked_by` is the revision of the schema on the node that has forwarded it.
     async fn begin(
         &self,
         mut call: Produce,
-        session_owner: u64,
-        idempotency: Option<IdempotencyStamp>,
-        checked_by: Option<u64>,
+        options: ProduceOptions,
         client: &Client,
-        origin: Origin,
     ) -> Result<PendingProduce, Error> {
-        let started = Instant::now();
+        let (started, origin) = (Instant::now(), options.origin);
         self.readiness.check()?;
         check(call.violations())?;
         let topic = match origin {
@@ -193,18 +183,10 @@ impl Producer {
         }
         let unplaced = call.partition.is_none();
         let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
-        let revision = checked_by.unwrap_or_else(|| topic.topic.schema_revision());
-        let conditions = Conditions::take(&mut call, session_owner, idempotency, revision);
+        let conditions = Conditions::take(&mut call, &options, &topic.topic);
         let mut contexts = Contexts::new(&self.metrics, origin);
         let (batches, refusal) = self
-            .batches(
-                &topic,
-                &mut call,
-                idempotency,
-                origin,
-                client,
-                &mut contexts,
-            )
+            .batches(&topic, &mut call, &options, client, &mut contexts)
             .await?;
         // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
         if origin == Origin::Client {
@@ -214,7 +196,7 @@ impl Producer {
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
         let trace = span.trace();
-        let queued = match (refusal, idempotency) {
+        let queued = match (refusal, options.idempotency) {
             (Some(refusal), _) => {
                 self.refuse_unless_stored(&topic, batches, &conditions, *refusal)
                     .await
@@ -247,13 +229,17 @@ impl Producer {
         &self,
         topic: &Arc<TopicHandle>,
         call: &mut Produce,
-        idempotency: Option<IdempotencyStamp>,
-        origin: Origin,
+        options: &ProduceOptions,
         client: &Client,
         contexts: &mut Contexts,
     ) -> Result<Judged, Error> {
         let content = std::mem::take(&mut call.content);
         let is_empty = matches!(&content, Content::Batch(it) if it.record_count == 0);
+        let ProduceOptions {
+            origin,
+            idempotency,
+            ..
+        } = *options;
         let spread = Spread {
             partition: call.partition,
             stamp: idempotency,

@@ -8,6 +8,7 @@ use kelda_types::PartitionNumber;
 use tokio::sync::oneshot;
 
 use super::{
+    ProduceOptions,
     pending::{Failure, Placed, ResponseReceiver},
     validate::PartitionBatch,
 };
@@ -34,23 +35,21 @@ pub(super) struct PendingBatch {
 }
 
 impl Conditions {
-    /// Takes them out of a produce. `owner` is that of its session.
-    pub(super) fn take(
-        call: &mut Produce,
-        owner: u64,
-        idempotency: Option<IdempotencyStamp>,
-        schema_revision: u64,
-    ) -> Self {
-        let may_repeat = call.session.is_some() || idempotency.is_some();
+    /// Takes them out of a produce to this topic.
+    pub(super) fn take(call: &mut Produce, options: &ProduceOptions, topic: &Topic) -> Self {
+        let may_repeat = call.session.is_some() || options.idempotency.is_some();
+        let schema_revision = options
+            .checked_revision
+            .unwrap_or_else(|| topic.schema_revision());
         Self {
             session: call.session.take().map(|session| SessionStamp {
                 id: session.id,
                 epoch: session.epoch,
                 sequence: session.sequence,
-                owner,
+                owner: options.session_owner,
             }),
             expected_offset: call.expected_offset,
-            idempotency,
+            idempotency: options.idempotency,
             schema_revision: if may_repeat { schema_revision } else { 0 },
         }
     }

@@ -7,7 +7,7 @@ use super::{
     pending::{Failure, Placed},
     *,
 };
-use kelda_proto::v1;
+use kelda_proto::{internal::v1::IdempotencyStamp, v1};
 use tokio::sync::oneshot;
 
 /// A produce whose partitions have answered so, from partition 0 on.

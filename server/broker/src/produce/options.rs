@@ -1,0 +1,37 @@
+//! The options of a produce: what the broker adds to the request of a client.
+
+use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp};
+
+use super::pending::Origin;
+
+/// How a [`Produce`](crate::Produce) is carried out. Other crates can make only the options of a forwarded one.
+#[derive(Clone, Copy, Debug)]
+pub struct ProduceOptions {
+    pub(super) origin: Origin,
+    /// `SessionStamp.owner` of its session; 0: none.
+    pub(super) session_owner: u64,
+    /// The stamp of its idempotency key.
+    pub(super) idempotency: Option<IdempotencyStamp>,
+    /// Revision of the schema on the node that has checked the values and forwarded them.
+    pub(super) checked_revision: Option<u64>,
+}
+
+impl ProduceOptions {
+    /// A client's produce without an owner or a key.
+    pub(super) const CLIENT: Self = Self {
+        origin: Origin::Client,
+        session_owner: 0,
+        idempotency: None,
+        checked_revision: None,
+    };
+
+    /// The options that another node has sent for the append at this index of its request.
+    pub fn forwarded(request: &ForwardRequest, index: u64) -> Self {
+        Self {
+            origin: Origin::Node,
+            session_owner: request.session_owners.get(&index).copied().unwrap_or(0),
+            idempotency: request.idempotency.get(&index).copied(),
+            checked_revision: Some(request.schema_revisions.get(&index).copied().unwrap_or(0)),
+        }
+    }
+}
