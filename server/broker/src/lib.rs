@@ -62,7 +62,8 @@ pub use cluster::{
     status::NodeStatus,
 };
 pub use consumer_groups::{
-    ConsumerGroupCaller, ConsumerGroups, Delivery, Outcome, Submitted, random,
+    ConsumerGroupCaller, ConsumerGroups, Delivery, EncodeLeased, LeasedRecord, Outcome, Submitted,
+    random,
 };
 pub use error::{Error, Violation};
 pub use produce::{PendingProduce, ProduceOptions, Producer, restore::Restorer};
@@ -70,7 +71,8 @@ pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{
     Matches, PartitionReader, Reader,
-    pages::{Page, PageRecord},
+    pages::Page,
+    records::{BatchRecords, MESSAGE_OVERHEAD_MAX, PageRecord, RECORD_OVERHEAD_MAX},
 };
 pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;

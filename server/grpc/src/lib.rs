@@ -13,6 +13,7 @@ mod cluster;
 mod connections;
 mod consume;
 mod consume_stream;
+mod consumed;
 mod convert;
 mod cork;
 mod cors;

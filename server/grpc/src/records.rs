@@ -3,24 +3,23 @@
 //! Plain records are copied as they are on the disk: decoded, small ones would take many times their size.
 
 use bytes::Bytes;
-use kelda_broker::{Matches, Page, PageRecord, ReadBatch, Reader};
+use kelda_broker::{MESSAGE_OVERHEAD_MAX, Matches, Page, PageRecord, ReadBatch, Reader};
 use kelda_proto::{
-    batch::{Records, Rules, crc32c, framed_len},
+    batch::{crc32c, framed_len},
     internal::v1::ScannedRecord,
     v1::{self, Compression},
 };
 use kelda_types::{Amount, Offset};
 use prost::Message as _;
 
-use super::convert::{self, Format};
+use super::{
+    consumed,
+    convert::{self, Format},
+};
 
-/// Bytes of a message beside its records.
-const MESSAGE_BYTES_MAX: usize = 128;
 /// Batches of up to this many bytes are unpacked where they are; more would hold up the other connections of the
 /// worker.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// Bytes that its offset, its time and their framing add to a record, about.
-const RECORD_EXTRA_BYTES: usize = 24;
 
 /// Which records of what was read a client wants.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +62,51 @@ impl Outgoing {
     }
 }
 
+impl Wanted {
+    /// Whether a message whose plain records have `bytes` takes one more with `len` bytes. It always takes its first.
+    fn has_room(self, bytes: usize, len: usize) -> bool {
+        bytes == 0 || bytes + len + MESSAGE_OVERHEAD_MAX <= self.bytes_max
+    }
+}
+
+/// A message of plain records that is being filled.
+struct Plain {
+    field: u32,
+    records: Vec<u8>,
+    amount: Amount,
+    next_offset: Offset,
+}
+
+impl Plain {
+    fn new(field: u32, from: Offset, capacity: usize) -> Self {
+        Self {
+            field,
+            records: Vec::with_capacity(capacity),
+            amount: Amount::default(),
+            next_offset: from,
+        }
+    }
+
+    #[inline]
+    fn push(&mut self, record: PageRecord<'_>) {
+        consumed::append(record, self.field, &mut self.records);
+        self.amount.records += 1;
+        self.amount.bytes += framed_len(record.encoded.len()) as u64;
+        self.next_offset = Offset(record.offset.cast_unsigned() + 1);
+    }
+
+    /// Ends this message, and begins the next.
+    fn take(&mut self) -> Outgoing {
+        Outgoing {
+            // Without what it has grown by in advance.
+            records: std::mem::take(&mut self.records).into_boxed_slice().into(),
+            amount: std::mem::take(&mut self.amount),
+            next_offset: self.next_offset,
+            ..Outgoing::default()
+        }
+    }
+}
+
 /// Picks from what was read: one message or more. `None` if stored batches cannot be decoded.
 pub(super) async fn outgoing(
     batches: &[ReadBatch],
@@ -84,7 +128,7 @@ pub(super) async fn outgoing(
 }
 
 fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
-    let mut left = wanted.bytes_max.saturating_sub(MESSAGE_BYTES_MAX);
+    let mut left = wanted.bytes_max.saturating_sub(MESSAGE_OVERHEAD_MAX);
     let mut next_offset = wanted.from;
     let mut amount = Amount::default();
     let mut fitting = Vec::with_capacity(batches.len());
@@ -114,93 +158,77 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
 }
 
 fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
-    let bytes_max = wanted.bytes_max.saturating_sub(MESSAGE_BYTES_MAX);
-    let (mut messages, mut in_all) = (Vec::new(), 0);
-    // A buffer that grows step by step leaves as much again to the allocator, which frees it late.
-    let about =
-        |batch: &ReadBatch| batch.records.len() + batch.record_count as usize * RECORD_EXTRA_BYTES;
-    let mut records = Vec::with_capacity(bytes_max.min(batches.iter().map(about).sum()));
-    let mut next_offset = wanted.from;
-    let mut amount = Amount::default();
+    // A buffer that grows step by step leaves as much again to the allocator, which frees it late. One that is much too large
+    // is copied when it shrinks.
+    let about = |batch: &ReadBatch| {
+        let overhead = consumed::overhead(batch.end_offset().into(), batch.append_time_ms);
+        batch.records.len() + batch.record_count as usize * overhead
+    };
+    let bytes_max = wanted.bytes_max.saturating_sub(MESSAGE_OVERHEAD_MAX);
+    let capacity = bytes_max.min(batches.iter().map(about).sum());
+    let mut message = Plain::new(wanted.field, wanted.from, capacity);
+    let (mut messages, mut in_all, mut count) = (Vec::new(), 0, 0);
     'batches: for batch in batches {
-        let compression = Compression::try_from(batch.compression).ok()?;
-        let mut stored = Records::new(compression, &batch.records, &Rules::default()).ok()?;
-        let passed = next_offset.0.saturating_sub(batch.base_offset.0);
-        stored.pass_over(usize::try_from(passed).ok()?).ok()?;
-        while let Some((record, timestamp_ms)) = stored.next_record().ok()? {
-            let consumed = PageRecord {
-                offset: next_offset.into(),
-                encoded: record,
-                append_time_ms: batch.append_time_ms,
-                has_timestamp: timestamp_ms.is_some(),
-            };
-            if records.len() + framed_len(consumed.consumed_len()) > bytes_max
-                && !records.is_empty()
-            {
-                in_all += records.len();
-                messages.push(plain(
-                    std::mem::take(&mut records),
-                    std::mem::take(&mut amount),
-                    next_offset,
-                ));
+        let mut stored = batch.records_from(message.next_offset.into())?;
+        while let Some(record) = stored.next_record().ok()? {
+            if !wanted.has_room(message.records.len(), consumed::len(record)) {
+                in_all += message.records.len();
+                messages.push(message.take());
                 if in_all >= wanted.in_all {
                     break 'batches;
                 }
             }
-            consumed.append_consumed(wanted.field, &[], &mut records);
-            next_offset.0 += 1;
-            amount.records += 1;
-            amount.bytes += framed_len(record.len()) as u64;
-            if next_offset.0 - wanted.from.0 >= wanted.records_max {
+            message.push(record);
+            count += 1;
+            if count >= wanted.records_max {
                 break 'batches;
             }
         }
     }
-    if !records.is_empty() || messages.is_empty() {
-        messages.push(plain(records, amount, next_offset));
+    if !message.records.is_empty() || messages.is_empty() {
+        messages.push(message.take());
     }
     Some(messages)
 }
 
 /// One message of plain records.
 pub(super) fn of_page(page: &Page, wanted: Wanted) -> Outgoing {
-    let consumed = || page.records_from(wanted.from.into());
-    let (mut bytes, mut amount) = (0, Amount::default());
-    for record in consumed() {
-        let fits =
-            bytes + framed_len(record.consumed_len()) + MESSAGE_BYTES_MAX <= wanted.bytes_max;
-        if amount.records >= wanted.records_max || (!fits && amount.records > 0) {
+    let records = || page.records_from(wanted.from.into());
+    let (mut bytes, mut count) = (0, 0);
+    for len in records().map(consumed::len) {
+        if count as u64 >= wanted.records_max || !wanted.has_room(bytes, len) {
             break;
         }
-        bytes += framed_len(record.consumed_len());
-        amount.records += 1;
-        amount.bytes += framed_len(record.encoded.len()) as u64;
+        (bytes, count) = (bytes + len, count + 1);
     }
-    let mut records = Vec::with_capacity(bytes);
-    consumed()
-        .take(amount.records as usize)
-        .for_each(|it| it.append_consumed(wanted.field, &[], &mut records));
-    plain(records, amount, Offset(wanted.from.0 + amount.records))
+    let mut message = Plain::new(wanted.field, wanted.from, bytes);
+    records().take(count).for_each(|it| message.push(it));
+    message.take()
 }
 
 /// One message with all the matches of a filter. `field` is as in [`Wanted`].
 pub(super) fn of_matches(matches: &Matches, format: Format, field: u32) -> Outgoing {
-    let (mut records, mut batches) = (Vec::new(), Vec::new());
-    if format == Format::Batches {
+    let message = if format == Format::Batches {
         let runs = matches
             .records
             .chunk_by(|a, b| a.offset + 1 == b.offset && a.append_time_ms == b.append_time_ms);
-        batches.extend(runs.map(repacked));
+        Outgoing {
+            batches: runs.map(repacked).collect(),
+            amount: matches.amount(),
+            ..Outgoing::default()
+        }
     } else {
-        let consumed = || matches.records.iter().map(PageRecord::from);
-        records.reserve_exact(consumed().map(|it| framed_len(it.consumed_len())).sum());
-        consumed().for_each(|it| it.append_consumed(field, &[], &mut records));
-    }
+        let records = || matches.records.iter().map(PageRecord::from);
+        let bytes = records().map(consumed::len).sum();
+        let mut message = Plain::new(field, matches.next_offset, bytes);
+        records().for_each(|it| message.push(it));
+        message.take()
+    };
     Outgoing {
-        batches,
+        next_offset: matches.next_offset,
         matches: matches.records.iter().map(|it| it.offset).collect(),
         scanned_bytes: matches.scanned_bytes,
-        ..plain(records, matches.amount(), matches.next_offset)
+        ..message
     }
 }
 
@@ -225,19 +253,10 @@ fn repacked(run: &[ScannedRecord]) -> v1::StoredBatch {
     }
 }
 
-fn plain(records: Vec<u8>, amount: Amount, next_offset: Offset) -> Outgoing {
-    Outgoing {
-        // Without what it has grown by in advance.
-        records: records.into_boxed_slice().into(),
-        amount,
-        next_offset,
-        ..Outgoing::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use kelda_proto::batch;
+    use kelda_broker::RECORD_OVERHEAD_MAX;
+    use kelda_proto::{batch, limits::RECORD_BYTES_MAX};
     use proptest::prelude::*;
 
     use super::*;
@@ -310,6 +329,35 @@ mod tests {
             assert_eq!(offsets(&outgoing), seen);
             assert_eq!(outgoing.next_offset, Offset(9));
         }
+    }
+
+    #[test]
+    fn records_keep_their_offsets_behind_a_hole() {
+        let mut batches = letters();
+        batches[1].base_offset = Offset(20);
+        let outgoing = one(&batches, wanted(7, 1000));
+        assert_eq!(offsets(&outgoing), [7, 20]);
+        assert_eq!(outgoing.next_offset, Offset(21));
+    }
+
+    #[test]
+    fn the_largest_match_stays_within_the_bound_that_a_scan_counts_with() {
+        let matches = Matches {
+            records: vec![ScannedRecord {
+                offset: i64::MAX - 1,
+                encoded: vec![0; RECORD_BYTES_MAX].into(),
+                append_time_ms: i64::MIN,
+                ..ScannedRecord::default()
+            }],
+            next_offset: Offset(i64::MAX as u64),
+            scanned_bytes: 0,
+        };
+        for format in [Format::Records, Format::Batches] {
+            let added = of_matches(&matches, format, FETCHED_RECORDS).bytes() - RECORD_BYTES_MAX;
+            assert!(added <= RECORD_OVERHEAD_MAX, "{format:?}: {added}");
+        }
+        // Nodes of released versions count with this number when they scan for this one.
+        assert_eq!(RECORD_OVERHEAD_MAX, 48);
     }
 
     #[test]

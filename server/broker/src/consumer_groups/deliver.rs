@@ -11,28 +11,39 @@ use kelda_admission::{Answer, Exceeded};
 use kelda_machine::consumer_group::{PartitionId, TAKE_BYTES_MAX};
 use kelda_proto::{
     internal::v1::{GroupLease, GroupLeases, GroupSubmit, GroupTake, ScanCharge},
-    v1::{ConsumedRecord, Credit, GroupRecords, ReceiveResponse},
+    v1::{Credit, GroupRecords, ReceiveResponse},
 };
 use kelda_types::Amount;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ConsumerGroupCaller, dead_letters::read_letter, is_unreached, release::Release};
-use crate::{Error, PageRecord};
+use crate::{Error, PageRecord, RECORD_OVERHEAD_MAX};
 
 /// Leases whose records are read at a time.
 const READS_AT_ONCE: usize = 4;
-/// Field of `GroupRecords` that has the records.
-const RECORDS_FIELD: u32 = 2;
-/// Bytes that its offset, its time, its attempts and their framing add to a record, about.
-const RECORD_EXTRA_BYTES: usize = 32;
+
+/// A record of a lease.
+#[derive(Clone, Copy, Debug)]
+pub struct LeasedRecord<'a> {
+    /// The record.
+    pub record: PageRecord<'a>,
+    /// Its attempts, with this one.
+    pub delivery_count: i32,
+    /// Why it is delivered again, as in `RedeliveryCause`.
+    pub last_cause: i32,
+}
+
+/// The encoder of a front end: it appends a record to those of its lease. It runs while the record's page is at hand, so the
+/// record is copied only once, and no page is kept.
+pub type EncodeLeased = fn(LeasedRecord<'_>, &mut Vec<u8>);
 
 /// What a queue has for a client.
 #[derive(Debug, Default)]
 pub struct Delivery {
     /// Its leases lack their records.
     pub response: ReceiveResponse,
-    /// The encoded field `records` of each lease, by its id. They have reserved memory, and are counted for quotas.
+    /// The records of each lease as the front end has encoded them, by its id. They have reserved memory, and are counted for quotas.
     pub records: BTreeMap<u64, Bytes>,
     /// Id and topic of the last lease, whether it is in the response or was given back.
     pub last_lease: Option<(u64, String)>,
@@ -66,6 +77,7 @@ impl ConsumerGroupCaller {
         take: GroupTake,
         wait: Duration,
         budget: &Answer,
+        encode: EncodeLeased,
     ) -> Result<Delivery, Error> {
         if let Some(terms) = &take.terms {
             self.require_topics(terms.topics.as_ref()).boxed().await?;
@@ -91,7 +103,7 @@ impl ConsumerGroupCaller {
             self,
             Release::if_cancelled(self.member.as_ref(), &taken.leases),
         );
-        self.fill(&mut delivery, taken.leases, taken.charges, budget)
+        self.fill(&mut delivery, taken.leases, taken.charges, budget, encode)
             .boxed()
             .await;
         cancelled.1.take();
@@ -119,6 +131,7 @@ impl ConsumerGroupCaller {
         leases: Vec<GroupLease>,
         charges: Vec<ScanCharge>,
         budget: &Answer,
+        encode: EncodeLeased,
     ) {
         let leased = Instant::now();
         // Records go back while their lease runs: otherwise they would lose an attempt that no member has had.
@@ -128,7 +141,7 @@ impl ConsumerGroupCaller {
         let has_budget = timeout_at(deadline, budget.hold(bytes)).await.is_ok();
         let reads = stream::iter(leases).map(|lease| async move {
             match has_budget {
-                true => (self.read(&lease, deadline).await, lease),
+                true => (self.read(&lease, deadline, encode).await, lease),
                 false => (
                     Err(Error::Overloaded {
                         limit: "bytes of answers",
@@ -227,12 +240,16 @@ impl ConsumerGroupCaller {
 
     /// The first records of a lease, encoded: at least one, and as many as are read in time and as a portion of the quotas
     /// allows. Records that are retried or were scheduled may be spread over many pages.
-    async fn read(&self, lease: &GroupLease, deadline: Instant) -> Result<(Bytes, Amount), Error> {
+    async fn read(
+        &self,
+        lease: &GroupLease,
+        deadline: Instant,
+        encode: EncodeLeased,
+    ) -> Result<(Bytes, Amount), Error> {
         let (portion, mut amount) = (self.throttle.portion(&lease.topic), Amount::default());
         let bytes = lease.size_bytes.clamp(0, TAKE_BYTES_MAX) as usize;
         let mut records: Vec<u8> =
-            Vec::with_capacity(bytes + lease.offsets.len() * RECORD_EXTRA_BYTES);
-        let mut fields: Vec<u8> = Vec::new();
+            Vec::with_capacity(bytes + lease.offsets.len() * RECORD_OVERHEAD_MAX);
         let finding = self.find(lease, |record: PageRecord<'_>| {
             let index = amount.records as usize;
             let fits =
@@ -240,14 +257,12 @@ impl ConsumerGroupCaller {
             let Some(attempts) = lease.attempts.get(index).filter(|_| fits) else {
                 return;
             };
-            let consumed = ConsumedRecord {
+            let leased = LeasedRecord {
+                record,
                 delivery_count: attempts.cast_signed(),
                 last_cause: lease.causes.get(index).copied().unwrap_or_default(),
-                ..ConsumedRecord::default()
             };
-            fields.clear();
-            consumed.encode_raw(&mut fields);
-            record.flattened(|it| it.append_consumed(RECORDS_FIELD, &fields, &mut records));
+            encode(leased, &mut records);
             amount.records += 1;
             amount.bytes += record.encoded.len() as u64;
         });

@@ -46,7 +46,7 @@ use crate::{
 };
 
 pub(super) use coordinator::survey::coordinated_tables;
-pub use deliver::Delivery;
+pub use deliver::{Delivery, EncodeLeased, LeasedRecord};
 pub use member::{Outcome, Submitted};
 
 /// The consumer groups of the cluster, as this node serves them.

@@ -14,13 +14,14 @@ use kelda_proto::{
 use kelda_types::{Amount, Offset};
 use tokio::time::timeout;
 
-use super::{PartitionReader, Reader, Source, remote::offset, scan::sent_bytes};
+use super::{
+    PartitionReader, Reader, Source, records::MESSAGE_OVERHEAD_MAX, remote::offset,
+    scan::sent_bytes,
+};
 use crate::{Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may};
 
 /// A fetch scans at least so long for its first match, even if it is not to wait.
 const SEARCH_TIME_MIN: Duration = Duration::from_millis(250);
-/// Bytes of a message beside its records.
-const MESSAGE_BYTES_MAX: u64 = 128;
 
 /// The records that a filtered read has found.
 #[derive(Debug)]
@@ -124,7 +125,7 @@ impl PartitionReader {
             start_offset: offsets.start.into(),
             end_offset: i64::try_from(offsets.end.0).unwrap_or(i64::MAX),
             records_max: wanted.records.min(portion.records),
-            bytes_max: wanted.bytes.saturating_sub(MESSAGE_BYTES_MAX),
+            bytes_max: wanted.bytes.saturating_sub(MESSAGE_OVERHEAD_MAX as u64),
             scanned_bytes_max: portion.bytes,
             passes_failures: false,
         };

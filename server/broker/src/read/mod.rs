@@ -9,6 +9,7 @@ pub(super) mod local;
 mod nearby;
 pub(super) mod offsets;
 pub(super) mod pages;
+pub(super) mod records;
 pub(super) mod remote;
 mod scan;
 

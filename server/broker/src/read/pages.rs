@@ -11,17 +11,17 @@ use std::{
 use futures::FutureExt as _;
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
-    batch::{Records, Rules, framed_len},
     internal::v1::ReadResponse,
-    v1::{Compression, LogRecord, RecordBatch, StoredBatch},
+    v1::{Compression, RecordBatch, StoredBatch},
 };
 use kelda_storage::Damage;
 use kelda_types::lock::Locked as _;
-use prost::encoding::{
-    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
-};
 
-use super::{Reader, remote::offset};
+use super::{
+    Reader,
+    records::{BatchRecords, PageRecord},
+    remote::offset,
+};
 use crate::Error;
 
 /// Memory of the cache: two of the largest batches.
@@ -41,19 +41,6 @@ pub struct Page {
     rows: Vec<Row>,
     /// The log start when it was read, and that time.
     log_start: (i64, Instant),
-}
-
-/// A record of a page, or of a batch that is being unpacked.
-#[derive(Clone, Copy, Debug)]
-pub struct PageRecord<'a> {
-    /// Offset.
-    pub offset: i64,
-    /// An encoded `LogRecord`, whose structure is checked.
-    pub encoded: &'a [u8],
-    /// When it was appended.
-    pub append_time_ms: i64,
-    /// Whether the producer gave it a timestamp.
-    pub has_timestamp: bool,
 }
 
 struct Row {
@@ -117,15 +104,19 @@ impl Page {
 
     fn add(&mut self, stored: &StoredBatch) -> Option<()> {
         let batch = stored.batch.as_ref()?;
-        let compression = Compression::try_from(batch.compression).ok()?;
-        let mut records = Records::new(compression, &batch.records, &Rules::default()).ok()?;
-        while let Some((record, timestamp_ms)) = records.next_record().ok()? {
+        let mut records = BatchRecords::new(
+            stored.base_offset,
+            stored.append_time_ms,
+            batch.compression,
+            &batch.records,
+        )?;
+        while let Some(record) = records.next_record().ok()? {
             let start = self.bytes.len() as u32;
-            self.bytes.extend_from_slice(record);
+            self.bytes.extend_from_slice(record.encoded);
             self.rows.push(Row {
                 bytes: start..self.bytes.len() as u32,
-                append_time_ms: stored.append_time_ms,
-                has_timestamp: timestamp_ms.is_some(),
+                append_time_ms: record.append_time_ms,
+                has_timestamp: record.has_timestamp,
             });
         }
         Some(())
@@ -265,84 +256,9 @@ fn out_of_range(at: i64, read: &ReadResponse) -> Error {
     }
 }
 
-impl PageRecord<'_> {
-    /// Its size as a `ConsumedRecord`.
-    pub fn consumed_len(&self) -> usize {
-        1 + encoded_len_varint(self.offset.cast_unsigned()) + framed_len(self.record_len())
-    }
-
-    /// Adds it to a field of a message as a `ConsumedRecord`, without decoding it. `more` has further encoded fields of that.
-    pub fn append_consumed(&self, field: u32, more: &[u8], message: &mut Vec<u8>) {
-        const OFFSET: u32 = 1;
-        const RECORD: u32 = 2;
-        const RECORD_TIMESTAMP: u32 = 4;
-
-        encode_key(field, WireType::LengthDelimited, message);
-        encode_varint((self.consumed_len() + more.len()) as u64, message);
-        encode_key(OFFSET, WireType::Varint, message);
-        encode_varint(self.offset.cast_unsigned(), message);
-        encode_key(RECORD, WireType::LengthDelimited, message);
-        encode_varint(self.record_len() as u64, message);
-        message.extend_from_slice(self.encoded);
-        if !self.has_timestamp {
-            encode_key(RECORD_TIMESTAMP, WireType::Varint, message);
-            encode_varint(self.append_time_ms.cast_unsigned(), message);
-        }
-        message.extend_from_slice(more);
-    }
-
-    /// Shows it to `take`, without unknown groups. These may be nested too deeply for the decoder of a larger message, and
-    /// one such record would fail its whole lease.
-    pub(crate) fn flattened(self, take: impl FnOnce(PageRecord<'_>)) {
-        const HEADERS: u32 = 3;
-
-        if check_flat(self.encoded, Some(HEADERS)).is_some() {
-            return take(self);
-        }
-        take(PageRecord {
-            offset: self.offset,
-            encoded: &prost::Message::encode_to_vec(&self.decode()),
-            append_time_ms: self.append_time_ms,
-            has_timestamp: true,
-        });
-    }
-
-    /// The append time stands in for a missing timestamp.
-    fn record_len(&self) -> usize {
-        let timestamp = 1 + encoded_len_varint(self.append_time_ms.cast_unsigned());
-        self.encoded.len() + if self.has_timestamp { 0 } else { timestamp }
-    }
-
-    /// A copy, with the append time if it has no timestamp.
-    pub(crate) fn decode(self) -> LogRecord {
-        let decoded: Result<LogRecord, _> = prost::Message::decode(self.encoded);
-        // It passed `Records`, which lets through only what can be decoded.
-        let mut record = decoded.unwrap_or_default();
-        record.timestamp_ms.get_or_insert(self.append_time_ms);
-        record
-    }
-}
-
-/// `Some` if a message, and those in its field `nested`, have only varints and bytes.
-fn check_flat(mut message: &[u8], nested: Option<u32>) -> Option<()> {
-    while !message.is_empty() {
-        let (field, wire_type) = decode_key(&mut message).ok()?;
-        let number = decode_varint(&mut message).ok()?;
-        let content = match wire_type {
-            WireType::Varint => continue,
-            WireType::LengthDelimited => message.split_off(..usize::try_from(number).ok()?)?,
-            _ => return None,
-        };
-        if nested == Some(field) {
-            check_flat(content, None)?;
-        }
-    }
-    Some(())
-}
-
 #[cfg(test)]
 mod tests {
-    use kelda_proto::batch::pack;
+    use kelda_proto::{batch::pack, v1::LogRecord};
 
     use super::*;
 
@@ -390,30 +306,6 @@ mod tests {
             added.map(|page| Arc::strong_count(&page) > 1),
             [false, false, true, true, true]
         );
-    }
-
-    #[test]
-    fn only_a_record_with_unknown_groups_is_encoded_anew() {
-        // A value or a header, then the timestamp. 0x4b and 0x4c are the ends of a group.
-        let cases: [(&[u8], &[u8]); 3] = [
-            (
-                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
-                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
-            ),
-            (b"\x12\x01v\x4b\x4c", b"\x12\x01v\x20\x07"),
-            (b"\x1a\x02\x4b\x4c", b"\x1a\x00\x20\x07"),
-        ];
-        for (encoded, expected) in cases {
-            let record = PageRecord {
-                offset: 0,
-                encoded,
-                append_time_ms: 7,
-                has_timestamp: false,
-            };
-            let mut seen = Vec::new();
-            record.flattened(|it| seen.extend_from_slice(it.encoded));
-            assert_eq!(seen, expected);
-        }
     }
 
     #[test]

@@ -23,7 +23,8 @@ use tokio::time::timeout;
 use super::{
     Reader,
     local::LocalReader,
-    pages::{PAGE_BYTES, Page, PageRecord},
+    pages::{PAGE_BYTES, Page},
+    records::{PageRecord, RECORD_OVERHEAD_MAX},
     remote::{offset, stored_batch},
 };
 use crate::{Error, Start, timing::CATCH_UP_TIMEOUT};
@@ -33,9 +34,7 @@ const SLICE_FUEL: u64 = 50_000;
 /// After so long a scan begins no further slice, so that its matches are delivered and other partitions get their turn.
 const SCAN_TIME: Duration = Duration::from_millis(20);
 /// Records that one scan returns, since each takes memory beside its bytes.
-const RECORDS_MAX: u64 = 8192;
-/// Most bytes that a message adds to a record: offset, time, and the header of a batch.
-const RECORD_EXTRA_BYTES: u64 = 48;
+pub(super) const RECORDS_MAX: u64 = 8192;
 
 /// A scan that is under way.
 struct Scanning {
@@ -57,18 +56,7 @@ enum Input {
 
 /// Most bytes that an encoded record takes in a message.
 pub(super) fn sent_bytes(encoded: &[u8]) -> u64 {
-    encoded.len() as u64 + RECORD_EXTRA_BYTES
-}
-
-impl<'a> From<&'a ScannedRecord> for PageRecord<'a> {
-    fn from(record: &'a ScannedRecord) -> Self {
-        Self {
-            offset: record.offset,
-            encoded: &record.encoded,
-            append_time_ms: record.append_time_ms,
-            has_timestamp: record.has_timestamp,
-        }
-    }
+    (encoded.len() + RECORD_OVERHEAD_MAX) as u64
 }
 
 impl Reader {
@@ -206,7 +194,7 @@ impl Scanning {
                 Err(error) => self.add(record, error.to_string()),
             };
             if fits {
-                self.found.next_offset += 1;
+                self.found.next_offset = record.offset + 1;
                 self.found.scanned_bytes += framed_len(record.encoded.len()) as u64;
             }
             self.is_over |= !fits
@@ -256,7 +244,7 @@ mod tests {
             },
             scan: Scan {
                 records_max: RECORDS_MAX,
-                bytes_max: 2 * (RECORD_EXTRA_BYTES + 200),
+                bytes_max: 2 * (RECORD_OVERHEAD_MAX as u64 + 200),
                 passes_failures: true,
                 ..Scan::default()
             },

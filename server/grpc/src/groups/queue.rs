@@ -16,6 +16,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::{
+    consumed,
     convert::{Checks, FETCH_WAIT_MAX_MS},
     status::item,
 };
@@ -76,7 +77,9 @@ pub(super) async fn receive(
     let deadline = Instant::now() + Duration::from_millis(wait_ms.unsigned_abs().into());
     loop {
         let wait = deadline.saturating_duration_since(Instant::now());
-        let delivery = caller.take(take.clone(), wait, answer).await?;
+        let delivery = caller
+            .take(take.clone(), wait, answer, consumed::append_leased)
+            .await?;
         let is_empty = delivery.response == ReceiveResponse::default();
         match delivery.exceeded {
             Some(exceeded) if is_empty => return Err(caller.throttle().refusal(exceeded)),

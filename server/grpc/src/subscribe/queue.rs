@@ -10,7 +10,7 @@ use kelda_proto::{
 use tokio::time::Instant;
 
 use super::{Context, Slot, outbox::Outbox};
-use crate::convert::milliseconds;
+use crate::{consumed, convert::milliseconds};
 
 /// How long one call waits for records.
 const TAKE_WAIT: Duration = Duration::from_secs(120);
@@ -65,7 +65,9 @@ impl QueueFeed {
                 credit: Some(credit),
                 last_lease_id,
             };
-            let mut delivery = caller.take(take, TAKE_WAIT, &answer).await?;
+            let mut delivery = caller
+                .take(take, TAKE_WAIT, &answer, consumed::append_leased)
+                .await?;
             // A refused charge comes again at once, and its topic need not be that of the last lease.
             if delivery.last_lease.is_none()
                 && let Some(exceeded) = delivery.exceeded.take()
