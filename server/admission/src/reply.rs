@@ -2,7 +2,7 @@
 //!
 //! The code follows from the reason, as the contract says in the options of each, so the two cannot contradict each other.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, str::FromStr, time::Duration};
 
 use http::Response;
 use kelda_proto::{ERROR_DOMAIN, errors, rpc, v1::ErrorReason};
@@ -27,7 +27,7 @@ const VIOLATIONS_MAX: usize = 10;
 const PUSHBACK_HEADER: &str = "grpc-retry-pushback-ms";
 
 /// An error on its way to a client.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     reason: ErrorReason,
     message: String,
@@ -125,6 +125,21 @@ impl Reply {
     pub fn with_quota(mut self, subject: impl Into<String>) -> Self {
         self.quota = Some(subject.into());
         self
+    }
+
+    /// The reason; unspecified if another node gave one that this version does not know.
+    pub fn reason(&self) -> ErrorReason {
+        self.reason
+    }
+
+    /// The message for people.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// A value of the metadata, if it is there and well formed.
+    pub fn get<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.metadata.get(key)?.parse().ok()
     }
 
     /// The gRPC code.

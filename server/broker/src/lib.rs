@@ -15,7 +15,6 @@ mod consumer_groups;
 mod contract;
 mod directory;
 mod error;
-mod error_texts;
 mod log;
 mod maintenance;
 mod partition;

@@ -4,8 +4,10 @@ use kelda_consensus::{
     Groups,
     peers::{self, CallError, PeerClient},
 };
-use kelda_proto::{errors, rpc, v1::ErrorReason};
+use kelda_proto::v1::ErrorReason;
 use kelda_types::NodeId;
+
+use super::Error;
 
 pub(super) fn peer_client(raft_groups: &Groups, node: NodeId) -> Result<PeerClient, CallError> {
     let channel = raft_groups.peers().channel(node);
@@ -13,18 +15,14 @@ pub(super) fn peer_client(raft_groups: &Groups, node: NodeId) -> Result<PeerClie
 }
 
 /// The leader that a node names which does not lead; `None` if it says something else.
-pub(super) fn not_leader(error: &rpc::Status) -> Option<Option<NodeId>> {
-    (ErrorReason::of(error) == ErrorReason::NotLeader).then(|| {
-        let metadata = errors::metadata(error);
-        let leader = metadata.get("leader_id")?;
-        leader.parse().ok().map(NodeId)
-    })
+pub(super) fn not_leader(error: &Error) -> Option<Option<NodeId>> {
+    (error.reason() == ErrorReason::NotLeader).then(|| error.reply().get("leader_id").map(NodeId))
 }
 
 /// Whether a node says that it, or the partition, is not ready yet.
-pub(super) fn is_passing(error: &rpc::Status) -> bool {
+pub(super) fn is_passing(error: &Error) -> bool {
     matches!(
-        ErrorReason::of(error),
+        error.reason(),
         ErrorReason::NoLeader
             | ErrorReason::NotReady
             | ErrorReason::UnknownTopic

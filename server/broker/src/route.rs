@@ -97,7 +97,7 @@ pub(super) trait LeaderCall: Sync {
         partition: &Arc<Partition>,
     ) -> impl Future<Output = Result<Self::Response, Error>> + Send;
 
-    /// Sends the call to another node. The leader's own error comes back as [`Error::Remote`].
+    /// Sends the call to another node. The leader's own error comes back decoded, by [`Error::from_peer`].
     fn remote(
         &self,
         client: PeerClient,
@@ -262,13 +262,13 @@ impl Router {
                         Err(error) => Ok(Err(error)),
                     };
                     match response {
-                        Ok(Ok(Err(Error::Remote(error)))) => match not_leader(&error) {
+                        Ok(Ok(Err(error))) => match not_leader(&error) {
                             Some(leader) => {
                                 deadline += polled();
                                 self.not_led_by(topic, number, node, leader);
                             }
                             None if is_passing(&error) => {}
-                            None => return Err(Error::Remote(error)),
+                            None => return Err(error),
                         },
                         Ok(Ok(response)) => return response,
                         Ok(Err(error)) => {

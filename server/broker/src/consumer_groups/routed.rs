@@ -47,7 +47,7 @@ impl<C: Serve> LeaderCall for Routed<'_, C> {
         let response = client.coordinate(self.header.to_wire(self.call)).await;
         let response = response.map_err(|status| CallError::from(&status))?;
         Ok(match response.into_inner().answer {
-            Some(Answer::Error(error)) => Err(Error::Remote(Box::new(error))),
+            Some(Answer::Error(error)) => Err(Error::from_peer(&error)),
             response => C::response_from_wire(response).ok_or_else(|| Error::Internal {
                 detail: "the coordinator answered another call".to_owned(),
             }),

@@ -183,10 +183,8 @@ impl TopicLookup {
 /// What a client hears that demanded no id, if the topic was replaced on the way: it may repeat the call, and then means
 /// the new one.
 pub(crate) fn undemanded(error: Error) -> Error {
-    let is_replaced = match &error {
-        Error::TopicReplaced { .. } => true,
-        Error::Remote(error) => ErrorReason::of(error) == ErrorReason::TopicReplaced,
-        _ => false,
-    };
-    if is_replaced { Error::NotReady } else { error }
+    match error.reason() {
+        ErrorReason::TopicReplaced => Error::NotReady,
+        _ => error,
+    }
 }

@@ -85,3 +85,14 @@ impl BacklogGate {
         }
     }
 }
+
+/// The cause and the advice of [`Error::BacklogFull`].
+pub(crate) fn backlog_advice(group: Option<&str>, is_held: bool) -> String {
+    match group {
+        _ if is_held => "while a restore holds its retention: run kelda topic release".to_owned(),
+        Some(group) => {
+            format!("of unsettled records: let consumer group {group} catch up, delete it")
+        }
+        None => "of unsettled records: let a consumer group read them".to_owned(),
+    }
+}

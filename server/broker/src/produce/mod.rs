@@ -8,7 +8,7 @@ mod fingerprint;
 pub(super) mod forward;
 mod idempotency;
 mod options;
-mod outcome;
+pub(super) mod outcome;
 mod owner;
 pub(super) mod pending;
 mod repeat;

@@ -155,3 +155,20 @@ fn explain(
         },
     }
 }
+
+/// The message of [`Error::SequenceOutOfOrder`].
+pub(crate) fn out_of_order(session: &str, sequence: i64, expected_sequence: i64) -> String {
+    if expected_sequence > sequence {
+        return format!(
+            "session {session} sent sequence {sequence} again, whose records are written already: continue with {expected_sequence}"
+        );
+    }
+    if expected_sequence > 0 {
+        return format!(
+            "session {session} sent sequence {sequence} but {expected_sequence} is next: send {expected_sequence} first, or raise the epoch and start at 0"
+        );
+    }
+    format!(
+        "session {session} sent sequence {sequence} but the partition has no append of this epoch: the topic was created again or the session was forgotten, so start at 0"
+    )
+}

@@ -184,9 +184,7 @@ impl Producer {
         for mut probe in queued.await? {
             match probe.wait(&conditions).await {
                 Ok(first) => drop(stored.insert(probe.number, first)),
-                Err(Error::ExpectedOffsetMismatch { .. }) => {}
-                Err(Error::Remote(it))
-                    if ErrorReason::of(&it) == ErrorReason::ExpectedOffsetMismatch => {}
+                Err(error) if error.reason() == ErrorReason::ExpectedOffsetMismatch => {}
                 Err(error) => return Err(error),
             }
         }

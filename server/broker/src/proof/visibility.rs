@@ -1,8 +1,8 @@
 //! Keeps the things that a caller may not describe out of its lists and errors.
 
-use kelda_admission::auth::Authorizer;
+use kelda_admission::{auth::Authorizer, reply::Reply};
 use kelda_proto::{
-    GROUPS_TOPIC, errors, rpc,
+    GROUPS_TOPIC,
     v1::{self, ErrorReason, QuotaScope},
 };
 use kelda_types::{
@@ -70,14 +70,14 @@ impl Visibility {
 
     /// An error without the names that the caller may not see.
     pub fn redact(&self, mut error: Error) -> Error {
+        let reason = error.reason();
         match &mut error {
-            Error::BacklogFull { group, .. } => _ = group.take_if(|it| !self.has_group(it)),
             Error::QuorumLost { topic, .. } if !self.has_topic(topic) => {
                 HIDDEN_NAME.clone_into(topic);
             }
             Error::InPart(failure) => **failure = self.redact(Error::clone(failure)),
-            Error::Remote(status) if ErrorReason::of(status) == ErrorReason::BacklogFull => {
-                return self.without_hidden_group(status).unwrap_or(error);
+            _ if reason == ErrorReason::BacklogFull => {
+                return self.without_hidden_group(&error.reply()).unwrap_or(error);
             }
             _ => {}
         }
@@ -85,19 +85,15 @@ impl Visibility {
     }
 
     /// The leader of a partition does not know for whom a batch was forwarded.
-    fn without_hidden_group(&self, backlog_full: &rpc::Status) -> Option<Error> {
-        let metadata = errors::metadata(backlog_full);
-        let group = metadata.get("group").filter(|it| !self.has_group(it))?;
-        let value = |key: &str| metadata.get(key).cloned().unwrap_or_default();
-        Some(Error::BacklogFull {
-            topic: value("topic"),
-            partition: PartitionNumber(value("partition").parse().unwrap_or_default()),
-            limit_bytes: value("limit_bytes").parse().unwrap_or_default(),
+    fn without_hidden_group(&self, backlog_full: &Reply) -> Option<Error> {
+        let group: String = backlog_full.get("group")?;
+        (!self.has_group(&group)).then(|| Error::BacklogFull {
+            topic: backlog_full.get("topic").unwrap_or_default(),
+            partition: PartitionNumber(backlog_full.get("partition").unwrap_or_default()),
+            limit_bytes: backlog_full.get("limit_bytes").unwrap_or_default(),
             group: None,
-            // Only then does the advice not name the consumer group.
-            is_held: !backlog_full
-                .message
-                .contains(&format!("consumer group {group}")),
+            // Only then does the advice not name the consumer group. Its name may be cut off, and no name has a space.
+            is_held: !backlog_full.message().contains(" consumer group "),
         })
     }
 }

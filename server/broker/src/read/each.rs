@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::{
     Reader,
-    remote::{LEADERS_AT_ONCE, known},
+    remote::{LEADERS_AT_ONCE, read_error},
 };
 use crate::{
     Error,
@@ -116,13 +116,14 @@ impl Reader {
             Ok(Err(_)) | Err(_) => return HashMap::new(),
         };
         let responses = partitions.iter().copied().zip(responses);
-        let responses =
-            responses.filter_map(|(partition, mut response)| match response.error.take() {
+        let responses = responses.filter_map(|(partition, response)| {
+            match response.error.as_ref().map(read_error) {
                 None => Some((partition, Ok(response))),
                 // One that does not lead, or not yet, knows nothing.
                 Some(error) if not_leader(&error).is_some() || is_passing(&error) => None,
-                Some(error) => Some((partition, Err(known(Error::Remote(Box::new(error)))))),
-            });
+                Some(error) => Some((partition, Err(error))),
+            }
+        });
         responses.collect()
     }
 

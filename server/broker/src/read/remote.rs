@@ -9,11 +9,11 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future};
 use kelda_consensus::peers::{CallError, PeerClient};
 use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
 use kelda_proto::{
-    errors,
     internal::v1::{
         ReadRequest, ReadResponse,
         read_request::{self, Question},
     },
+    rpc,
     v1::{self, ErrorReason, start_position::Position},
 };
 use kelda_types::{Offset, PartitionNumber, TopicId, lock::Locked as _};
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::Reader;
 use crate::{
     Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, partition::Partition,
-    peer::not_leader, route::LeaderCall,
+    route::LeaderCall,
 };
 
 /// How long one request waits for records; the next one follows.
@@ -205,7 +205,7 @@ impl LeaderCall for ReadRequest {
             .map_err(|status| CallError::from(&status))?
             .into_inner();
         Ok(match response.error.take() {
-            Some(error) => Err(Error::Remote(Box::new(error))),
+            Some(error) => Err(read_error(&error)),
             None => Ok(response),
         })
     }
@@ -216,11 +216,7 @@ impl Reader {
         &self,
         request: &ReadRequest,
     ) -> Result<ReadResponse, Error> {
-        self.path
-            .router
-            .call_leader(self, request)
-            .await
-            .map_err(known)
+        self.path.router.call_leader(self, request).await
     }
 
     /// Answers another node, if this one leads the partition.
@@ -302,6 +298,7 @@ impl Reader {
         id: &str,
         epoch: i32,
         owner: u64,
+        skips_fenced: bool,
     ) -> Result<Vec<(PartitionNumber, i64)>, Error> {
         let question = Question::Session(read_request::Session {
             id: id.to_owned(),
@@ -314,7 +311,10 @@ impl Reader {
             .collect();
         let responses = self.read_each(topic, all, &question);
         let found = responses.map(|(number, response)| {
-            let sequence = response?.last_sequence;
+            let sequence = match response {
+                Err(error) if skips_fenced && error.reason() == ErrorReason::ProducerFenced => None,
+                response => response?.last_sequence,
+            };
             Ok::<_, Error>(sequence.map(|sequence| (number, sequence)))
         });
         let found = found.try_filter_map(|found| future::ready(Ok(found)));
@@ -324,25 +324,18 @@ impl Reader {
     }
 }
 
-/// Gives an error of the leader that readers act upon its own variant again.
-pub(crate) fn known(error: Error) -> Error {
-    let Error::Remote(remote) = &error else {
-        return error;
-    };
-    let metadata = errors::metadata(remote);
-    let number = |key: &str| metadata.get(key)?.parse::<i64>().ok();
+/// Decodes the error of a read or a trim. An offset out of range gets its own variant again, since callers take their bounds from it.
+pub(crate) fn read_error(status: &rpc::Status) -> Error {
+    let error = Error::from_peer(status);
     let range = || {
+        let reply = (error.reason() == ErrorReason::OffsetOutOfRange).then(|| error.reply())?;
         Some(Error::OffsetOutOfRange {
-            offset: number("offset")?,
-            log_start: offset(number("log_start_offset")?),
-            end: offset(number("end_offset")?),
+            offset: reply.get("offset")?,
+            log_start: offset(reply.get("log_start_offset")?),
+            end: offset(reply.get("end_offset")?),
         })
     };
-    match ErrorReason::of(remote) {
-        ErrorReason::OffsetOutOfRange => range().unwrap_or(error),
-        _ if not_leader(remote).is_some() => Error::NotReady,
-        _ => error,
-    }
+    range().unwrap_or(error)
 }
 
 /// An offset of the contract; none of a node is negative.

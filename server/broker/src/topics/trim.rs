@@ -19,7 +19,7 @@ use crate::{
     partition::Partition,
     read::{
         offsets::partition_offset,
-        remote::{LEADERS_AT_ONCE, known, offset},
+        remote::{LEADERS_AT_ONCE, offset, read_error},
     },
     route::LeaderCall,
 };
@@ -95,7 +95,7 @@ impl TopicAdmin {
             partition: number.0,
             before_offset,
         };
-        self.router.call_leader(&(), &request).await.map_err(known)
+        self.router.call_leader(&(), &request).await
     }
 
     /// Trims for another node, if this one leads the partition.
@@ -136,7 +136,7 @@ impl LeaderCall for TrimRequest {
             .map_err(|status| CallError::from(&status))?
             .into_inner();
         Ok(match response.error {
-            Some(error) => Err(Error::Remote(Box::new(error))),
+            Some(error) => Err(read_error(&error)),
             None => Ok(Bounds {
                 log_start: offset(response.log_start_offset),
                 end: offset(response.end_offset),

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use kelda_admission::Exceeded;
 use kelda_broker::{InvalidRecords, SchemaError, Violation};
+use kelda_machine::consumer_group::Refusal;
 use kelda_proto::v1::{GroupMode, RecordViolation, SchemaIncompatibility};
 use kelda_storage::Damage;
 use kelda_types::{
@@ -240,15 +241,26 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         let item = item(&error);
         let call = rpc::Status::decode(status.details()).unwrap();
         assert_eq!(told(&item), told(&call));
-        assert_eq!(
-            Error::Remote(Box::new(item.clone())).damaged(),
-            error.damaged()
-        );
-        let forwarded = super::item(&Error::Remote(Box::new(item)));
+        let remote = Error::Remote(Box::new(Reply::from_item(&item)));
+        assert_eq!((error.reason(), remote.reason()), (reason, reason));
+        assert_eq!(remote.damaged(), error.damaged());
+        let forwarded = super::item(&remote);
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
     assert_eq!(reasons.len(), 65);
+}
+
+#[test]
+fn a_forwarded_error_keeps_the_words_and_details_of_another_version() {
+    let said = Reply::new(ErrorReason::TopicReplaced, "other words")
+        .with("topic", &"orders")
+        .with("new_key", &7)
+        .with_retry_after(Duration::from_millis(5))
+        .into_item();
+    let remote = Error::Remote(Box::new(Reply::from_item(&said)));
+    assert_eq!(remote.reason(), ErrorReason::TopicReplaced);
+    assert_eq!(told(&item(&remote)), told(&said));
 }
 
 #[test]

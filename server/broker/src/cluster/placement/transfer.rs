@@ -50,7 +50,7 @@ impl LeaderCall for HandOver<'_> {
         };
         match client.hand_over(request).await {
             Ok(response) => Ok(match response.into_inner().error {
-                Some(error) => Err(Error::Remote(Box::new(error))),
+                Some(error) => Err(Error::from_peer(&error)),
                 None => Ok(()),
             }),
             Err(status) => Err(CallError::from(&status)),

@@ -14,7 +14,7 @@ use kelda_consensus::{Groups, ProposeError, peers::CallError};
 use kelda_machine::{catalog::Topic, partition::Rejection};
 use kelda_proto::{
     internal::v1::{ForwardRequest, ForwardResponse, forward_response::outcome::Outcome},
-    payload, rpc,
+    payload,
     v1::{self, ErrorReason},
 };
 use kelda_telemetry::{Metrics, Span, SpanKind};
@@ -319,7 +319,7 @@ enum Verdict {
     /// It is answered.
     Done(Result<Placed, Failure>),
     /// It was not taken, for this reason, and may be tried again.
-    Again(rpc::Status),
+    Again(Box<Error>),
 }
 
 /// Answers what has an outcome. Batches that the node did not take because it does not lead stay, in order; then the
@@ -346,7 +346,7 @@ fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<
         let in_order = pending.session.is_some();
         match verdict {
             Verdict::Again(_) if in_order || !overtaken => batches.push_front(pending),
-            Verdict::Again(error) => pending.fail(remote(error)),
+            Verdict::Again(error) => pending.fail(Failure::Broker(error)),
             Verdict::Done(result) => {
                 overtaken |= !in_order;
                 pending.respond(result);
@@ -372,23 +372,20 @@ fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -
         Some(Outcome::StaleSchema(_)) => {
             Verdict::Done(Err(Failure::Rejected(Rejection::StaleSchema)))
         }
-        Some(Outcome::Error(error)) => {
+        Some(Outcome::Error(status)) => {
+            let error = Box::new(Error::from_peer(&status));
             // What is missing may be in front of it.
-            let gap = ErrorReason::of(&error) == ErrorReason::SequenceOutOfOrder;
+            let gap = error.reason() == ErrorReason::SequenceOutOfOrder;
             let goes_along = gap && session.is_some_and(|id| again.contains(id));
             let repeats = pending.may_repeat() && is_passing(&error);
             if not_leader(&error).is_some() || goes_along || repeats {
                 Verdict::Again(error)
             } else {
-                Verdict::Done(Err(remote(error)))
+                Verdict::Done(Err(Failure::Broker(error)))
             }
         }
         None => unknown,
     }
-}
-
-fn remote(error: rpc::Status) -> Failure {
-    Failure::Broker(Box::new(Error::Remote(Box::new(error))))
 }
 
 fn placed(ack: &v1::PartitionAck) -> Placed {

@@ -97,7 +97,7 @@ fn offset_of(response: &mut ResponseReceiver) -> Option<u64> {
 fn reason_of(response: &mut ResponseReceiver) -> Option<ErrorReason> {
     match response.try_recv().ok()?.err()? {
         Failure::Broker(error) => match *error {
-            Error::Remote(remote) => Some(ErrorReason::of(&remote)),
+            Error::Remote(remote) => Some(remote.reason()),
             _ => None,
         },
         _ => None,

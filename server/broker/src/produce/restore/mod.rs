@@ -211,7 +211,7 @@ impl LeaderCall for Admitted<'_> {
             .map_err(|status| CallError::from(&status))?
             .into_inner();
         Ok(match response.error {
-            Some(error) => Err(Error::Remote(Box::new(error))),
+            Some(error) => Err(Error::from_peer(&error)),
             None => Ok(response.end_offset),
         })
     }

@@ -1,39 +1,24 @@
 //! What can go wrong with a verb of the broker. One variant a fact; each maps to exactly one `ErrorReason`.
 
+mod reason;
+mod reply;
+mod violation;
+
 use std::ops::Range;
 
-use kelda_proto::rpc;
-
-use kelda_admission::{Exceeded, auth::Denied};
+use kelda_admission::{Exceeded, auth::Denied, reply::Reply};
 use kelda_consensus::ChangeError;
 use kelda_machine::consumer_group::Refusal;
-use kelda_proto::v1::ErrorReason;
+use kelda_proto::{rpc, v1::ErrorReason};
 use kelda_storage::Damage;
 use kelda_types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId};
+pub use violation::Violation;
 
 use super::{
     InvalidRecords, SchemaError,
-    error_texts::{backlog_advice, describe, list, out_of_order},
+    produce::{backlog::backlog_advice, outcome::out_of_order},
+    space::list_nodes,
 };
-
-/// A field of a request that is out of its bounds.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
-    /// Path of the field, such as `record_set.records[3].headers`.
-    pub field: String,
-    /// What it must be.
-    pub message: String,
-}
-
-impl Violation {
-    /// A violation of `field`.
-    pub fn new(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self {
-            field: field.into(),
-            message: message.into(),
-        }
-    }
-}
 
 /// Why a verb failed. The documentation of `kelda.v1.ErrorReason` says what a client should do about each.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -42,7 +27,7 @@ impl Violation {
     reason = "the fields are the numbers that the message shows"
 )]
 pub enum Error {
-    #[error("invalid request: {}", describe(.0))]
+    #[error("invalid request: {}", violation::describe(.0))]
     InvalidFields(Vec<Violation>),
     #[error("topic name {topic:?} must match [a-zA-Z0-9._-]{{1,249}} and not be . or ..")]
     InvalidTopicName { topic: String },
@@ -200,7 +185,7 @@ pub enum Error {
     },
     #[error(
         "free disk space is below the floor on {}, which must store these records: free space there",
-        list(.nodes)
+        list_nodes(.nodes)
     )]
     ReplicasFull { nodes: Vec<NamedNode> },
     #[error(
@@ -348,9 +333,10 @@ pub enum Error {
     /// A produce to several partitions failed in one of them. Whoever repeats all of it may write the other records twice.
     #[error("{0}; other records of the request may have been written")]
     InPart(Box<Error>),
-    /// What the partition's leader said; the client gets it as it is.
-    #[error("{}", .0.message)]
-    Remote(Box<rpc::Status>),
+    /// What another node said; the client gets it as it is. It does not become one of the variants above, because a node of
+    /// another version may have other words and details. [`Error::reason`] and [`Error::reply`] read both kinds alike.
+    #[error("{}", .0.message())]
+    Remote(Box<Reply>),
     #[error("internal error: {detail}")]
     Internal { detail: String },
 }
@@ -376,6 +362,11 @@ impl From<ChangeError> for Error {
 }
 
 impl Error {
+    /// Decodes the error in a response of another node.
+    pub(super) fn from_peer(status: &rpc::Status) -> Self {
+        Self::Remote(Box::new(Reply::from_item(status)))
+    }
+
     /// There is no such topic. Whoever manages topics has mistaken the name; others are told more by
     /// [`Error::needs_topic`].
     pub(super) fn unknown_topic(topic: &str) -> Self {
@@ -414,25 +405,13 @@ impl Error {
 
     /// Whether records are damaged on every replica, here or on another node.
     pub(super) fn is_corrupt(&self) -> bool {
-        match self {
-            Self::Remote(status) => ErrorReason::of(status) == ErrorReason::CorruptData,
-            Self::DamagedRecords { .. } => true,
-            Self::GroupsDamaged { .. } => true,
-            other => matches!(other, Self::CorruptData { .. }),
-        }
+        self.reason() == ErrorReason::CorruptData
     }
 
     /// If a read has failed because its records are damaged: their offsets, which may begin before the wanted one.
     pub fn damaged(&self) -> Option<Range<i64>> {
-        match self {
-            Self::DamagedRecords { offsets, .. } => Some(offsets.clone()),
-            Self::Remote(status) if self.is_corrupt() => {
-                let metadata = kelda_proto::errors::metadata(status);
-                let offset = |key: &str| metadata.get(key)?.parse::<i64>().ok();
-                Some(offset("from_offset")?..offset("to_offset")?)
-            }
-            _ => None,
-        }
+        let reply = self.is_corrupt().then(|| self.reply())?;
+        Some(reply.get("from_offset")?..reply.get("to_offset")?)
     }
 
     /// One field at fault.
