@@ -1,9 +1,12 @@
-//! The gRPC methods that a server has, taken from its descriptors, so that no list of them is kept by hand.
+//! The methods that a server has. Those of gRPC are taken from its descriptors, so that no list of them is kept by hand. Another
+//! protocol gives each kind of its requests a method, which tells the layers how to treat it.
 
 use std::{collections::HashMap, sync::Arc};
 
 use prost::{DecodeError, Message as _};
 use prost_types::FileDescriptorSet;
+
+use crate::auth::Rule;
 
 /// What layers know about a method.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +19,8 @@ pub struct Method {
     pub client_streaming: bool,
     /// Whether it watches the node, which must be able to say that it is alive while it is busy.
     pub probe: bool,
+    /// How it is authenticated and audited.
+    pub rule: Rule,
 }
 
 /// All methods by path.
@@ -29,34 +34,40 @@ impl Methods {
     /// Reads encoded `google.protobuf.FileDescriptorSet`s. Methods outside `kelda.…` packages, which are health and
     /// reflection, are probes.
     pub fn from_descriptors(descriptors: &[&[u8]]) -> Result<Self, DecodeError> {
-        let mut by_path = HashMap::new();
-        for encoded in descriptors {
-            for file in FileDescriptorSet::decode(*encoded)?.file {
-                let package = file.package().to_owned();
-                for service in &file.service {
-                    for method in &service.method {
-                        let name = format!("{package}.{}/{}", service.name(), method.name());
-                        let known = Method {
-                            name: Arc::from(name.as_str()),
-                            streaming: method.client_streaming() || method.server_streaming(),
-                            client_streaming: method.client_streaming(),
-                            probe: !package.starts_with("kelda."),
-                        };
-                        by_path.insert(format!("/{name}"), known);
-                    }
-                }
-            }
-        }
-        Ok(Self {
-            by_path,
+        let mut methods = Self {
+            by_path: HashMap::new(),
             // One name for all of them, or any client could make series without end.
             unknown: Method {
                 name: Arc::from("_OTHER"),
                 streaming: false,
                 client_streaming: false,
                 probe: false,
+                rule: Rule::Unknown,
             },
-        })
+        };
+        for encoded in descriptors {
+            for file in FileDescriptorSet::decode(*encoded)?.file {
+                let package = file.package().to_owned();
+                for service in &file.service {
+                    for method in &service.method {
+                        let name = format!("{package}.{}/{}", service.name(), method.name());
+                        methods.insert(Method {
+                            name: Arc::from(name.as_str()),
+                            streaming: method.client_streaming() || method.server_streaming(),
+                            client_streaming: method.client_streaming(),
+                            probe: !package.starts_with("kelda."),
+                            rule: Rule::of_method(&format!("/{name}")),
+                        });
+                    }
+                }
+            }
+        }
+        Ok(methods)
+    }
+
+    /// Adds a method. Its path is its name after a slash.
+    pub fn insert(&mut self, method: Method) {
+        self.by_path.insert(format!("/{}", method.name), method);
     }
 
     /// Whether there is a method at this path.

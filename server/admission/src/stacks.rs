@@ -115,6 +115,10 @@ impl ClientStack {
     }
 
     /// Puts the stack around a service.
+    ///
+    /// The service need not speak gRPC. A request names a [`Method`](crate::Method) by its path, has its [`Client`](crate::Client) among
+    /// its extensions, and its credentials in the header `authorization`. A refusal, also by the service, is a
+    /// [`Reply`](crate::reply::Reply) in the headers of the response. The call holds its permit until the response's body ends.
     pub fn service<S>(&self, service: S) -> Client<S> {
         ServiceBuilder::new()
             // Outermost, so that it sees what the other layers refuse too.
@@ -122,7 +126,9 @@ impl ClientStack {
             // Outside of the permits: a call that has run out of time must give its permit back.
             .layer(&self.deadline)
             // Before quotas and permits: strangers use up none, and their requests are not read.
-            .layer_fn(|inner| Authenticate::new(inner, self.authenticator.clone()))
+            .layer_fn(|inner| {
+                Authenticate::new(inner, Arc::clone(&self.methods), self.authenticator.clone())
+            })
             // Before the permits: a client over its quota takes none from others.
             .layer(&self.quota)
             // Before any work, and before the request is read.

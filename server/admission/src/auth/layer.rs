@@ -1,4 +1,4 @@
-//! The layer that authenticates gRPC and gRPC-Web calls.
+//! The layer that authenticates the calls of methods.
 
 use std::{
     future::ready,
@@ -17,12 +17,13 @@ use tower::Service;
 use super::{
     Authenticator, Authorizer, admission::Admission, audited::Audited, call::Call, rules::Rule,
 };
-use crate::{foreign_errors::unknown_method, guarded::GuardedBody};
+use crate::{Methods, foreign_errors::unknown_method, guarded::GuardedBody};
 
 /// See the module. The service behind it must always be ready.
 #[derive(Clone, Debug)]
 pub struct Authenticate<S> {
     inner: S,
+    methods: Arc<Methods>,
     authenticator: Option<Arc<Authenticator>>,
 }
 
@@ -31,9 +32,14 @@ type Unaudited<B> = fn(Response<B>) -> Answer<B>;
 
 impl<S> Authenticate<S> {
     /// Without an authenticator, every call may do everything.
-    pub(crate) fn new(inner: S, authenticator: Option<Arc<Authenticator>>) -> Self {
+    pub(crate) fn new(
+        inner: S,
+        methods: Arc<Methods>,
+        authenticator: Option<Arc<Authenticator>>,
+    ) -> Self {
         Self {
             inner,
+            methods,
             authenticator,
         }
     }
@@ -63,7 +69,7 @@ where
             request.extensions_mut().insert(Authorizer::unrestricted());
             return pass(self.inner.call(request));
         };
-        let rule = Rule::of_method(request.uri().path());
+        let rule = self.methods.get(request.uri().path()).rule;
         if rule == Rule::Public {
             return pass(self.inner.call(request));
         }

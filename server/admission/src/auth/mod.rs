@@ -30,4 +30,4 @@ pub use denied::Denied;
 pub use freshness::{AccessSource, Freshness};
 pub(super) use layer::Authenticate;
 pub(super) use pages::AuthenticatePages;
-pub use rules::has_rule;
+pub use rules::{Rule, has_rule};

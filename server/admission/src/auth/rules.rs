@@ -1,8 +1,8 @@
 //! How the layer treats each method and page. Permissions depend on the request, so the handlers check those.
 
-/// See the module. Every rule but the first needs credentials.
+/// How the layer treats a method or a page. Every rule but the first needs credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
+pub enum Rule {
     /// Nobody is refused.
     Public,
     /// A stream, or a call that is safe to repeat. It ends when its right does.
@@ -28,7 +28,7 @@ pub fn has_rule(path: &str) -> bool {
 }
 
 impl Rule {
-    pub(super) fn of_method(path: &str) -> Self {
+    pub(crate) fn of_method(path: &str) -> Self {
         let (service, method) = path.rsplit_once('/').unwrap_or_default();
         if let Some(service) = service.strip_prefix("/kelda.v1.") {
             return Self::of_contract(service, method);
