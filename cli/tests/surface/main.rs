@@ -51,6 +51,7 @@ fn record(commit: &str, binary: &Binary) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn this_build_has_every_line_of_every_release() {
     if let Some(path) = env::var_os("RECORD_BINARY") {
         let commit = env::var("RECORD_COMMIT").expect("RECORD_COMMIT names the release");
@@ -68,13 +69,13 @@ fn every_release_is_recorded() {
     let unrecorded = Release::unrecorded();
     assert!(unrecorded.is_empty(), "no surface.txt: {unrecorded:?}");
     let commits = Vec::from_iter(Release::all().into_iter().map(|it| it.commit));
-    for first in ["302415a", "0388e2d"] {
+    for first in ["302415a", "0388e2d", "c5468ae"] {
         assert!(commits.iter().any(|it| it == first), "{commits:?}");
     }
 }
 
 /// A line that this build has, and one like it that stands for something that a release had and this build has lost.
-const PLANTED: [(&str, &str); 16] = [
+const PLANTED: [(&str, &str); 17] = [
     ("command topic trim", "command topic shrink"),
     ("command top", "command topic list all"),
     ("flag produce --key VALUE", "flag produce --keys VALUE"),
@@ -104,6 +105,10 @@ const PLANTED: [(&str, &str); 16] = [
         "route GET /health 200 application/json",
         "route GET /healthz 200 application/json",
     ),
+    (
+        "header GET /topics/web kelda-position",
+        "header GET /topics/web kelda-place",
+    ),
     ("metric kelda_topics gauge", "metric kelda_topic gauge"),
     (
         "label kelda_build_info version",
@@ -112,6 +117,7 @@ const PLANTED: [(&str, &str); 16] = [
 ];
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_removal_of_each_kind_is_noticed() {
     let removed = Lines::from(PLANTED.map(|(_, removed)| removed.to_owned()));
     let mut promised = Lines::from(PLANTED.map(|(kept, _)| kept.to_owned()));

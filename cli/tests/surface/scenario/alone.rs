@@ -11,7 +11,6 @@ use crate::{
 const SERVE: &str = "serve --port 0 --cluster-port 0 --free-floor-bytes 1MiB";
 
 pub(super) fn run(binary: &Binary) -> Lines {
-    // The first release would refuse these as flags.
     let setup = Setup {
         variables: &[
             ("KELDA_PROFILING", "true"),
@@ -20,23 +19,17 @@ pub(super) fn run(binary: &Binary) -> Lines {
         ..Setup::default()
     };
     let mut node = binary.spawn(&format!("{SERVE} --rack north --log-format json"), &setup);
-    let mut session = Session {
-        binary,
-        situation: "alone",
-        address: node.ready(),
-        lines: Lines::new(),
-    };
+    let mut session = Session::new(binary, "alone", node.ready());
     records(&mut session);
     failures(&mut session);
-    if !session.is_first_release() {
-        queue(&mut session);
-        group(&mut session);
-        quotas(&mut session);
-        backups(&mut session);
-        schemas(&mut session);
-    }
+    queue(&mut session);
+    group(&mut session);
+    quotas(&mut session);
+    backups(&mut session);
+    schemas(&mut session);
     tools(&mut session);
     pages(&mut session);
+    super::http::routes(&mut session);
     let stopped = node.signal(Signal::TERM);
     session.note("serve, after SIGTERM", &stopped);
     log(&mut session, &stopped.stderr);
@@ -52,11 +45,9 @@ fn records(session: &mut Session<'_>) {
     session.feed("produce t --delay 1ms --ttl 1h", b"scheduled\n");
     session.steps("topic create old");
     // A replica's lag is null until its leader has reported it.
-    if !session.is_first_release() {
-        for topic in ["t", "old"] {
-            let step = format!("topic describe {topic} -o json");
-            session.until(&step, &[".behind_ms integer"]);
-        }
+    for topic in ["t", "old"] {
+        let step = format!("topic describe {topic} -o json");
+        session.until(&step, &[".behind_ms integer"]);
     }
     session.steps(
         "consume t -o json
@@ -79,6 +70,8 @@ fn backups(session: &mut Session<'_>) {
         "backup list LOCATION -o json",
         "backup verify LOCATION -o json",
         "backup restore LOCATION --topic t --as restored -o json",
+        "topic list --prefix restored -o json",
+        "topic release restored -o json",
         "backup prune LOCATION --keep 1 -o json",
     ] {
         let line = step.replace("LOCATION", &location.path().to_string_lossy());
@@ -94,14 +87,31 @@ fn schemas(session: &mut Session<'_>) {
     session.feed("schema update typed --proto - -o json", second);
     session.feed("schema check typed --proto - -o json", first);
     session.feed("produce typed", br#"{"a":1}"#);
+    session.until("topic describe typed -o json", &[".behind_ms integer"]);
     session.steps(
         "consume typed --filter value.a>0 -o json
-        topic describe typed -o json
         schema list -o json
         schema list typed -o json
         schema show typed -o json
         schema diff typed -o json
-        schema delete typed -o json",
+        consume typed -g filtered --filter value.a>0 -o json
+        group alter filtered --filter value.a>1 -o json
+        consume typed --filter value.missing>0
+        schema show typed --template",
+    );
+    session.until("group describe filtered -o json", &[".lag_ms integer"]);
+    session.feed("schema diff typed --proto - -o json", first);
+    session.feed("produce typed -o json", br#"{"a":"text"}"#);
+    session.feed("produce typed --raw -o json", b"\xff");
+    session.steps("schema update typed --validation count -o json");
+    session.feed("produce typed --raw", b"\xff");
+    let step = "topic describe typed --output json";
+    session.until(step, &[".behind_ms integer", ".last_violation.rule"]);
+    session.steps(
+        "consume typed -o json
+        topic list --prefix typed -o json
+        schema delete typed -o json
+        schema show typed",
     );
 }
 
@@ -174,7 +184,12 @@ fn queue(session: &mut Session<'_>) {
     let step = "group watch q -o json";
     let line = session.spawn(step, b"").line_with("epoch");
     session.note_json(step, &line.unwrap_or_default());
-    session.steps("group resume q -o json");
+    session.steps(
+        "group resume q -o json
+        topic trim jobs --before latest --dry-run -o json
+        group reset env --to earliest --dry-run -o json
+        group reset-partition 0 --yes -o json",
+    );
 }
 
 fn group(session: &mut Session<'_>) {
@@ -209,8 +224,12 @@ fn tools(session: &mut Session<'_>) {
         health --live
         profile heap -o heap
         profile cpu --seconds 1 -o cpu
-        completions bash",
+        completions bash
+        man-pages DIR/man
+        bench queue --topic b --count 20 -o json",
     );
+    let bench = "bench delivery --topic b --seconds 0.2 --warm-up 0s -o json";
+    session.until(bench, &[".latency_ms.p50"]);
     let bench =
         "bench produce --topic b --mode unary --producers 1 --seconds 0.2 --warm-up 0s -o json";
     session.until(bench, &[".latency_ms.p50"]);
@@ -231,6 +250,7 @@ fn pages(session: &mut Session<'_>) {
         "GET /debug/pprof/profile?seconds=1",
         "GET /debug/pprof/profile?seconds=1&format=svg",
         "DELETE /health",
+        "GET /",
     ] {
         session.route(request);
     }
@@ -241,6 +261,9 @@ fn pages(session: &mut Session<'_>) {
         "kelda_group_lag_records",
         "kelda_group_lag_seconds",
         "kelda_coordinator_used_bytes",
+        "kelda_group_retention_used_ratio",
+        "kelda_group_waiting_dead_letters",
+        "kelda_scrub_age_seconds",
     ]);
 }
 

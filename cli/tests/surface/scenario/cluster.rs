@@ -12,28 +12,35 @@ pub(super) fn run(binary: &Binary) -> Lines {
     let ports = Ports::lease();
     let [(_first, address), (_second, follower), (third, _)] =
         [0, 1, 2].map(|place| start(binary, &ports, place));
-    let mut session = Session {
-        binary,
-        situation: "cluster",
-        address,
-        lines: Lines::new(),
-    };
+    let mut session = Session::new(binary, "cluster", address);
     session.until("cluster health --wait", &["exit 0"]);
     let step = "cluster watch -o json";
     let mut watcher = session.spawn(step, b"");
     watcher.line_with("state");
     session.steps("topic create t --partitions 3 --replication-factor 3");
     uneven(&mut session, follower);
-    watcher.line_with(if session.is_first_release() {
-        r#""leader":1"#
-    } else {
-        r#""leader_id":1"#
-    });
+    watcher.line_with(r#""leader_id":1"#);
     session.steps("topic delete t");
     watcher.line_with("removed_topic");
     removal(&mut session, third);
     watcher.line_with("removed_node");
     session.note_json(step, &watcher.signal(Signal::KILL).stdout);
+    session.lines
+}
+
+/// A partition loses its only replica.
+pub(super) fn run_with_loss(binary: &Binary) -> Lines {
+    let ports = Ports::lease();
+    let [(_first, address), _second, third] = [0, 1, 2].map(|place| start(binary, &ports, place));
+    let mut session = Session::new(binary, "loss", address);
+    session.until("cluster health --wait", &["exit 0"]);
+    session.steps("topic create t --partitions 6 --replication-factor 1");
+    session.until("cluster health --wait", &["exit 0"]);
+    drop(third);
+    let step = "cluster recover-partitions --topic t --dry-run -o json";
+    session.until(step, &[".partition integer"]);
+    let step = "cluster recover-partitions --topic t --yes -o json";
+    session.until(step, &[".partition integer"]);
     session.lines
 }
 
@@ -74,12 +81,7 @@ fn uneven(session: &mut Session<'_>, follower: String) {
     session.metrics(&["kelda_forward_duration_seconds"]);
     session.address = leader;
     session.metrics(&["kelda_clock_skew", "kelda_replica_lag_entries"]);
-    let known = if session.is_first_release() {
-        ".end_offset integer"
-    } else {
-        ".behind_ms integer"
-    };
-    session.until("topic describe t -o json", &[known]);
+    session.until("topic describe t -o json", &[".behind_ms integer"]);
     session.steps("cluster rebalance -o json");
 }
 

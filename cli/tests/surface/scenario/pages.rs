@@ -9,13 +9,18 @@ use super::Session;
 use crate::binary::{PATIENCE, soon};
 
 /// The labels whose values queries name. The values of the others are names of topics, nodes and the like.
-const ENUMERATED: [&str; 8] = [
+const ENUMERATED: [&str; 13] = [
     "budget",
+    "cause",
     "direction",
+    "enforced",
+    "file",
     "kind",
+    "outcome",
     "plane",
     "reason",
     "result",
+    "role",
     "scope",
     "signal",
 ];
@@ -23,6 +28,8 @@ const ENUMERATED: [&str; 8] = [
 struct Page {
     status: String,
     media_type: String,
+    /// The names of Kelda's own headers.
+    headers: Vec<String>,
     body: String,
 }
 
@@ -36,6 +43,35 @@ impl Session<'_> {
         }
     }
 
+    /// Sends a request with more headers and a body, notes all of the response, and returns its body.
+    pub(super) fn exchange(&mut self, request: &str, headers: &str, body: &str) -> String {
+        self.exchange_as(request, request, headers, body)
+    }
+
+    /// The lines quote `step`, which stands for a request that differs from run to run.
+    pub(super) fn exchange_as(
+        &mut self,
+        step: &str,
+        request: &str,
+        headers: &str,
+        body: &str,
+    ) -> String {
+        let headers = format!("{headers}content-length: {}\r\n", body.len());
+        let page = self.send(request, &headers, body);
+        self.note_route(step, &page);
+        self.note_json(step, &page.body);
+        let names = page.headers.iter();
+        self.lines
+            .extend(names.map(|name| format!("header {step} {name}")));
+        page.body
+    }
+
+    /// Notes a route without the fields of its JSON.
+    pub(super) fn route_only(&mut self, request: &str) {
+        let page = self.request(request);
+        self.note_route(request, &page);
+    }
+
     /// Notes the fields of the answer for a page that no release has.
     pub(super) fn missing_page(&mut self) {
         let request = "GET /missing";
@@ -45,7 +81,6 @@ impl Session<'_> {
     /// Notes the metrics, once these are among them: a node shows some only after their first value.
     #[track_caller]
     pub(super) fn metrics(&mut self, late: &[&str]) {
-        let late = if self.is_first_release() { &[] } else { late };
         let mut page = String::new();
         soon(|| {
             page = self.request("GET /metrics").body;
@@ -94,12 +129,30 @@ impl Session<'_> {
             .lines()
             .find_map(|it| it.strip_prefix("content-type: "));
         let media_type = media_type.and_then(|it| it.split(';').next());
+        let own = head.lines().filter(|it| it.starts_with("kelda-"));
+        let own = own.filter_map(|it| it.split_once(':'));
         Page {
             status: head.split(' ').nth(1).expect("a status").to_owned(),
             media_type: media_type.unwrap_or("none").to_owned(),
-            body: body.to_owned(),
+            headers: own.map(|(name, _)| name.to_owned()).collect(),
+            body: match head.contains("transfer-encoding: chunked") {
+                true => unchunked(body),
+                false => body.to_owned(),
+            },
         }
     }
+}
+
+/// Joins the chunks of a body of text.
+fn unchunked(mut rest: &str) -> String {
+    let mut body = String::new();
+    while let Some((size, after)) = rest.split_once("\r\n") {
+        let size = usize::from_str_radix(size, 16).unwrap_or_default();
+        let (chunk, after) = after.split_at_checked(size).unwrap_or_default();
+        body.push_str(chunk);
+        rest = after.trim_start_matches("\r\n");
+    }
+    body
 }
 
 /// The lines of a sample such as `name{label="value"} 1`.

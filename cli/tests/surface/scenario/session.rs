@@ -1,6 +1,7 @@
 //! Runs commands against one node, and collects the lines that their outcomes make.
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::{
     Lines,
@@ -13,12 +14,39 @@ pub(super) struct Session<'a> {
     pub(super) situation: &'static str,
     pub(super) address: String,
     pub(super) lines: Lines,
+    /// `DIR` in a step stands for it. It also has the contexts of the command line.
+    directory: TempDir,
 }
 
-impl Session<'_> {
-    /// The first release has no consumer groups, no quotas and few metrics, so it is useless to wait for them.
-    pub(super) fn is_first_release(&self) -> bool {
-        self.binary.run("group --help").is_unknown()
+impl<'a> Session<'a> {
+    pub(super) fn new(binary: &'a Binary, situation: &'static str, address: String) -> Self {
+        Self {
+            binary,
+            situation,
+            address,
+            lines: Lines::new(),
+            directory: tempfile::tempdir().expect("a directory"),
+        }
+    }
+
+    /// Puts the session's directory in the place of `DIR`.
+    pub(super) fn expand(&self, text: &str) -> String {
+        text.replace("DIR", &self.directory.path().to_string_lossy())
+    }
+
+    /// Runs steps that use no node, one per line.
+    pub(super) fn offline(&mut self, steps: &str) {
+        for step in steps.lines().map(str::trim) {
+            let ended = self.spawn_with(step, b"", &[]).wait();
+            self.note(step, &ended);
+        }
+    }
+
+    /// Runs a step with a variable.
+    pub(super) fn with_variable(&mut self, name: &str, value: &str, step: &str) {
+        let line = format!("--server {} {step}", self.address);
+        let ended = self.spawn_with(&line, b"", &[(name, value)]).wait();
+        self.note(&format!("{step}, with {name}"), &ended);
     }
 
     /// Runs steps, one per line.
@@ -54,12 +82,17 @@ impl Session<'_> {
     }
 
     pub(super) fn spawn(&self, step: &str, input: &[u8]) -> Process {
+        self.spawn_with(&format!("--server {} {step}", self.address), input, &[])
+    }
+
+    pub(super) fn spawn_with(&self, line: &str, input: &[u8], more: &[(&str, &str)]) -> Process {
+        let contexts = self.expand("DIR/config");
         let setup = Setup {
             input,
+            variables: &[&[("XDG_CONFIG_HOME", contexts.as_str())], more].concat(),
             ..Setup::default()
         };
-        let arguments = format!("--server {} {step}", self.address);
-        self.binary.spawn(&arguments, &setup)
+        self.binary.spawn(&self.expand(line), &setup)
     }
 
     pub(super) fn note(&mut self, step: &str, ended: &Ended) {
