@@ -1,11 +1,12 @@
 //! The data directories that each release wrote open whole: this build answers as their release did.
 
+mod backups;
 mod format_2;
 mod format_6;
 
 use support::{
     cluster::{Build, Cluster, Node},
-    releases::{FIRST, LATEST, archive, ask, run, run_with, unpack},
+    releases::{BACKUPS, FIRST, LATEST, archive, ask, run, run_with, unpack},
 };
 
 async fn start(cluster: &mut Cluster) {
@@ -51,6 +52,25 @@ archives! {
     a_killed_node_of_0388e2d_opens_whole: "0388e2d", "killed";
     three_nodes_of_0388e2d_open_whole: "0388e2d", "three-nodes";
     three_writers_of_0388e2d_open_whole: "0388e2d", "writers";
+    a_stopped_node_of_c5468ae_opens_whole: "c5468ae", "stopped";
+    a_killed_node_of_c5468ae_opens_whole: "c5468ae", "killed";
+    three_nodes_of_c5468ae_open_whole: "c5468ae", "three-nodes";
+    three_writers_of_c5468ae_open_whole: "c5468ae", "writers";
+}
+
+#[tokio::test]
+async fn tokens_grants_audit_events_and_idempotency_keys_outlast_the_upgrade() {
+    // Earlier releases have none of these.
+    let archives = ARCHIVES
+        .iter()
+        .filter(|it| ![FIRST, "0388e2d"].contains(&it.0));
+    for (release, name) in archives {
+        let (mut cluster, answers) = unpack(&archive(release, name), Build::This);
+        assert!(!answers.expiring.repeats.is_empty(), "{release} {name}");
+        let _clock = answers.expiring.prepare(&mut cluster);
+        start(&mut cluster).await;
+        answers.expiring.assert_given_by(&cluster[0]).await;
+    }
 }
 
 #[test]
@@ -65,6 +85,7 @@ fn every_release_has_archives_and_every_archive_has_a_test() {
         }
     }
     let mut tested: Vec<_> = ARCHIVES.iter().map(|it| archive(it.0, it.1)).collect();
+    tested.extend(backups::RELEASES.map(|release| archive(release, BACKUPS)));
     found.sort();
     tested.sort();
     assert_eq!(found, tested);

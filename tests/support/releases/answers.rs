@@ -14,6 +14,7 @@ use serde_json::Value;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
+use super::ExpiringAnswers;
 use crate::{
     cluster::{Cluster, Node, channel},
     wait::eventually,
@@ -45,12 +46,22 @@ pub struct Answers {
     pub appends: Vec<(Append, String)>,
     /// Commands that read on in consumer groups.
     pub takes: Vec<(String, Vec<Value>)>,
+    /// These need nodes of their own. Releases before 0.3 have none.
+    #[serde(default)]
+    pub expiring: ExpiringAnswers,
 }
 
 /// The id, epoch and sequence of an append.
 pub type Append = (String, i32, i64);
 
 impl Answers {
+    /// A restore and a recovery give each topic a new id.
+    pub fn forget_topic_ids(&mut self) {
+        for value in self.reads.iter_mut().flat_map(|(_, values)| values) {
+            remove_fields(value, &["id", "topic_id"]);
+        }
+    }
+
     /// Asks a cluster the questions, and asserts that it gives these answers. It may add fields.
     pub async fn assert_given_by(&self, cluster: &mut Cluster) {
         for node in cluster.nodes().iter() {
@@ -72,7 +83,7 @@ impl Answers {
 }
 
 /// A follower answers from its own replica, which may have to catch up first.
-async fn assert_answer(node: &Node, command: &str, expected: &[Value]) {
+pub(super) async fn assert_answer(node: &Node, command: &str, expected: &[Value]) {
     let what = format!(
         "{} answers `kelda {command}` as its release did",
         node.options.name
@@ -116,18 +127,20 @@ pub fn ask(node: &Node, command: &str) -> Result<Vec<Value>, String> {
     let printed = run_with(node, &format!("{command} -o json"), b"")?;
     let values = serde_json::Deserializer::from_slice(&printed).into_iter();
     let mut values: Vec<Value> = values.collect::<Result<_, _>>().expect("JSON");
-    values.iter_mut().for_each(keep_stable);
+    values
+        .iter_mut()
+        .for_each(|it| remove_fields(it, &UNSTABLE));
     values.sort_by_key(|value| value["partition"].as_i64());
     Ok(values)
 }
 
-fn keep_stable(value: &mut Value) {
+fn remove_fields(value: &mut Value, names: &[&str]) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|key, _| !UNSTABLE.contains(&key.as_str()));
-            fields.values_mut().for_each(keep_stable);
+            fields.retain(|key, _| !names.contains(&key.as_str()));
+            fields.values_mut().for_each(|it| remove_fields(it, names));
         }
-        Value::Array(items) => items.iter_mut().for_each(keep_stable),
+        Value::Array(items) => items.iter_mut().for_each(|it| remove_fields(it, names)),
         _ => {}
     }
 }

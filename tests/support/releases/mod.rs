@@ -1,10 +1,14 @@
-//! Data directories that releases really wrote, each with the answers that its release gave on it.
+//! Data directories and backups that releases really wrote, each with the answers that its release gave on it.
 //!
 //! `tests/releases/record_data.rs` records them, and `tests/cluster/releases/` asks this build the same questions.
 
 mod answers;
+mod expiring;
 
 pub use answers::{Answers, Append, SESSIONS_TOPIC, append, ask, run, run_with};
+pub use expiring::{
+    ExpiringAnswers, KEYED_TOPIC, authentication, now_seconds, principal, produce_once,
+};
 
 use std::{
     fs,
@@ -12,15 +16,19 @@ use std::{
     process::Command,
 };
 
-use crate::cluster::{Build, Cluster, Options, Ports};
+use tempfile::TempDir;
+
+use crate::cluster::{Build, Clock, Cluster, Options, Ports};
 
 /// The first release. It has no consumer groups, quotas or further writers.
 pub const FIRST: &str = "302415a";
 /// The release that a rolling upgrade starts from.
-pub const LATEST: &str = "0388e2d";
+pub const LATEST: &str = "c5468ae";
 
 /// In an archive, beside the directories of the nodes.
 pub const ANSWERS_FILE: &str = "answers.json";
+/// The name of the archive with a release's backups, and of their location in it.
+pub const BACKUPS: &str = "backups";
 
 /// The archive with the directories of one cluster.
 pub fn archive(release: &str, name: &str) -> PathBuf {
@@ -31,12 +39,11 @@ pub fn archive(release: &str, name: &str) -> PathBuf {
 pub fn tar(directory: &Path, flags: &str, archive: &Path, members: &[String]) {
     let mut tar = Command::new("tar");
     tar.current_dir(directory).arg(flags).arg(archive);
-    let owners = [
-        "--no-same-owner",
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-    ];
+    // Only packing needs the options that the tar of macOS may lack.
+    let owners: &[&str] = match members {
+        [] => &["--no-same-owner"],
+        _ => &["--owner=0", "--group=0", "--numeric-owner"],
+    };
     assert!(
         tar.args(owners)
             .args(members)
@@ -70,4 +77,39 @@ pub fn unpack(archive: &Path, build: Build) -> (Cluster, Answers) {
     }
     let answers = fs::read(parent.join(ANSWERS_FILE)).expect("it is in the archive");
     (cluster, serde_json::from_slice(&answers).expect("JSON"))
+}
+
+/// A folder with the backups of a release, their location, and the id of each with the answers after its restore.
+pub fn unpack_backups(release: &str) -> (TempDir, PathBuf, Vec<(String, Answers)>) {
+    let folder = tempfile::tempdir().expect("a directory");
+    tar(folder.path(), "-xzf", &archive(release, BACKUPS), &[]);
+    let answers = fs::read(folder.path().join(ANSWERS_FILE)).expect("it is in the archive");
+    let location = folder.path().join(BACKUPS);
+    (
+        folder,
+        location,
+        serde_json::from_slice(&answers).expect("JSON"),
+    )
+}
+
+/// Restores a backup into a new node, whose clock shows the time of these answers.
+pub async fn restore(
+    build: Build,
+    location: &Path,
+    id: &str,
+    expiring: &ExpiringAnswers,
+) -> (Cluster, Clock) {
+    let mut cluster = Cluster::empty();
+    cluster.add(Options {
+        build,
+        ..Options::new("node1", &Ports::client())
+    });
+    let clock = expiring.prepare(&mut cluster);
+    cluster[0].start();
+    cluster.ready().await;
+    run(
+        &cluster[0],
+        &format!("backup restore {} --backup {id}", location.display()),
+    );
+    (cluster, clock)
 }

@@ -211,12 +211,22 @@ async fn a_survivor_and_a_replacement_say_why_they_wait_and_running_old_nodes_st
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_directories_of_the_last_release_are_recovered_without_an_upgrade() {
-    let archive = releases::archive(releases::LATEST, "three-nodes");
+    recover_the_directories_of(releases::LATEST).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn directories_of_an_earlier_storage_format_are_recovered_without_an_upgrade() {
+    recover_the_directories_of("0388e2d").await;
+}
+
+async fn recover_the_directories_of(release: &str) {
+    let archive = releases::archive(release, "three-nodes");
     let (cluster, mut answers) = releases::unpack(&archive, Build::This);
     let mut operator = Operator::of(cluster);
     operator.recover_and_start(&[0, 1, 2], 0).await;
     operator.grow_from(0).await;
     // Topics have new ids, and no sessions: a producer hears that, and does not go on in silence.
+    answers.forget_topic_ids();
     answers
         .reads
         .retain(|(command, _)| !command.starts_with("topic"));
