@@ -1,7 +1,8 @@
 //! `--legacy-port`: the services and pages of the ordinary port, through the translator of `kelda_legacy` (ADR 0033).
 //!
 //! Both ports share one client stack, and so all limits. Messages are translated inside it, where its budgets count their
-//! bytes. Errors are translated outside, because its layers make some of them.
+//! bytes. Errors are translated outside, because its layers make some of them. Where no translation of a message can restore the
+//! old behaviour, the handler asks [`is_legacy`].
 
 use std::{
     convert::Infallible,
@@ -18,11 +19,12 @@ use axum::{
     response::IntoResponse as _,
 };
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
-use http::{Request, Response};
+use http::{Extensions, Request, Response};
 use kelda_admission::{ReceiveBody, auth::Authorizer, stacks::ClientStack};
 use kelda_broker::{Broker, NodeStatus, TopicAdmin, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_legacy::{Call, Cluster, Topic, Translator};
+use kelda_proto::v1;
 use tonic::body::Body;
 use tonic_health::pb::health_server;
 use tower::{Service, service_fn, util::BoxCloneSyncService};
@@ -32,8 +34,18 @@ use super::{
     dispatch::Dispatch,
     reflection::{self, Boxed},
     routes::{REFLECTION_V1, REFLECTION_V1ALPHA, Routes, service_name},
+    topics,
 };
 use crate::BrowserConfig;
+
+/// Marks a request of the legacy port.
+#[derive(Clone, Copy)]
+struct Legacy;
+
+/// Whether the request with these extensions came to the legacy port.
+pub(super) fn is_legacy(extensions: &Extensions) -> bool {
+    extensions.get::<Legacy>().is_some()
+}
 
 /// Makes the service of the legacy port, whose number is `port`, of the parts of the ordinary one.
 pub(super) fn service(
@@ -100,7 +112,8 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
         if let Some(refusal) = call.refusal() {
             return future::ready(Ok(refusal.into_http())).boxed();
         }
-        let request = request.map(|body| body.through(|body| call.requests(body)));
+        let mut request = request.map(|body| body.through(|body| call.requests(body)));
+        request.extensions_mut().insert(Legacy);
         let translate = move |response: Response<Body>| response.map(|body| call.responses(body));
         self.routes.call(request).map_ok(translate).boxed()
     }
@@ -173,5 +186,18 @@ impl Cluster for Catalog {
                 partition_count: most(topic.partitions.len()),
                 has_records: topic.has_records(),
             })
+    }
+
+    fn topics(&self, prefix: &str, after: &str, limit: usize) -> Vec<v1::Topic> {
+        let topics = &self.node.topics;
+        topics.list_topics(&self.visible, prefix, after, limit).0
+    }
+
+    fn page_token(&self, old: &str) -> String {
+        // Release 0.3 hands out today's tokens on this port, also during a rolling upgrade.
+        match topics::name_in(old) {
+            Some(_) => old.to_owned(),
+            None => topics::page_token(old),
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! The methods and pages of the old contract, each with its translations.
 
-use std::sync::Arc;
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -31,9 +34,19 @@ pub struct Call {
     pub(crate) creates_topic: bool,
     /// Whether the hello of a produce stream has named a session.
     pub(crate) has_session: bool,
+    pub(crate) asked: Arc<Asked>,
     /// For requests and for responses.
     method: Option<(Translate, Translate)>,
     page: Option<Page>,
+}
+
+/// The parts of a request that the translation of its responses needs.
+#[derive(Default)]
+pub(crate) struct Asked {
+    /// The prefix of `ListTopics`.
+    pub(crate) prefix: OnceLock<String>,
+    /// The index of each partition in a `ConsumeRequest`, unless it names them in ascending order.
+    pub(crate) indexes: OnceLock<HashMap<i32, usize>>,
 }
 
 /// A message in the other contract; none if that has no such message.
@@ -49,7 +62,7 @@ fn method(path: &str) -> Option<(Translate, Translate)> {
         "TopicService/CreateTopic" | "TopicService/GetTopic" | "TopicService/UpdateTopic" => {
             (same, topics::topic)
         }
-        "TopicService/ListTopics" => (same, topics::list),
+        "TopicService/ListTopics" => (topics::list_request, topics::list),
         "TopicService/AddPartitions" => (topics::add_partitions, topics::topic),
         "TopicService/ListOffsets" => (same, topics::offsets),
         "TopicService/DeleteRecords" => (topics::delete_records, topics::offsets),
@@ -83,6 +96,7 @@ impl Translator {
             port: self.port,
             creates_topic: path == "/kelda.v1.TopicService/CreateTopic",
             has_session: false,
+            asked: Arc::default(),
             method: method(path),
             page: pages::page(path),
         }

@@ -1,7 +1,12 @@
 //! `ConsumeService`.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
-use kelda_proto::v1::{self as new, ErrorReason};
+use kelda_proto::{
+    limits::PARTITIONS_MAX,
+    v1::{self as new, ErrorReason, consume_response::Event},
+};
 use prost::{Message as _, encoding};
 
 use crate::{
@@ -47,18 +52,25 @@ pub(crate) fn request(call: &mut Call, message: &Bytes) -> Translation {
     const PARTITIONS: u32 = 2;
     const FOLLOW: u32 = 4;
 
-    let (mut topic, mut names_partitions, mut follows) = (None, false, false);
+    let (mut topic, mut named, mut follows) = (None, Vec::new(), false);
     for field in fields(message) {
         let field = field?;
         match (field.tag, field.value) {
             (TOPIC, Value::Bytes(name)) => topic = str::from_utf8(name).ok(),
-            (PARTITIONS, _) => names_partitions = true,
+            // The broker refuses a longer list.
+            (PARTITIONS, Value::Bytes(start)) if named.len() < PARTITIONS_MAX => {
+                named.push(decode::<old::PartitionStart>(&message.slice_ref(start))?.partition);
+            }
             (FOLLOW, Value::Number(follow)) => follows = follow != 0,
             _ => {}
         }
     }
+    if !named.is_sorted() {
+        let indexes = || named.iter().copied().zip(0..).collect();
+        call.asked.indexes.get_or_init(indexes);
+    }
     let mut translated = message.to_vec();
-    let topic = topic.filter(|_| follows && !names_partitions);
+    let topic = topic.filter(|_| follows && named.is_empty());
     let topic = topic.and_then(|name| call.cluster.topic(name));
     for partition in 0..topic.map_or(0, |topic| topic.partition_count) {
         let named = new::PartitionStart {
@@ -72,19 +84,37 @@ pub(crate) fn request(call: &mut Call, message: &Bytes) -> Translation {
 
 /// Each message keeps its length, and with it the fields that old clients skip as unknown. The server has reserved room for
 /// it, and gets back only as much as is sent.
-pub(crate) fn response(_: &mut Call, message: &Bytes) -> Translation {
+pub(crate) fn response(call: &mut Call, message: &Bytes) -> Translation {
+    const RECORDS: u32 = 2;
     const PARTITIONS_ADDED: u32 = 6;
     /// `records`, `batches`, `batch`, `compression`.
-    const COMPRESSION: [u32; 4] = [2, 3, 3, 1];
+    const COMPRESSION: [u32; 4] = [RECORDS, 3, 3, 1];
 
+    let is_event = |tag| fields(message).flatten().any(|field| field.tag == tag);
     // Only if the topic was created between the translation of the request and the start of the stream.
-    if fields(message).any(|field| field.is_ok_and(|field| field.tag == PARTITIONS_ADDED)) {
+    if is_event(PARTITIONS_ADDED) {
         let message = "partitions were added to the topic: resume at the last next_offset";
         return Err(errors::refusal(ErrorReason::NotReady, message));
+    }
+    if let Some(indexes) = call.asked.indexes.get().filter(|_| !is_event(RECORDS)) {
+        return in_order_of_request(message, indexes);
     }
     let mut translated = Vec::with_capacity(message.len());
     put_renumbered(message, &COMPRESSION, &mut translated)?;
     Ok(Some(translated))
+}
+
+/// Today's broker lists positions in ascending order of partition.
+fn in_order_of_request(message: &Bytes, indexes: &HashMap<i32, usize>) -> Translation {
+    let mut response: new::ConsumeResponse = decode(message)?;
+    let positions = match &mut response.event {
+        Some(Event::Started(started)) => &mut started.positions[..],
+        Some(Event::Heartbeat(heartbeat)) => &mut heartbeat.positions,
+        Some(Event::End(end)) => &mut end.positions,
+        _ => &mut [],
+    };
+    positions.sort_by_cached_key(|it| indexes.get(&it.partition));
+    Ok(Some(response.encode_to_vec()))
 }
 
 /// Appends the fields of a message, with old numbers for the compressions at the end of a path of field numbers.

@@ -1,4 +1,4 @@
-//! The contract of the first release, 302415a, translated to and from today's.
+//! The contract of the first release, 0.1, translated to and from today's.
 //!
 //! Both have the package `kelda.v1` and the same methods, so a port serves either one or the other (ADR 0033). This crate
 //! rewrites the messages, errors and pages of `--legacy-port`; it serves nothing itself, and decides nothing that the broker
@@ -51,6 +51,12 @@ pub trait Cluster: Send + Sync {
 
     /// The topic of this name.
     fn topic(&self, name: &str) -> Option<Topic>;
+
+    /// The first `limit` topics whose names have this prefix and sort after `after`, as `ListTopics` describes them.
+    fn topics(&self, prefix: &str, after: &str, limit: usize) -> Vec<kelda_proto::v1::Topic>;
+
+    /// Today's token for the page of topics that an old token asks for.
+    fn page_token(&self, old: &str) -> String;
 }
 
 /// See [`Cluster::topic`].

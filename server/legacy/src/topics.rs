@@ -54,10 +54,31 @@ pub(crate) fn topic(_: &mut Call, message: &Bytes) -> Translation {
     Ok(Some(old::GetTopicResponse { topic }.encode_to_vec()))
 }
 
+pub(crate) fn list_request(call: &mut Call, message: &Bytes) -> Translation {
+    let mut request: old::ListTopicsRequest = decode(message)?;
+    request.page_token = call.cluster.page_token(&request.page_token);
+    let translated = request.encode_to_vec();
+    call.asked.prefix.get_or_init(|| request.prefix);
+    Ok(Some(translated))
+}
+
+/// A page was full unless it was the last, the last one was not empty, and the token was the last name of the page.
 pub(crate) fn list(call: &mut Call, message: &Bytes) -> Translation {
     // Listed topics have no partitions, and only those have changed.
     let mut page: old::ListTopicsResponse = decode(message)?;
+    let size = page.topics.len();
+    let has_more = !std::mem::take(&mut page.next_page_token).is_empty();
+    if let Some(last) = page.topics.last().filter(|_| has_more) {
+        // One topic may replace the hidden one, and one more shows that another page follows.
+        let prefix = call.asked.prefix.get().map_or("", String::as_str);
+        let following = call.cluster.topics(prefix, &last.name, 2);
+        page.topics.extend(following.into_iter().map(old_topic));
+    }
     page.topics.retain(|topic| !call.hides(&topic.name));
+    if page.topics.len() > size {
+        page.topics.truncate(size);
+        page.next_page_token = page.topics[size - 1].name.clone();
+    }
     Ok(Some(page.encode_to_vec()))
 }
 

@@ -66,6 +66,20 @@ impl Cluster for Known {
             has_records,
         })
     }
+
+    fn topics(&self, prefix: &str, after: &str, limit: usize) -> Vec<new::Topic> {
+        let names = [GROUPS_TOPIC, "orders"].into_iter();
+        let names = names.filter(|name| name.starts_with(prefix) && *name > after);
+        let topic = |name: &str| new::Topic {
+            name: name.into(),
+            ..Default::default()
+        };
+        names.take(limit).map(topic).collect()
+    }
+
+    fn page_token(&self, old: &str) -> String {
+        old.to_owned()
+    }
 }
 
 impl Known {

@@ -81,7 +81,7 @@ fn the_topic_of_consumer_groups_is_listed_only_if_a_client_has_created_it() {
     };
     let sent = new::ListTopicsResponse {
         topics: vec![topic(GROUPS_TOPIC), topic("orders"), topic("just-created")],
-        next_page_token: "next".into(),
+        next_page_token: String::new(),
     };
     for (groups_has_records, hidden) in [(false, 1), (true, 0)] {
         let known = Known {
