@@ -109,6 +109,8 @@ pub struct OpenStream {
     pub with_sequences: bool,
     /// Whether the client itself limits the unacknowledged appends of each partition.
     pub wide_window: bool,
+    /// Whether a session that is fenced, or waits for no acks, is refused at each append and not at the opening.
+    pub defers_refusals: bool,
 }
 
 /// What a produce stream may do.

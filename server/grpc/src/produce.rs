@@ -17,6 +17,7 @@ use tower::service_fn;
 
 use super::{
     framing::{Requests, Single, grpc, refuse_compression, single_response},
+    legacy::is_legacy,
     produce_messages,
     produce_stream::{self, Context},
     status::{status, unimplemented},
@@ -38,6 +39,7 @@ impl Produce {
         let client = Client::of(request.extensions());
         let authorizer = Authorizer::of(request.extensions());
         let context = Context {
+            is_legacy: is_legacy(request.extensions()),
             producer: Arc::clone(&self.producer),
             throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
             client,

@@ -81,7 +81,7 @@ pub(super) fn idempotency_key(
     Ok(first.map(<[u8]>::to_vec))
 }
 
-pub(super) fn open_stream(hello: ProduceHello) -> Result<OpenStream, Error> {
+pub(super) fn open_stream(hello: ProduceHello, is_legacy: bool) -> Result<OpenStream, Error> {
     let mut checks = Checks::default();
     let call = OpenStream {
         topic: hello.topic,
@@ -91,6 +91,7 @@ pub(super) fn open_stream(hello: ProduceHello) -> Result<OpenStream, Error> {
         session_epoch: hello.session_epoch,
         with_sequences: !hello.without_sequences,
         wide_window: hello.wide_window,
+        defers_refusals: is_legacy,
     };
     checks.done_with(|| call.violations())?;
     Ok(call)

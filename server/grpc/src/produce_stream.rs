@@ -45,6 +45,8 @@ pub(super) struct Context {
     pub(super) throttle: Throttle,
     pub(super) client: Arc<Client>,
     pub(super) authorizer: Authorizer,
+    /// A stream of release 0.1 has no deadline for its hello, and writes to whichever topic has the name.
+    pub(super) is_legacy: bool,
 }
 
 /// The responses to a stream of requests.
@@ -123,7 +125,7 @@ impl Opening {
         // Nothing is lost whichever branch is dropped: the stream ends if it is not the first.
         let first = tokio::select! {
             first = self.requests.message::<ProduceStreamRequest>() => first.map_err(received)?,
-            () = tokio::time::sleep(HELLO_WAIT) => {
+            () = tokio::time::sleep(HELLO_WAIT), if !self.context.is_legacy => {
                 let rule = format!("must come within {} seconds", HELLO_WAIT.as_secs());
                 return Err(status(&Error::invalid("hello", rule)));
             }
@@ -144,7 +146,8 @@ impl Opening {
     async fn open(self, hello: ProduceHello) -> Result<(ProduceWelcome, Open), Error> {
         let proof = Proof::for_name(&self.context.authorizer, &hello.topic).await?;
         let with_updates = hello.with_updates;
-        let call = produce_messages::open_stream(hello)?;
+        let is_legacy = self.context.is_legacy;
+        let call = produce_messages::open_stream(hello, is_legacy)?;
         let terms = self.context.producer.open_stream(&proof, &call).await?;
         let updates = if with_updates {
             self.context.producer.updates(&proof, &terms)
@@ -176,7 +179,7 @@ impl Opening {
             requests: Paced::new(self.requests, self.room),
             stopping: self.stopping,
             call: OpenStream {
-                topic_id: Some(terms.topic_id),
+                topic_id: (!is_legacy).then_some(terms.topic_id),
                 ..call
             },
             window: terms.window,

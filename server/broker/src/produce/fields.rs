@@ -84,7 +84,12 @@ impl OpenStream {
             let is_unset = self.session_epoch == 0;
             rules.require(is_unset, "session.epoch", "needs a session id");
         } else {
-            rules.session(&self.session_id, self.session_epoch, self.acks);
+            let acks = if self.defers_refusals {
+                Acks::Quorum
+            } else {
+                self.acks
+            };
+            rules.session(&self.session_id, self.session_epoch, acks);
         }
         rules.0
     }
@@ -141,6 +146,7 @@ mod tests {
             session_epoch,
             with_sequences: true,
             wide_window: false,
+            defers_refusals: false,
         };
         for (opened, expected) in [
             (open("", 0, Acks::None), &[][..]),

@@ -36,6 +36,7 @@ impl Producer {
                     &call.session_id,
                     call.session_epoch,
                     self.session_owner(proof),
+                    call.defers_refusals,
                 )
                 .await?
         } else {

@@ -75,6 +75,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         session_epoch: 0,
         with_sequences: true,
         wide_window: false,
+        defers_refusals: false,
     };
     broker
         .producer()
