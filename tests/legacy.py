@@ -1,10 +1,11 @@
-"""A program for the first release, 302415a, on plain stubs of its protos: tests/legacy.py HOST:PORT
+"""A program for the first release, 0.1, on plain stubs of its protos: tests/legacy.py HOST:PORT
 
 It expects what the broker of that release does. tests/legacy.sh generates the stubs and starts a node.
 """
 
 import gzip
 import json
+import queue
 import struct
 import sys
 import unittest
@@ -263,6 +264,64 @@ class OldProgram(unittest.TestCase):
         # Without a session, epoch and sequence mean nothing.
         self.assertEqual(self.stream(append, session_epoch=2)[1].ack.ok.partitions[0].base_offset, 2)
         self.invalid(lambda: self.stream(session_id="x" * 65), "session.id")
+
+    def test_fenced_stream(self) -> None:
+        def append(partition: int, sequence: int) -> Append:
+            return Append(correlation_id=partition, partition=partition, records=[Record()], sequence=sequence)
+
+        TOPICS.AddPartitions(topic_pb.AddPartitionsRequest(name=self.topic, partition_count=2))
+        self.stream(append(0, 0), append(1, 0), session_id="till", session_epoch=1)
+        self.stream(append(0, 0), session_id="till", session_epoch=2)
+        welcome, *answers = self.stream(append(0, 1), append(0, 2), append(1, 1), session_id="till", session_epoch=1)
+        self.assertEqual(list(welcome.welcome.last_sequences), [produce_pb.PartitionSequence(partition=1)])
+        *fenced, stored = sorted((it.ack for it in answers), key=lambda it: it.correlation_id)
+        error = (9, errors_pb2.ERROR_REASON_PRODUCER_FENCED, {"session": "till", "epoch": "1", "current_epoch": "2"})
+        self.assertEqual([(it.error.code, it.error.reason, dict(it.error.metadata)) for it in fenced], [error] * 2)
+        self.assertEqual(stored.ok.partitions[0].base_offset, 1)
+
+    def test_session_without_acks(self) -> None:
+        append = Append(partition=0, records=[Record()])
+        welcome, *answers = self.stream(append, append, session_id="till", acks=record_pb.ACKS_NONE)
+        self.assertEqual(welcome.welcome.window, 32)
+        self.assertEqual([it.ack.error.reason for it in answers], [errors_pb2.ERROR_REASON_INVALID_FIELD] * 2)
+        self.assertEqual(self.fetch().end_offset, 0)
+
+    def test_stream_outlives_its_topic(self) -> None:
+        requests: queue.SimpleQueue[produce_pb.ProduceStreamRequest | None] = queue.SimpleQueue()
+        self.addCleanup(requests.put, None)
+        answers = PRODUCER.ProduceStream(iter(requests.get, None))
+        requests.put(produce_pb.ProduceStreamRequest(hello=Hello(topic=self.topic)))
+        self.assertTrue(next(answers).HasField("welcome"))
+        append = produce_pb.ProduceStreamRequest(append=Append(records=[Record(value=b"v")]))
+        TOPICS.DeleteTopic(topic_pb.DeleteTopicRequest(name=self.topic))
+        requests.put(append)
+        self.assertEqual(next(answers).ack.error.reason, errors_pb2.ERROR_REASON_UNKNOWN_TOPIC)
+        TOPICS.CreateTopic(topic_pb.CreateTopicRequest(name=self.topic))
+        requests.put(append)
+        self.assertEqual(next(answers).ack.WhichOneof("result"), "ok")
+        self.assertEqual(self.fetch().end_offset, 1)
+
+    def test_reads_end_between_batches(self) -> None:
+        for _ in range(2):
+            self.produce(batch=pack([b"a", b"b", b"c"], record_pb.COMPRESSION_GZIP))
+        fetched = self.fetch(offset=1, max_bytes=1)
+        self.assertEqual(([it.offset for it in fetched.records], fetched.next_offset), ([1, 2], 3))
+        _, *events, _ = CONSUMER.Consume(consume_pb.ConsumeRequest(topic=self.topic, max_message_bytes=1))
+        self.assertEqual([[it.offset for it in event.records.records] for event in events], [[0, 1, 2], [3, 4, 5]])
+
+    def test_positions_in_the_order_of_the_request(self) -> None:
+        TOPICS.AddPartitions(topic_pb.AddPartitionsRequest(name=self.topic, partition_count=3))
+        named = [consume_pb.PartitionStart(partition=partition) for partition in (2, 0, 1)]
+        started, end = CONSUMER.Consume(consume_pb.ConsumeRequest(topic=self.topic, partitions=named))
+        for positions in (started.started.positions, end.end.positions):
+            self.assertEqual([it.partition for it in positions], [2, 0, 1])
+
+    def test_page_tokens_are_names(self) -> None:
+        names = [f"{self.topic}.{letter}" for letter in "abc"]
+        for name in names:
+            TOPICS.CreateTopic(topic_pb.CreateTopicRequest(name=name))
+        page = TOPICS.ListTopics(topic_pb.ListTopicsRequest(prefix=self.topic, page_size=1, page_token=names[0]))
+        self.assertEqual(([it.name for it in page.topics], page.next_page_token), ([names[1]], names[1]))
 
     def test_errors_of_other_calls(self) -> None:
         def create(name: str, replication_factor: int = 0) -> None:

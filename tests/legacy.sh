@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs tests/legacy.py, on stubs of the first release's protos, against a node's --legacy-port: tests/legacy.sh KELDA
 #
-# With FIRST_RELEASE=yes, KELDA is the binary of 302415a, and the program calls its ordinary port. It must pass there too.
+# With FIRST_RELEASE=yes, KELDA is the binary of 0.1, and the program calls its ordinary port. It must pass there too.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

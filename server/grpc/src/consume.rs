@@ -38,6 +38,7 @@ use super::{
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
     framing::{Requests, Single, grpc, responses},
+    legacy::is_legacy,
     proofs::on_name,
     records::{Outgoing, Wanted, of_matches, outgoing},
     status::{status, unimplemented},
@@ -60,6 +61,7 @@ pub(super) struct Consume {
 /// The service as one client sees it. Only this has handlers, so none can miss the client's quotas.
 #[derive(Clone)]
 struct ClientConsume {
+    is_legacy: bool,
     authorizer: Authorizer,
     reader: Reader,
     throttle: Throttle,
@@ -77,6 +79,7 @@ impl Consume {
         let client = Client::of(request.extensions());
         let authorizer = Authorizer::of(request.extensions());
         let service = ClientConsume {
+            is_legacy: is_legacy(request.extensions()),
             unread_timeout: self.unread_timeout,
             throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
             authorizer,
@@ -162,6 +165,7 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
                 stopping,
                 partitions,
                 unread_timeout,
+                is_legacy,
                 ..
             },
             body,
@@ -175,7 +179,7 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
                 &proof,
                 (reader, throttle),
                 stopping,
-                request,
+                (request, is_legacy),
                 answer,
                 share,
                 unread_timeout,
@@ -237,6 +241,7 @@ impl ClientConsume {
         let proof = Proof::for_name(&self.authorizer, &request.topic).await?;
         let filter = std::mem::take(&mut request.filter);
         let (call, format) = convert::fetch(request)?;
+        let format = format.on_port(self.is_legacy);
         let (fetched, outgoing) = self.read(&proof, call, &filter, format, answer).await?;
         let (bounds, topic_id) = (fetched.bounds, fetched.topic_id);
         Ok(Encoded {
@@ -346,7 +351,9 @@ impl ClientConsume {
                 partition: call.partition,
                 damage: Damage::Changed,
             })?;
-            if answer.keep(&fetched.permit, outgoing.bytes()) {
+            if let Some(larger) = format.larger_room(outgoing.bytes(), call.bytes_max) {
+                call.bytes_max = larger;
+            } else if answer.keep(&fetched.permit, outgoing.bytes()) {
                 let allowed = self.throttle.deliver(&call.topic, outgoing.amount);
                 allowed.map_err(|exceeded| self.throttle.refusal(exceeded))?;
                 drop(span.with_number("messaging.batch.message_count", outgoing.amount.records));

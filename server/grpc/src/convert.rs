@@ -104,6 +104,8 @@ pub(super) enum Format {
     #[default]
     Records,
     Batches,
+    /// As `Records`, but no message ends within a batch. Only the legacy port has it.
+    RecordsOfWholeBatches,
 }
 
 pub(super) fn format(value: i32) -> Result<Format, Violation> {

@@ -26,6 +26,7 @@ mod health;
 mod health_list;
 mod http;
 mod legacy;
+mod legacy_records;
 mod listener;
 mod lobby;
 mod metrics_page;

@@ -158,6 +158,9 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
 }
 
 fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
+    if wanted.format == Format::RecordsOfWholeBatches {
+        return Some(vec![super::legacy_records::unpacked(batches, wanted)?]);
+    }
     // A buffer that grows step by step leaves as much again to the allocator, which frees it late. One that is much too large
     // is copied when it shrinks.
     let about = |batch: &ReadBatch| {
@@ -422,7 +425,7 @@ mod tests {
                 let wanted = Wanted { format, ..wanted(next, bytes_max) };
                 let left: Vec<_> = batches.iter().filter(|it| it.end_offset().0 > next).cloned().collect();
                 let outgoing = match format {
-                    Format::Records => one(&left, wanted),
+                    Format::Records | Format::RecordsOfWholeBatches => one(&left, wanted),
                     Format::Batches => packed(&left, wanted),
                 };
                 let came = if format == Format::Records {

@@ -1,8 +1,10 @@
-//! Programs of the first release, 302415a: served on the legacy port, refused on the ordinary one.
+//! Programs of the first release, 0.1: served on the legacy port, refused on the ordinary one.
 
 mod calls;
 mod limits;
 mod ordinary_port;
+mod produce_stream;
+mod reads;
 mod web;
 
 use std::{collections::HashMap, net::SocketAddr};
@@ -13,7 +15,7 @@ use kelda_legacy::old::{
     consume_service_client::ConsumeServiceClient,
     produce_service_client::ProduceServiceClient,
     produce_stream_request::{Append, Hello, Message as Sent},
-    produce_stream_response::{Message as Got, ack},
+    produce_stream_response::{Message as Got, Welcome, ack},
     topic_service_client::TopicServiceClient,
 };
 use kelda_proto::{batch, v1};
@@ -128,36 +130,56 @@ impl Old {
     }
 
     async fn stream(&self) -> Appends {
+        let mut stream = self.silent_stream().await;
+        stream.greet(hello("", 0)).await.expect("welcome");
+        stream
+    }
+
+    /// A produce stream that has not sent its hello.
+    async fn silent_stream(&self) -> Appends {
         let (sender, requests) = mpsc::channel(8);
-        let hello = Sent::Hello(Hello {
-            topic: TOPIC.to_owned(),
-            ..Default::default()
-        });
-        let hello = old::ProduceStreamRequest {
-            message: Some(hello),
-        };
-        sender.send(hello).await.expect("room");
         let mut service = ProduceServiceClient::new(self.0.clone());
         let answers = service.produce_stream(ReceiverStream::new(requests)).await;
-        let mut answers = answers.expect("it opens").into_inner();
-        let welcome = next(&mut answers).await.expect("open").message;
-        assert!(matches!(welcome, Some(Got::Welcome(_))));
+        let answers = answers.expect("it opens").into_inner();
         Appends { sender, answers }
     }
 }
 
-/// A produce stream after its welcome.
+fn hello(session_id: &str, session_epoch: i32) -> Hello {
+    Hello {
+        topic: TOPIC.to_owned(),
+        session_id: session_id.to_owned(),
+        session_epoch,
+        ..Default::default()
+    }
+}
+
+/// A produce stream.
 struct Appends {
     sender: mpsc::Sender<old::ProduceStreamRequest>,
     answers: Streaming<old::ProduceStreamResponse>,
 }
 
 impl Appends {
+    async fn greet(&mut self, hello: Hello) -> Result<Welcome, Status> {
+        let message = Some(Sent::Hello(hello));
+        // If the stream has ended, its status says why.
+        let _ = self
+            .sender
+            .send(old::ProduceStreamRequest { message })
+            .await;
+        match next(&mut self.answers).await?.message {
+            Some(Got::Welcome(welcome)) => Ok(welcome),
+            other => panic!("not a welcome: {other:?}"),
+        }
+    }
+
     async fn send(&self, request: old::ProduceRequest) {
         let message = Some(Sent::Append(Append {
             partition: request.partition,
             records: request.records,
             batch: request.batch,
+            sequence: request.session.map_or(0, |it| it.sequence),
             expected_offset: request.expected_offset,
             ..Default::default()
         }));

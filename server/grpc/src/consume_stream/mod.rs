@@ -67,12 +67,13 @@ pub(super) async fn events(
     proof: &Proof<may::Consume>,
     (reader, throttle): (Reader, Throttle),
     stopping: CancellationToken,
-    request: ConsumeRequest,
+    (request, is_legacy): (ConsumeRequest, bool),
     answer: Arc<Answer>,
     share: Share,
     unread_timeout: Duration,
 ) -> Result<BoxStream<'static, Message>, Error> {
-    let plan = Plan::check(request)?;
+    let mut plan = Plan::check(request)?;
+    plan.format = plan.format.on_port(is_legacy);
     let named: Vec<_> = plan.partitions.keys().copied().collect();
     share.fit(plan.partition_count(&reader.catalog()))?;
     let finding = Trace::current().span("find start");

@@ -65,12 +65,14 @@ impl Read {
             ..
         } = &self;
         let topic = &partition.topic().name;
+        let mut room_min = 0;
         loop {
             throttle
                 .pace_read(topic, Cost::NextRead, &self.throttled)
                 .await;
             let wanted = within(*wanted, throttle.portion(topic));
-            let room = answer.reserve(partition.memory_for(wanted.bytes_max)).await;
+            let reserved = partition.memory_for(wanted.bytes_max).max(room_min);
+            let room = answer.reserve(reserved).await;
             let wanted = Wanted {
                 bytes_max: room.limit(wanted.bytes_max),
                 in_all: if room.is_lean() { 0 } else { wanted.in_all },
@@ -78,6 +80,10 @@ impl Read {
             };
             let outgoing = self.read(wanted).await?;
             let bytes = outgoing.iter().map(Outgoing::bytes).sum();
+            if let Some(larger) = wanted.format.larger_room(bytes, reserved) {
+                room_min = larger;
+                continue;
+            }
             let amount = Amount {
                 records: outgoing.iter().map(|it| it.amount.records).sum(),
                 bytes: outgoing.iter().map(|it| it.amount.bytes).sum(),
@@ -124,7 +130,7 @@ impl Read {
                     .await?
             }
             (true, Format::Batches) => self.partition.read_nearby(from, wanted.bytes_max).await?,
-            (true, Format::Records) => {
+            (true, _) => {
                 let page = self.partition.page(from).await?;
                 return Ok(vec![of_page(&page, wanted)]);
             }
