@@ -67,7 +67,8 @@ class Running:
         return Outcome(self.step, status == 0, seconds, usage.ru_utime + usage.ru_stime)
 
     def end(self) -> None:
-        with contextlib.suppress(ProcessLookupError):
+        # macOS refuses a signal to a group of zombies.
+        with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, signal.SIGTERM)
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(GRACE_SECONDS)

@@ -95,6 +95,7 @@ const HOMES: [(&str, &[&str]); 20] = [
     (
         "tonic",
         &[
+            "server/broker/tests",
             "server/connect",
             "server/legacy",
             "server/rest",
