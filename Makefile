@@ -43,6 +43,8 @@ export SIMULATION = --workspace --locked --features kelda-simulation/simulated -
 
 STEPS = python3 -B tools/steps
 SUITES := $(filter-out test test-all DEFAULT,$(shell sed -nE 's/^\[(.*)\]$$/\1/p' tests/suites.ini))
+# Without root, or with fewer libraries, `make test-all` leaves checks out.
+IS_WHOLE = $(and $(filter 0,$(shell id -u)),$(filter 5,$(words $(CLIENTS))))
 # The binaries that users run are built without the flags of .cargo/config.toml.
 AS_SHIPPED = RUSTFLAGS="$${RUSTFLAGS:-}"
 # One release build for benchmarks and faults: another set of packages would have other features, and build them anew.
@@ -73,7 +75,7 @@ test: ## Runs every Rust test that needs no root, a short simulation and the wal
 	@$(STEPS) test
 
 test-all: ## Runs the rest: linters, libraries, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
-	@$(STEPS) --record test-all
+	@$(STEPS) $(if $(IS_WHOLE),--record) test-all
 
 test-changed: ## Runs test-all without the suites whose paths are unchanged since its last whole run.
 	@$(STEPS) --changed test-all

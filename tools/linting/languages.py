@@ -10,7 +10,7 @@ from pathlib import Path
 
 EXEMPT = Path("tools/linting/exempt.txt")
 
-# `make lint` and `make lint-all` run clippy in them.
+# `make lint` and `make fuzz` run clippy in them.
 RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml"]
 # The `make check` of the Go client vets these.
 CLIENT_GO_MODULES = [Path("clients/go"), Path("clients/go/tools")]
@@ -31,6 +31,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 NOT_CODE = re.compile(
     r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
     | ^tests/cluster/backup/format-\d+/.*\.(group|segment)$
+    | ^\.ci/last-whole-run$
     | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
     | (^|/)(Dockerfile|LICENSE|Makefile|SHA256SUMS|go\.(mod|sum)|hosts|py\.typed)$""",
     re.VERBOSE,

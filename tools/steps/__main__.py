@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -51,10 +52,14 @@ def print_table(steps: list[Step], outcomes: list[scheduler.Outcome], seconds: f
 def run(steps: list[Step], skipped: set[str]) -> bool:
     started = time.monotonic()
     # In one call, which names all that is missing before anything runs.
-    tools = " ".join(sorted({"system", *(tool for step in steps for tool in step.tools)}))
-    install = Step("install", run=f"tools/install {tools}", lane=Lane.ALONE)
-    outcomes = scheduler.run([install], set())
-    if outcomes[0].passed:
+    tools = sorted({"system", *(tool for step in steps for tool in step.tools)})
+    # Not by the scheduler, whose steps cannot use the terminal: sudo may ask for a password.
+    status = subprocess.run(["tools/install", *tools], check=False).returncode
+    install = Step("install", run="tools/install")
+    times = os.times()
+    cpu_seconds = times.children_user + times.children_system
+    outcomes = [scheduler.Outcome(install, status == 0, time.monotonic() - started, cpu_seconds)]
+    if status == 0:
         outcomes += scheduler.run(steps, skipped)
     print_table(steps, outcomes, time.monotonic() - started)
     return sum(it.passed for it in outcomes) == len(steps) + 1
