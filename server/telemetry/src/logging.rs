@@ -79,6 +79,8 @@ pub enum Error {
 /// Crates whose level a bare level sets.
 const OWN_CRATES: [&str; 3] = [SERVER_CRATE, "kelda_client", "kelda"];
 const SERVER_CRATE: &str = "kelda_server";
+const CONSENSUS_CRATE: &str = "kelda_consensus";
+const PEERS_MODULE: &str = "kelda_consensus::peers";
 
 /// The modules of the server, and the paths under which they write their lines. A filter may name a module alone, or as
 /// a part of `kelda_server`, although most are crates of their own.
@@ -87,10 +89,10 @@ const MODULES: [(&str, &str); 11] = [
     ("config", "kelda_server::config"),
     ("rpc", "kelda_grpc"),
     ("broker", "kelda_broker"),
-    ("consensus", "kelda_consensus"),
+    ("consensus", CONSENSUS_CRATE),
     ("storage", "kelda_storage"),
     ("membership", "kelda_gossip"),
-    ("peers", "kelda_consensus::peers"),
+    ("peers", PEERS_MODULE),
     ("middleware", "kelda_admission"),
     ("telemetry", "kelda_telemetry"),
     ("machine", "kelda_machine"),
@@ -203,6 +205,10 @@ fn parse(filter: &str) -> Result<Targets, Error> {
                     return Err(bad());
                 }
                 targets = targets.with_target(module_path(target), level(text)?);
+                // The crate includes `peers`, which the module of that name does not.
+                if target == CONSENSUS_CRATE && level_of(&targets, PEERS_MODULE).is_none() {
+                    targets = targets.with_target(PEERS_MODULE, level(text)?);
+                }
             }
         }
     }
@@ -328,6 +334,8 @@ mod tests {
                 }
             }
         }
+        let whole_crate = parse("kelda_consensus=debug").unwrap();
+        assert!(whole_crate.would_enable("kelda_consensus::peers::lane", &Level::DEBUG));
         for (_, target) in lines {
             let enables = |filter, level| parse(filter).unwrap().would_enable(target, level);
             assert!(enables("kelda_server=debug", &Level::DEBUG), "{target}");
