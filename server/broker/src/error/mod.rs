@@ -363,7 +363,7 @@ impl From<ChangeError> for Error {
 
 impl Error {
     /// Decodes the error in a response of another node.
-    pub(super) fn from_peer(status: &rpc::Status) -> Self {
+    pub fn from_peer(status: &rpc::Status) -> Self {
         Self::Remote(Box::new(Reply::from_item(status)))
     }
 
@@ -421,28 +421,6 @@ impl Error {
 
     /// Whether the same call may succeed later without a change.
     pub fn retryable(&self) -> bool {
-        matches!(
-            self,
-            Self::NotLeader { .. }
-                | Self::NoLeader { .. }
-                | Self::AddedWithoutLeader { .. }
-                | Self::NoCatalogLeader
-                | Self::ChangeUnknown
-                | Self::NotReady
-                | Self::Schema(SchemaError::Changed)
-                | Self::Overloaded { .. }
-                | Self::QuotaExceeded(_)
-                | Self::DiskFull { .. }
-                | Self::ReplicasFull { .. }
-                | Self::BacklogFull { .. }
-                | Self::TooManyIdempotencyKeys { .. }
-                | Self::OtherPartitionCount { .. }
-                | Self::DeadlineExceeded
-                | Self::ReplicaBehind { .. }
-                | Self::Group {
-                    refusal: Refusal::SessionEnded(_),
-                    ..
-                }
-        )
+        !matches!(self, Self::InPart(_)) && self.reason().meaning().retryable
     }
 }

@@ -75,6 +75,7 @@ impl Visibility {
             Error::QuorumLost { topic, .. } if !self.has_topic(topic) => {
                 HIDDEN_NAME.clone_into(topic);
             }
+            Error::BacklogFull { group, .. } => _ = group.take_if(|it| !self.has_group(it)),
             Error::InPart(failure) => **failure = self.redact(Error::clone(failure)),
             _ if reason == ErrorReason::BacklogFull => {
                 return self.without_hidden_group(&error.reply()).unwrap_or(error);

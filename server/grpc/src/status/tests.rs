@@ -241,9 +241,13 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         let item = item(&error);
         let call = rpc::Status::decode(status.details()).unwrap();
         assert_eq!(told(&item), told(&call));
-        let remote = Error::Remote(Box::new(Reply::from_item(&item)));
+        let remote = Error::from_peer(&item);
         assert_eq!((error.reason(), remote.reason()), (reason, reason));
-        assert_eq!(remote.damaged(), error.damaged());
+        let damaged = match &error {
+            Error::DamagedRecords { offsets, .. } => Some(offsets.clone()),
+            _ => None,
+        };
+        assert_eq!((&remote.damaged(), &error.damaged()), (&damaged, &damaged));
         let forwarded = super::item(&remote);
         assert_eq!(told(&forwarded), told(&call));
     }
@@ -258,7 +262,7 @@ fn a_forwarded_error_keeps_the_words_and_details_of_another_version() {
         .with("new_key", &7)
         .with_retry_after(Duration::from_millis(5))
         .into_item();
-    let remote = Error::Remote(Box::new(Reply::from_item(&said)));
+    let remote = Error::from_peer(&said);
     assert_eq!(remote.reason(), ErrorReason::TopicReplaced);
     assert_eq!(told(&item(&remote)), told(&said));
 }
