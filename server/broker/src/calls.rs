@@ -145,6 +145,8 @@ pub struct Fetch {
     pub bytes_min: usize,
     /// Bytes after which to stop.
     pub bytes_max: usize,
+    /// The least room to reserve for the answer, if the front end knows that the stored bytes grow to that size.
+    pub room_min: usize,
     /// Whether damaged records are a gap instead of an error.
     pub skip_damaged: bool,
     /// Id that the topic must have.

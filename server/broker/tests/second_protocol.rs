@@ -138,6 +138,7 @@ impl Node {
             wait_max: Duration::ZERO,
             bytes_min: 1,
             bytes_max: 1 << 20,
+            room_min: 0,
             skip_damaged: false,
             topic_id: None,
         };

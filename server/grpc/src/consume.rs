@@ -274,6 +274,7 @@ impl ClientConsume {
             bytes_min: 1,
             // One record is read however large it is.
             bytes_max: 0,
+            room_min: 0,
             skip_damaged: false,
             topic_id: request.topic_id.map(TopicId),
         };
@@ -351,8 +352,9 @@ impl ClientConsume {
                 partition: call.partition,
                 damage: Damage::Changed,
             })?;
-            if let Some(larger) = format.larger_room(outgoing.bytes(), call.bytes_max) {
-                call.bytes_max = larger;
+            let reserved = fetched.permit.bytes().max(call.room_min);
+            if let Some(larger) = format.larger_room(outgoing.bytes(), reserved) {
+                call.room_min = larger;
             } else if answer.keep(&fetched.permit, outgoing.bytes()) {
                 let allowed = self.throttle.deliver(&call.topic, outgoing.amount);
                 allowed.map_err(|exceeded| self.throttle.refusal(exceeded))?;

@@ -136,6 +136,7 @@ pub(super) fn fetch(request: v1::FetchRequest) -> Result<(Fetch, Format), Error>
         wait_max: Duration::from_millis(u64::from(wait_ms_max.unsigned_abs())),
         bytes_min: size(bytes_min),
         bytes_max: size(bytes_max),
+        room_min: 0,
         skip_damaged: request.skip_damaged,
         topic_id: request.topic_id.map(TopicId),
     };

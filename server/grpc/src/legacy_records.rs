@@ -33,8 +33,8 @@ impl Format {
 }
 
 /// One message with the first batch, and with the later ones that fit whole. `None` if a batch cannot be decoded.
-pub(super) fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Outgoing> {
-    let mut records = Vec::new();
+pub(super) fn unpacked(batches: &[ReadBatch], wanted: Wanted, capacity: usize) -> Option<Outgoing> {
+    let mut records = Vec::with_capacity(capacity);
     let mut message = Outgoing {
         next_offset: wanted.from,
         ..Outgoing::default()

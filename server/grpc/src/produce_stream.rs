@@ -100,7 +100,7 @@ struct Open {
     /// The authentication layer ends the stream when the permission is lost.
     proof: Proof<may::Produce>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// With the id of the topic that it writes to.
+    /// With the id of the topic that it writes to, except on the legacy port.
     call: OpenStream,
     /// Not narrowed like that of the welcome: a quota ends no stream.
     window: usize,

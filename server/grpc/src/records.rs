@@ -158,9 +158,6 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
 }
 
 fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
-    if wanted.format == Format::RecordsOfWholeBatches {
-        return Some(vec![super::legacy_records::unpacked(batches, wanted)?]);
-    }
     // A buffer that grows step by step leaves as much again to the allocator, which frees it late. One that is much too large
     // is copied when it shrinks.
     let about = |batch: &ReadBatch| {
@@ -169,6 +166,11 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
     };
     let bytes_max = wanted.bytes_max.saturating_sub(MESSAGE_OVERHEAD_MAX);
     let capacity = bytes_max.min(batches.iter().map(about).sum());
+    if wanted.format == Format::RecordsOfWholeBatches {
+        return Some(vec![super::legacy_records::unpacked(
+            batches, wanted, capacity,
+        )?]);
+    }
     let mut message = Plain::new(wanted.field, wanted.from, capacity);
     let (mut messages, mut in_all, mut count) = (Vec::new(), 0, 0);
     'batches: for batch in batches {
@@ -425,8 +427,8 @@ mod tests {
                 let wanted = Wanted { format, ..wanted(next, bytes_max) };
                 let left: Vec<_> = batches.iter().filter(|it| it.end_offset().0 > next).cloned().collect();
                 let outgoing = match format {
-                    Format::Records | Format::RecordsOfWholeBatches => one(&left, wanted),
                     Format::Batches => packed(&left, wanted),
+                    _ => one(&left, wanted),
                 };
                 let came = if format == Format::Records {
                     let offsets = offsets(&outgoing);

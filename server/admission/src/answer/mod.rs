@@ -84,6 +84,11 @@ impl Room {
         self.lean.is_some()
     }
 
+    /// Bytes that are reserved.
+    pub fn bytes(&self) -> usize {
+        self.taken.amount()
+    }
+
     /// Whether [`Answer::keep`] would keep a message of so many bytes.
     pub fn fits(&self, bytes: usize) -> bool {
         self.lean.is_none() || bytes <= FREE_BYTES

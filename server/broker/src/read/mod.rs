@@ -290,7 +290,8 @@ impl Reader {
         let deadline = started + call.wait_max;
         let mut waited = false;
         loop {
-            let permit = budget.reserve(reader.memory_for(call.bytes_max)).await;
+            let room = reader.memory_for(call.bytes_max).max(call.room_min);
+            let permit = budget.reserve(room).await;
             let known = reader.bounds();
             let bytes_max = permit.limit(call.bytes_max);
             let reading = reader.read(from, known.end, bytes_max);
