@@ -24,11 +24,18 @@ pub const SECOND: u32 = 2;
 #[cfg(feature = "tomorrow")]
 pub const SECOND: u32 = PROTOCOL;
 
+/// The version of release 0.4, from which a topic sets its idempotency window and principals share the keys of a partition.
+#[cfg(not(feature = "tomorrow"))]
+pub const THIRD: u32 = 3;
+/// The test build of the next version holds these features back too, so that none of them comes before those of [`SECOND`].
+#[cfg(feature = "tomorrow")]
+pub const THIRD: u32 = PROTOCOL;
+
 /// The latest version that this software knows.
 #[cfg(not(feature = "tomorrow"))]
-pub const PROTOCOL: u32 = 2;
-#[cfg(feature = "tomorrow")]
 pub const PROTOCOL: u32 = 3;
+#[cfg(feature = "tomorrow")]
+pub const PROTOCOL: u32 = 4;
 
 /// Every field and enum value that a stored message reaches, with the version that brought it.
 const FIELDS: &str = include_str!("fields.txt");
