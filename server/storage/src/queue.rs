@@ -146,7 +146,7 @@ enum Writer {
     Busy,
     /// Sleeping, and awake in time for lazy operations.
     Dozing,
-    /// Sleeping until it is woken.
+    /// Sleeping for longer than a lazy operation may wait.
     Sleeping,
     /// Waiting a moment for a fuller commit.
     Lingering,
@@ -254,8 +254,8 @@ impl Queue {
             };
             let until = until.into_iter().chain(left()).min();
             waiting.writer = match until {
-                Some(_) => Writer::Dozing,
-                None => Writer::Sleeping,
+                Some(until) if until <= LAZY_WAIT => Writer::Dozing,
+                _ => Writer::Sleeping,
             };
             waiting = match until {
                 Some(until) => self.wait_for(waiting, until),
@@ -412,6 +412,18 @@ mod tests {
         let (count, waited) = take(&queue);
         assert_eq!(count, 1);
         assert!(waited >= LAZY_WAIT / 2, "{waited:?}");
+    }
+
+    #[tokio::test]
+    async fn a_lazy_operation_wakes_a_writer_whose_timeout_is_far() {
+        let (queue, mut batch) = (Arc::new(Queue::new()), Vec::new());
+        let (taking, far) = (queue.clone(), Some(Duration::from_secs(3600)));
+        let taken = tokio::task::spawn_blocking(move || taking.take(&mut batch, 1, far));
+        while queue.lock().writer != Writer::Sleeping {
+            tokio::time::sleep(LINGER).await;
+        }
+        push(&queue, true).await;
+        assert_eq!(taken.await.unwrap(), Taken::Some);
     }
 
     #[tokio::test]

@@ -278,3 +278,23 @@ async fn the_log_grows_while_many_partitions_write_and_the_disk_and_its_reserves
         }
     }
 }
+
+#[tokio::test]
+async fn an_idle_writer_makes_a_checkpoint_so_that_the_log_may_be_lost() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, VOLUME_BYTES);
+    fill(&storage.group(GROUP), &small(0..ALL)).await;
+    storage.reclaimed().await;
+    let before = disk.after_kill().remove(MIRROR_FILE);
+    let checkpoint = async {
+        while disk.after_kill().remove(MIRROR_FILE) == before {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let checkpoint = tokio::time::timeout(Duration::from_secs(60), checkpoint);
+    checkpoint.await.expect("an idle writer makes a checkpoint");
+    storage.reclaimed().await;
+    let mut image = disk.after_kill();
+    image.get_mut(WAL_FILE).unwrap().fill(0);
+    assert_starts_with(image, &small(0..ALL)).await;
+}

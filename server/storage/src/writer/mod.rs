@@ -6,6 +6,7 @@
 mod apart;
 mod changes;
 mod evict;
+mod idle;
 mod pace;
 mod retry;
 
@@ -21,6 +22,7 @@ use super::rows;
 use super::types::CommitReport;
 use apart::{Failed, share};
 use evict::Recency;
+use idle::Idle;
 use pace::Pace;
 
 /// Bytes of operations in one transaction, about.
@@ -32,6 +34,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     recency: Recency,
     pace: Pace,
+    idle: Idle,
     /// What is to be written beside the next transaction, see [`Hooks::notes`](super::Hooks).
     notes: Option<Vec<u8>>,
     /// Which of the node's writers it is.
@@ -44,6 +47,7 @@ impl Writer {
             engine,
             recency: Recency::default(),
             pace: Pace::default(),
+            idle: Idle::default(),
             notes: None,
 
             number,
@@ -74,7 +78,7 @@ impl Writer {
     fn run(mut self) -> Result<(), Error> {
         let mut batch = Vec::new();
         loop {
-            let timeout = self.reclaims_in();
+            let timeout = self.works_in();
             let taken = self
                 .shared
                 .queue
@@ -116,10 +120,15 @@ impl Writer {
         self.shared.backend.reclaims().then(|| self.pace.wait())
     }
 
+    /// Time until the writer has work that no caller waits for.
+    fn works_in(&self) -> Option<Duration> {
+        self.reclaims_in().into_iter().chain(self.idle.wait()).min()
+    }
+
     /// Whether there is something to write now.
     #[cfg(feature = "simulation")]
     pub(super) fn is_due(&self) -> bool {
-        self.reclaims_in() == Some(Duration::ZERO) || self.shared.queue.is_ready()
+        self.works_in() == Some(Duration::ZERO) || self.shared.queue.is_ready()
     }
 
     /// Takes what the next transaction is made of, without waiting.
@@ -151,10 +160,18 @@ impl Writer {
             }
         }
         self.recency.evict(&self.shared);
-        retry::write(&self.shared, || self.engine.tidy(!self.shared.stepped))?;
+        let may_spawn = !self.shared.stepped;
+        retry::write(&self.shared, || self.engine.tidy(may_spawn))?;
         if self.reclaims_in() == Some(Duration::ZERO) {
             self.engine.reclaim(self.pace.step_bytes())?;
             self.pace.stepped();
+        }
+        let (commit_sequence, now) = (
+            self.shared.backend.commit_sequence(),
+            tokio::time::Instant::now(),
+        );
+        if self.idle.begins(commit_sequence, now) {
+            retry::write(&self.shared, || self.engine.checkpoint_early(may_spawn))?;
         }
         for (place, damage) in self.engine.take_suspects() {
             // A follower might not read these rows for a long time, and would count as a copy meanwhile.

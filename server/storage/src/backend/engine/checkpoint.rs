@@ -61,12 +61,33 @@ impl Engine {
             .would_cover(self.pending.checkpoint_bytes())
     }
 
+    /// Bytes of the disk that stay free above the floor after the next checkpoint.
+    fn spare_bytes(&self) -> u64 {
+        let free_bytes = self.backend.databases.reserve.free_bytes();
+        free_bytes
+            .saturating_sub(self.config.free_floor_bytes)
+            .saturating_sub(self.pending.checkpoint_bytes())
+    }
+
+    fn has_changes(&self) -> bool {
+        self.view.version > self.metadata.ledger.commit_sequence
+    }
+
+    /// Makes a checkpoint that the log does not need yet, unless the disk is short of space.
+    pub(crate) fn checkpoint_early(&mut self, may_spawn: bool) -> Result<(), Error> {
+        self.finish_checkpoint()?;
+        if !self.has_changes() || self.spare_bytes() == 0 {
+            Ok(())
+        } else if self.metadata.is_mirrored() && self.has_room_for_checkpoint() {
+            self.begin_checkpoint(may_spawn)
+        } else {
+            self.checkpoint_if_room()
+        }
+    }
+
     /// Deals with a log that is half full, if possible without making commits wait.
     pub(super) fn relieve_log(&mut self, may_spawn: bool) -> Result<(), Error> {
-        let free_bytes = self.backend.databases.reserve.free_bytes();
-        let spare_bytes = free_bytes
-            .saturating_sub(self.config.free_floor_bytes)
-            .saturating_sub(self.pending.checkpoint_bytes());
+        let spare_bytes = self.spare_bytes();
         if spare_bytes == 0 || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
             self.checkpoint_if_room()
         } else if self.may_grow_log()
@@ -87,8 +108,7 @@ impl Engine {
     /// Without room the log goes on, since a writer that waits for space could not take the deletion that frees it.
     pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
         self.finish_checkpoint()?;
-        let has_changes = self.view.version > self.metadata.ledger.commit_sequence;
-        if !has_changes || !self.has_room_for_checkpoint() {
+        if !self.has_changes() || !self.has_room_for_checkpoint() {
             return Ok(());
         }
         let transaction = self.with_volume(&mut |transaction| Ok(log_rows(&transaction.view)))?;
