@@ -89,6 +89,10 @@ impl Directory for Files {
         result
     }
 
+    fn sync(&self) -> io::Result<()> {
+        self.directory.sync_all()
+    }
+
     fn size(&self, name: &str) -> io::Result<u64> {
         // Not its length: redb leaves holes at the end.
         Ok(fs::metadata(self.path.join(name))?.blocks() * STAT_BLOCK_BYTES)

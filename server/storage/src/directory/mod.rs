@@ -37,6 +37,11 @@ pub trait Directory: Send + Sync + 'static {
     /// Deletes those of the files that are there, also after one has failed. Durable on return.
     fn remove(&self, names: &[String]) -> io::Result<()>;
 
+    /// Makes the names of all files durable.
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Bytes of the disk that a file takes.
     fn size(&self, name: &str) -> io::Result<u64>;
 
@@ -50,7 +55,7 @@ pub trait Directory: Send + Sync + 'static {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Drops a file from the page cache, where that can be done.
+    /// Drops the clean pages of a file from the page cache, where that can be done.
     fn evict(&self, _name: &str) {}
 }
 

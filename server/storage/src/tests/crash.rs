@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use futures::future::try_join3;
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
-use super::disk::{Disk, Fault, Image, Random};
+use super::disk::{Disk, Fault, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
 use crate::{Config, Error, Hooks, RaftGroupStore, Storage};
@@ -188,24 +188,25 @@ async fn live(
 async fn several_lives(seed: u64, fault: fn(u64) -> Fault) {
     let mut random = Random::new(seed);
     let mut serial = 0;
-    let mut image = Image::new();
+    let mut disk = Disk::default();
     let mut possible = vec![vec![Model::default(); GROUPS as usize]];
     let mut made = false;
     for _ in 0..4 {
         let range = [20, 100, 400, 1500][random.below(4) as usize];
-        let at = 1 + random.below(range);
-        let disk = Disk::new(image, Some(fault(at)));
+        let fault = fault(1 + random.below(range));
+        disk.plan(fault);
         if let Some(mut life) = live(&disk, &mut random, &possible, &mut serial).await {
             possible = life.history.split_off(life.acknowledged);
             made = true;
         }
-        // A database gets its name only once it is made, so half a one is never opened.
-        image = match made {
-            true => disk.after_power_loss(&mut random),
-            false => Image::new(),
+        disk = match fault {
+            // A database gets its name only once it is made, so half a one is never opened.
+            _ if !made => Disk::default(),
+            // The process ends, and the page cache stays.
+            Fault::Sync(_) if random.chance(70) => disk.after_kill_in_place(),
+            _ => Disk::new(disk.after_power_loss(&mut random), None),
         };
     }
-    let disk = Disk::new(image, None);
     let life = live(&disk, &mut random, &possible, &mut serial).await;
     assert!(life.is_some());
 }
@@ -229,6 +230,11 @@ fn what_was_acknowledged_survives_power_losses_in_order() {
 #[test]
 fn nothing_is_acknowledged_after_a_failed_write_or_sync() {
     run(1000..1150, Fault::Call);
+}
+
+#[test]
+fn what_was_acknowledged_survives_restarts_after_failed_syncs() {
+    run(2000..2040, Fault::Sync);
 }
 
 #[tokio::test]

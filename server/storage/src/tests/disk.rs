@@ -4,6 +4,9 @@
 //! unsynced writes survives, in part or whole, in units of a sector. A name that was being made or deleted may be there or
 //! not.
 //!
+//! A failed sync behaves as on Linux. Any part of its writes reaches the disk. The others stay readable until the file is
+//! evicted, and no later sync writes them.
+//!
 //! `tests/simulation` includes this file: it needs the standard library, redb and two names from its parent alone.
 #![allow(dead_code, reason = "the simulation uses more of it")]
 
@@ -52,6 +55,8 @@ pub(super) enum Fault {
     Power(u64),
     /// That call fails, the others do not.
     Call(u64),
+    /// The first sync from that call on fails.
+    Sync(u64),
     /// Another program takes all free space just before that call.
     Full(u64),
 }
@@ -70,6 +75,8 @@ struct Stored {
     live: Vec<u8>,
     durable: Vec<u8>,
     unsynced: Vec<Change>,
+    /// The live image has writes of a failed sync.
+    is_stale: bool,
     /// Its name is being made or deleted.
     is_uncertain: bool,
     unreadable: Range<u64>,
@@ -85,6 +92,7 @@ struct Platter {
     counts: Counts,
     /// In pages.
     capacity: Option<u64>,
+    ignores_evictions: bool,
 }
 
 /// What was done to a disk.
@@ -153,7 +161,7 @@ impl Disk {
     pub(super) fn failed(&self) -> bool {
         self.with(|platter| match platter.fault {
             Some(Fault::Power(at) | Fault::Call(at) | Fault::Full(at)) => platter.calls >= at,
-            None => false,
+            Some(Fault::Sync(_)) | None => false,
         })
     }
 
@@ -163,9 +171,15 @@ impl Disk {
             platter.fault = Some(match fault {
                 Fault::Power(at) => Fault::Power(platter.calls + at),
                 Fault::Call(at) => Fault::Call(platter.calls + at),
+                Fault::Sync(at) => Fault::Sync(platter.calls + at),
                 Fault::Full(at) => Fault::Full(platter.calls + at),
             });
         });
+    }
+
+    /// Plants the mistake of a start that trusts the page cache.
+    pub(super) fn ignore_evictions(&self) {
+        self.with(|platter| platter.ignores_evictions = true);
     }
 
     /// Gives it the capacity with which so many bytes are free.
@@ -173,7 +187,7 @@ impl Disk {
         self.with(|platter| platter.capacity = Some(platter.used() + bytes / PAGE));
     }
 
-    /// As [`Disk::after_kill`], with the capacity, the holes of the files, and the writes that are not synced.
+    /// As [`Disk::after_kill`], with the capacity, the holes of the files, and the writes that are not on the disk.
     pub(super) fn after_kill_in_place(&self) -> Disk {
         let platter = self.with(|platter| Platter {
             fault: None,
@@ -214,26 +228,43 @@ impl Disk {
 
     /// Counts a call and says whether it works.
     fn call<T>(&self, work: impl FnOnce(&mut Platter) -> io::Result<T>) -> io::Result<T> {
-        self.with(|platter| {
-            platter.calls += 1;
-            let fails = match platter.fault {
-                Some(Fault::Power(at)) => platter.calls >= at,
-                Some(Fault::Call(at)) => platter.calls == at,
-                Some(Fault::Full(at)) if platter.calls == at => {
-                    platter.capacity = Some(platter.used());
-                    false
-                }
-                Some(Fault::Full(_)) | None => false,
-            };
-            if fails {
-                return Err(io::Error::other("injected"));
-            }
-            work(platter)
-        })
+        self.with(|platter| platter.count_call().and_then(|()| work(platter)))
     }
 }
 
 impl Platter {
+    fn count_call(&mut self) -> io::Result<()> {
+        self.calls += 1;
+        let fails = match self.fault {
+            Some(Fault::Power(at)) => self.calls >= at,
+            Some(Fault::Call(at)) => self.calls == at,
+            Some(Fault::Full(at)) if self.calls == at => {
+                self.capacity = Some(self.used());
+                false
+            }
+            Some(Fault::Sync(_) | Fault::Full(_)) | None => false,
+        };
+        match fails {
+            true => Err(io::Error::other("injected")),
+            false => Ok(()),
+        }
+    }
+
+    fn sync(&mut self, name: &str) -> io::Result<()> {
+        let call = self.calls + 1;
+        if matches!(self.fault, Some(Fault::Sync(at)) if at <= call) {
+            self.fault = Some(Fault::Call(call));
+        }
+        if self.fault == Some(Fault::Call(call)) {
+            self.file(name)?.fail_sync(&mut Random::new(call));
+        }
+        self.count_call()?;
+        self.counts.syncs += 1;
+        let file = self.file(name)?;
+        apply(&mut file.durable, &std::mem::take(&mut file.unsynced));
+        Ok(())
+    }
+
     fn used(&self) -> u64 {
         self.files
             .values()
@@ -264,6 +295,21 @@ impl Platter {
 }
 
 impl Stored {
+    fn fail_sync(&mut self, random: &mut Random) {
+        self.durable = self.after_power_loss(random);
+        self.durable.resize(self.live.len(), 0);
+        self.unsynced.clear();
+        self.is_stale = true;
+    }
+
+    /// Dirty pages stay in the cache.
+    fn evict(&mut self) {
+        if std::mem::take(&mut self.is_stale) {
+            self.live.clone_from(&self.durable);
+            apply(&mut self.live, &self.unsynced);
+        }
+    }
+
     fn after_power_loss(&self, random: &mut Random) -> Vec<u8> {
         let mut image = self.durable.clone();
         let keep = [0, 50, 90, 100][random.below(4) as usize];
@@ -284,6 +330,15 @@ impl Stored {
             }
         }
         image
+    }
+}
+
+fn apply(image: &mut Vec<u8>, changes: &[Change]) {
+    for change in changes {
+        match change {
+            Change::Length(length) => image.resize(*length as usize, 0),
+            Change::Bytes { offset, bytes } => put(image, *offset as usize, bytes),
+        }
     }
 }
 
@@ -329,6 +384,14 @@ impl Directory for Disk {
         })
     }
 
+    fn sync(&self) -> io::Result<()> {
+        self.call(|platter| {
+            let files = platter.files.values_mut();
+            files.for_each(|file| file.is_uncertain = false);
+            Ok(())
+        })
+    }
+
     fn size(&self, name: &str) -> io::Result<u64> {
         self.file(name).len()
     }
@@ -348,6 +411,15 @@ impl Directory for Disk {
             platter.occupy(name, 0..bytes)
         })?;
         self.file(name).set_len(bytes)
+    }
+
+    fn evict(&self, name: &str) {
+        self.with(|platter| {
+            let file = platter.files.get_mut(name);
+            if let Some(file) = file.filter(|_| !platter.ignores_evictions) {
+                file.evict();
+            }
+        });
     }
 }
 
@@ -382,19 +454,7 @@ impl StorageBackend for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.disk.call(|platter| {
-            platter.counts.syncs += 1;
-            let Stored {
-                durable, unsynced, ..
-            } = platter.file(&self.name)?;
-            for change in unsynced.drain(..) {
-                match change {
-                    Change::Length(length) => durable.resize(length as usize, 0),
-                    Change::Bytes { offset, bytes } => put(durable, offset as usize, &bytes),
-                }
-            }
-            Ok(())
-        })
+        self.disk.with(|platter| platter.sync(&self.name))
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -74,7 +74,7 @@ pub(super) fn refusal_on(disk: &Disk) -> OpenError {
     let refusal = Storage::open_on(disk.clone(), config(None), hooks())
         .err()
         .expect("it is refused");
-    assert_eq!(disk.calls(), 0, "{refusal}");
+    assert_eq!(disk.calls(), disk.counts().syncs, "{refusal}");
     refusal
 }
 

@@ -8,6 +8,7 @@
 
 use super::checkpoint::log_rows;
 use super::metadata::{Ledger, Metadata};
+use super::reload::reload;
 use super::{Engine, Open, Role};
 use crate::backend::census::Census;
 use crate::backend::label::Identity;
@@ -66,6 +67,7 @@ impl Format6 {
         let Some(name) = self.active.map(VolumeId::file) else {
             return Ok(replay);
         };
+        reload(&*databases.directory, &name, findings)?;
         let opened = databases.directory.open(&name).and_then(Overlay::new);
         let opened = opened.and_then(|overlay| {
             let read = databases

@@ -3,11 +3,13 @@
 mod background;
 mod checkpoint;
 mod commit_marker;
+mod compact;
 mod format_6;
 mod metadata;
 mod mirror;
 mod open_volumes;
 mod reclaim;
+mod reload;
 mod repair;
 mod rewrite;
 mod start;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::METADATA_FILE;
+use super::reload::reload;
 use crate::backend::get;
 use crate::backend::redb::{Databases, Verify};
 use crate::backend::view::View;
@@ -38,6 +39,9 @@ pub(super) fn check_volumes(
         .into_iter()
         .filter(|(id, usage)| usage.extents > 0 && Some(*id) != skipped);
     for (id, usage) in needed {
+        if !usage.is_sealed() {
+            reload(&*databases.directory, &id.file(), findings)?;
+        }
         let mut repaired = None;
         let file = databases.directory.open_read_only(&id.file());
         let is_foreign = file.and_then(|file| view.sealed.is_foreign(id, &file));

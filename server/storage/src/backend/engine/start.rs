@@ -9,14 +9,17 @@ use super::background::Checkpointer;
 use super::checkpoint::fill_memtable;
 use super::metadata::{Ledger, Metadata};
 use super::mirror::{self, Chosen};
+use super::reload::reload;
 use super::repair::{Checked, check_volumes};
-use super::{COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, MIRROR_FILE, Pending};
+use super::{
+    COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, MIRROR_FILE, Pending, Reached,
+};
 use crate::backend::extents::Extent;
 use crate::backend::label::Identity;
 use crate::backend::redb::Databases;
 use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
-use crate::backend::volumes::VolumeId;
+use crate::backend::volumes::{Usage, VolumeId};
 use crate::backend::wal::{Replay, WAL_FILE, Wal};
 use crate::backend::{Backend, Read};
 use crate::directory::{Directory, File};
@@ -27,6 +30,7 @@ use crate::{Config, Error, OpenError};
 struct Found {
     view: View,
     chosen: Chosen,
+    marked: Reached,
     /// `None`: it is to be made.
     wal: Option<File>,
     replay: Replay,
@@ -101,7 +105,10 @@ impl Engine {
 
     fn resume(found: Found, backend: Arc<Backend>, config: &Config) -> Result<Engine, Error> {
         let databases = backend.databases.clone();
+        // The last process may have made or renamed a file, and ended before it had synced the name.
+        databases.directory.sync().map_err(Error::failed)?;
         databases.reserve.prepare_for(0);
+        let commit_marker = CommitMarker::open(&*databases.directory, found.marked)?;
         for overlay in &found.chosen.overlays {
             overlay
                 .write_through(&databases.reserve)
@@ -121,7 +128,7 @@ impl Engine {
             active: None,
             cold: None,
             pending: found.pending,
-            commit_marker: CommitMarker::open(&*databases.directory),
+            commit_marker,
             background: None,
             checkpointer: Checkpointer::default(),
             rewrite: None,
@@ -178,15 +185,12 @@ fn read(
     findings: &mut Findings,
 ) -> Result<Found, OpenError> {
     let only_reads = findings.tolerance == Tolerance::Inspection;
-    let marked = CommitMarker::read(&*databases.directory);
-    let (mut chosen, ledger) = match mirror::choose(databases, config, findings)? {
-        Ok(chosen) => {
-            let ledger = chosen.metadata.ledger;
-            (chosen, Some(ledger))
-        }
-        Err(_) if only_reads => (without_metadata(databases, findings)?, None),
-        Err(error) => return Err(findings.refusal(METADATA_FILE, error)),
-    };
+    for name in [METADATA_FILE, MIRROR_FILE, WAL_FILE] {
+        reload(&*databases.directory, name, findings)?;
+    }
+    let marker = CommitMarker::read(&*databases.directory, findings)?;
+    let marked = marker.unwrap_or_default();
+    let (mut chosen, ledger) = read_metadata(databases, config, findings)?;
     let commit_sequence = chosen.metadata.ledger.commit_sequence;
     if marked.generation > chosen.metadata.ledger.generation && !only_reads {
         return Err(findings.refusal(
@@ -214,6 +218,8 @@ fn read(
     if lost > 0 && ledger.is_some() {
         let name = journal.map_or(WAL_FILE.to_owned(), VolumeId::file);
         findings.note(&name, Problem::LostTransactions(lost))?;
+    } else if ledger.is_some() {
+        CommitMarker::check_end(&*databases.directory, marker, last, findings)?;
     }
     let mut view = View {
         version: commit_sequence,
@@ -234,11 +240,35 @@ fn read(
     Ok(Found {
         view,
         chosen,
+        marked,
         wal,
         replay,
         pending,
         volumes,
     })
+}
+
+/// The ledger is `None` if an inspection goes on without metadata.
+fn read_metadata(
+    databases: &Databases,
+    config: &Config,
+    findings: &mut Findings,
+) -> Result<(Chosen, Option<Ledger>), OpenError> {
+    // Nothing can be read without the list of the volumes.
+    let chosen = mirror::choose(databases, config, findings)?.and_then(|it| {
+        Usage::of_all(&*it.metadata.snapshot())?;
+        Ok(it)
+    });
+    match chosen {
+        Ok(chosen) => {
+            let ledger = chosen.metadata.ledger;
+            Ok((chosen, Some(ledger)))
+        }
+        Err(_) if findings.tolerance == Tolerance::Inspection => {
+            Ok((without_metadata(databases, findings)?, None))
+        }
+        Err(error) => Err(findings.refusal(METADATA_FILE, error)),
+    }
 }
 
 /// Stands an empty database in for a ruined one. Only an inspection does that, whose writes stay in memory.
