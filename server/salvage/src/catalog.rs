@@ -12,7 +12,7 @@ use kelda_types::{CATALOG_GROUP, LogIndex, RaftGroupId};
 use prost::Message as _;
 
 use crate::{
-    Error, access,
+    Error, Source, access,
     saved::{Saved, command, ends_before},
     schemas,
 };
@@ -53,10 +53,9 @@ pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> 
     let ids = topics.values().map(|it| it.id);
     state.next_topic_id = ids.fold(state.next_topic_id, u64::max) + COUNTER_GAP;
     state.version += COUNTER_GAP;
-    // A Raft group below this number that has no topic was deleted.
-    for group in remains.groups()?.range(RaftGroupId(state.next_group_id)..) {
-        if !named.contains(&group.0) && has_records(&remains.log(*group)?)? {
-            let mut topic = made_up(*group, state.next_topic_id);
+    for group in remains.groups()? {
+        if !named.contains(&group.0) && has_lost_topic(remains, group, &state)? {
+            let mut topic = made_up(group, state.next_topic_id);
             while topics.contains_key(&topic.name) {
                 topic.name.push('_');
             }
@@ -72,6 +71,17 @@ pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> 
         .map(|it| it.group + 1)
         .fold(state.next_group_id, u64::max);
     Ok((state, false))
+}
+
+/// For a Raft group that no topic names. One that the catalog has counted was deleted, unless it still has its metadata.
+fn has_lost_topic(
+    remains: &Remains,
+    group: RaftGroupId,
+    state: &CatalogState,
+) -> Result<bool, Error> {
+    let log = remains.log(group)?;
+    let is_live = group.0 >= state.next_group_id || log.state.last.is_some();
+    Ok(is_live && has_records(&log)?)
 }
 
 /// Applies the log up to its first hole, and returns that index, too. After a hole, topics would get the ids of others.
@@ -128,4 +138,27 @@ pub(crate) fn made_up(group: RaftGroupId, id: u64) -> CatalogTopic {
         machine: MachineKind::Log.into(),
         ..CatalogTopic::default()
     }
+}
+
+impl Source {
+    /// The name of the topic for the [unplaced records](crate::Records::unplaced_records) of a partition.
+    pub fn unplaced_topic(&self, partition: &CatalogPartition) -> String {
+        let mut name = format!("salvaged-{}-unplaced", partition.group);
+        while self.catalog.topics.iter().any(|it| it.name == name) {
+            name.push('_');
+        }
+        name
+    }
+}
+
+/// Adds a topic of one partition, and returns its Raft group.
+pub(crate) fn add_topic(state: &mut CatalogState, name: String) -> u64 {
+    let group = state.next_group_id;
+    state.topics.push(CatalogTopic {
+        name,
+        ..made_up(RaftGroupId(group), state.next_topic_id)
+    });
+    state.next_group_id += 1;
+    state.next_topic_id += 1;
+    group
 }

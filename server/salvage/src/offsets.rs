@@ -7,6 +7,8 @@
 //! 2. the partition's machine, if it has applied every entry since a saved state;
 //! 3. the end of the batch before it, if it has no session or idempotency key that could have refused it;
 //! 4. the same end, if all batches up to the next offset row exactly fill the offsets in between.
+//!
+//! A sound batch that may have been accepted, but has no such proof, is *unplaced*.
 
 use std::collections::VecDeque;
 
@@ -19,7 +21,10 @@ use kelda_proto::internal::v1::{
     SessionState,
     partition_command::{Append, Command},
 };
-use kelda_storage::salvage::{FoundEntry, Log};
+use kelda_storage::{
+    Part,
+    salvage::{FoundEntry, Log},
+};
 use kelda_types::{LogIndex, Offset, OffsetRow};
 use prost::Message as _;
 
@@ -39,6 +44,8 @@ pub(crate) struct Walk {
     pub(crate) log_start: u64,
     /// Whether it has passed a damaged entry.
     pub(crate) has_met_damage: bool,
+    /// The unplaced batches of the last step, each with an offset that it lies below.
+    pub(crate) unplaced: Vec<(u64, Batch)>,
     /// Whether no batch can have been accepted since `end`.
     is_anchored: bool,
     append_time_ms: i64,
@@ -121,6 +128,7 @@ impl Walk {
 
     /// The sound batches of the next readable entry; `None` at the end of the log.
     pub(crate) fn step(&mut self, log: &Log<'_>) -> Result<Option<Vec<Batch>>, Error> {
+        self.unplaced.clear();
         let entry = log.entry_from(LogIndex(self.next_index))?;
         let index = entry.as_ref().map_or(u64::MAX, |it| it.head.id.index.0);
         if self
@@ -199,7 +207,12 @@ impl Walk {
                 None if count == 0 => continue,
                 None if self.machine.is_some() || self.end + count > limit => continue,
                 None if self.follows(log, at, &header)? => self.end..self.end + count,
-                None => continue,
+                // It has expected another offset.
+                None if self.is_anchored => continue,
+                None => {
+                    self.note_unplaced(limit, header, part);
+                    continue;
+                }
             };
             time_ms = header.append_time_ms.unwrap_or(time_ms);
             if stored.is_none() && header.append_time_ms.is_some() {
@@ -207,7 +220,7 @@ impl Walk {
             }
             // Without extents, this may be a copy that another leader's entry has replaced.
             let fits = offsets.end - offsets.start == count
-                && (log.has_metadata || self.append_time_ms == time_ms);
+                && (!log.is_scanned() || self.append_time_ms == time_ms);
             (self.end, self.is_anchored) = (offsets.end, fits);
             self.machine.take_if(|_| !fits);
             batches.extend(part.filter(|_| fits).map(|part| Batch {
@@ -219,6 +232,17 @@ impl Walk {
             }));
         }
         Ok(batches)
+    }
+
+    fn note_unplaced(&mut self, limit: u64, header: BatchHeader, part: Option<Part>) {
+        let batch = part.filter(|_| !header.lost).map(|part| Batch {
+            base_offset: 0,
+            append_time_ms: header.append_time_ms.unwrap_or(self.append_time_ms),
+            has_lost_row: false,
+            header,
+            part,
+        });
+        self.unplaced.extend(batch.map(|batch| (limit, batch)));
     }
 
     /// Whether a batch was certainly accepted at `end`, by rules 3 and 4.

@@ -24,6 +24,10 @@ pub struct Records<'a> {
     end: u64,
     pieces: VecDeque<Piece>,
     is_done: bool,
+    /// The unplaced records so far.
+    unplaced_records: u64,
+    /// Whether it gives those, numbered from 0, instead of the others.
+    gives_unplaced: bool,
 }
 
 /// Consecutive offsets of a partition.
@@ -57,18 +61,46 @@ impl<'a> Records<'a> {
             end: ahead.log_start,
             pieces: VecDeque::new(),
             is_done: false,
+            unplaced_records: 0,
+            gives_unplaced: false,
         })
+    }
+
+    /// After the last piece: the number of sound records that were left out, since nothing proves their offsets.
+    pub fn unplaced_records(&self) -> u64 {
+        self.unplaced_records
+    }
+
+    /// Reads those records instead, in their order and numbered from 0. Some may be repeats that the node has refused.
+    #[must_use]
+    pub fn into_unplaced(self) -> Self {
+        Self {
+            walk: Walk::new(&self.log),
+            end: 0,
+            pieces: VecDeque::new(),
+            is_done: false,
+            unplaced_records: 0,
+            gives_unplaced: true,
+            ..self
+        }
     }
 
     /// The oldest offset that readers may see.
     pub fn log_start(&self) -> u64 {
-        self.log_start
+        if self.gives_unplaced {
+            0
+        } else {
+            self.log_start
+        }
     }
 
     /// The next piece; `None` at the end.
     pub fn read(&mut self) -> Result<Option<Piece>, Error> {
         while self.pieces.is_empty() && !self.is_done {
-            match self.walk.step(&self.log)? {
+            let batches = self.walk.step(&self.log)?;
+            self.take_unplaced();
+            match batches {
+                _ if self.gives_unplaced => self.is_done = batches.is_none(),
                 Some(batches) => batches.into_iter().for_each(|it| self.push(it)),
                 None => self.finish(),
             }
@@ -78,6 +110,20 @@ impl<'a> Records<'a> {
 
     pub(crate) fn has_met_damage(&self) -> bool {
         self.walk.has_met_damage || !self.log.has_metadata
+    }
+
+    fn take_unplaced(&mut self) {
+        for (limit, mut batch) in std::mem::take(&mut self.walk.unplaced) {
+            // It was trimmed.
+            if limit <= self.log_start {
+                continue;
+            }
+            batch.base_offset = self.unplaced_records;
+            self.unplaced_records = batch.end_offset();
+            if self.gives_unplaced {
+                self.push(batch);
+            }
+        }
     }
 
     fn push(&mut self, batch: Batch) {

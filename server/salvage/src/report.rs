@@ -51,6 +51,10 @@ pub struct PartitionReport {
     pub damaged: bool,
     /// The offsets that a node cannot serve, ascending.
     pub ranges: Vec<OffsetRange>,
+    /// Number of further records that are sound, but whose offsets are lost.
+    pub unplaced_records: u64,
+    /// The topic in which `salvage` and `dump` give those, if there are any.
+    pub unplaced_topic: Option<String>,
 }
 
 /// The offsets `[start_offset, end_offset)`.
@@ -89,6 +93,14 @@ pub struct GroupsReport {
     pub kept: Vec<String>,
     /// Consumer groups of which too little is left. Others may be gone without a trace.
     pub lost: Vec<String>,
+}
+
+impl Report {
+    /// Whether records may be lost beyond the ranges with the cause [`Cause::Lost`].
+    pub fn has_uncounted_losses(&self) -> bool {
+        let mut ranges = self.partitions.iter().flat_map(|it| &it.ranges);
+        self.catalog_damaged || ranges.any(|it| it.cause == Cause::UnknownEnd)
+    }
 }
 
 impl PartitionReport {

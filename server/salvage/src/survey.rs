@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use kelda_proto::internal::v1::{CatalogPartition, MachineKind};
+use kelda_proto::internal::v1::{CatalogPartition, CatalogState, MachineKind};
 
 use crate::{
-    Cause, Error, GroupsReport, PartitionReport, Piece, Records, Report, Source,
+    Cause, Error, GroupsReport, PartitionReport, Piece, Records, Report, Source, catalog,
     copy::PartitionCopy, records::GAP_RECORDS, table, target::Target,
 };
 
@@ -14,6 +14,7 @@ pub fn check(source: &Source, progress: &mut dyn FnMut(u64)) -> Result<Report, E
     Survey {
         source,
         target: None,
+        catalog: CatalogState::default(),
         progress,
     }
     .run()
@@ -29,28 +30,30 @@ pub fn salvage(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Report, Error> {
     let target = Target::create(dir, source)?;
-    let mut catalog = source.catalog.clone();
-    for topic in &mut catalog.topics {
-        topic.replication_factor = 1;
-    }
-    target.write_catalog(catalog)?;
-    let report = Survey {
+    let mut survey = Survey {
         source,
         target: Some(&target),
+        catalog: source.catalog.clone(),
         progress,
+    };
+    let report = survey.run()?;
+    for topic in &mut survey.catalog.topics {
+        topic.replication_factor = 1;
     }
-    .run()?;
+    target.write_catalog(survey.catalog)?;
     target.finish().map(|()| report)
 }
 
 struct Survey<'a> {
     source: &'a Source,
     target: Option<&'a Target>,
+    /// That of the target.
+    catalog: CatalogState,
     progress: &'a mut dyn FnMut(u64),
 }
 
 impl Survey<'_> {
-    fn run(mut self) -> Result<Report, Error> {
+    fn run(&mut self) -> Result<Report, Error> {
         let mut report = Report {
             node_name: self.source.node_name.clone(),
             catalog_damaged: !self.source.is_catalog_whole(),
@@ -118,7 +121,13 @@ impl Survey<'_> {
             self.count(&piece, &mut report);
             copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
         }
-        report.damaged |= records.is_some_and(|it| it.has_met_damage());
+        report.damaged |= records.as_ref().is_some_and(Records::has_met_damage);
+        if let Some(records) = records.filter(|it| it.unplaced_records() > 0) {
+            let name = self.source.unplaced_topic(partition);
+            report.unplaced_records = records.unplaced_records();
+            report.unplaced_topic = Some(name.clone());
+            self.copy_unplaced(records.into_unplaced(), name)?;
+        }
         let Some(mut copy) = copy else {
             return Ok(report);
         };
@@ -134,6 +143,19 @@ impl Survey<'_> {
             copy.write(hole)?;
         }
         copy.finish().map(|()| report)
+    }
+
+    /// They get a topic of their own, so that every offset of the old topic keeps its record.
+    fn copy_unplaced(&mut self, mut records: Records<'_>, topic: String) -> Result<(), Error> {
+        let Some(target) = self.target else {
+            return Ok(());
+        };
+        let group = catalog::add_topic(&mut self.catalog, topic);
+        let mut copy = PartitionCopy::new(target, group, 0);
+        while let Some(piece) = records.read()? {
+            copy.write(piece)?;
+        }
+        copy.finish()
     }
 
     fn count(&mut self, piece: &Piece, report: &mut PartitionReport) {

@@ -3,6 +3,7 @@
 mod commands;
 mod image;
 mod keys;
+mod lost_commits;
 mod proof;
 mod ruins;
 mod site;

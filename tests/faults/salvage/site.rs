@@ -101,9 +101,9 @@ impl Site {
 
     /// Starts a node on `data_dir`, which further flags may follow. Fails with the log of one that does not start.
     pub(super) async fn serve(&self, data_dir: &str) -> Result<Served, String> {
-        let flags =
-            "--port 0 --cluster-port 0 --workers 1 --volume-bytes 1MiB --free-floor-bytes 1MiB";
+        let flags = "--port 0 --cluster-port 0 --workers 1 --free-floor-bytes 1MiB";
         let mut command = self.command(&format!("serve {flags} --data-dir {data_dir}"));
+        command.env("KELDA_VOLUME_BYTES", "1MiB");
         command.stderr(File::create(self.path("log")).expect("created"));
         let mut process = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));
         let output = BufReader::new(process.0.stdout.take().expect("a pipe"));

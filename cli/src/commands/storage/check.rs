@@ -13,9 +13,9 @@ use crate::{
 /// It reads every record, and changes nothing. The exit code is 6 if anything is damaged.
 ///
 /// JSON: damaged, lost, node_name, catalog_damaged, files [{path, problem}], partitions [{topic, partition, has_replica,
-/// log_start_offset, end_offset, records, damaged, ranges [{start_offset, end_offset, cause}]}], consumer_groups
-/// [{partition, has_replica, kept, lost}]. A range excludes its end_offset. Its cause is lost, unknown_end, lost_before or
-/// recoverable.
+/// log_start_offset, end_offset, records, damaged, ranges [{start_offset, end_offset, cause}], unplaced_records,
+/// unplaced_topic}], consumer_groups [{partition, has_replica, kept, lost}]. A range excludes its end_offset. Its cause is
+/// lost, unknown_end, lost_before or recoverable.
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(flatten)]

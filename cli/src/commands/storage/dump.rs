@@ -59,11 +59,18 @@ impl Dump {
                 if !self.selects(place) {
                     continue;
                 }
-                match source.records(partition)? {
-                    Some(records) => {
-                        has_losses |= self.print_partition(place, records, progress.as_ref())?;
-                    }
-                    None => warn(place, view::NO_REPLICA),
+                let Some(mut records) = source.records(partition)? else {
+                    warn(place, view::NO_REPLICA);
+                    continue;
+                };
+                has_losses |= self.print_partition(place, &mut records, progress.as_ref())?;
+                // No range of offsets can be said to contain them.
+                let wants_all = self.from == 0 && self.before.is_none() && self.max != Some(0);
+                if wants_all && records.unplaced_records() > 0 {
+                    let topic = source.unplaced_topic(partition);
+                    warn(place, &view::unplaced(records.unplaced_records(), &topic));
+                    let unplaced = &mut records.into_unplaced();
+                    self.print_partition((&topic, 0), unplaced, progress.as_ref())?;
                 }
             }
         }
@@ -100,7 +107,7 @@ impl Dump {
     fn print_partition(
         &mut self,
         place: Place<'_>,
-        mut records: Records<'_>,
+        records: &mut Records<'_>,
         progress: Option<&Progress>,
     ) -> Result<bool, Failure> {
         let (mut next, mut has_losses) = (self.from.max(records.log_start()), false);

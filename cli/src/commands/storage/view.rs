@@ -21,6 +21,8 @@ pub(super) fn text(report: &Report) -> String {
         } else if it.damaged && it.ranges.iter().all(|it| it.cause == Cause::LostBefore) {
             problems.push("damaged, but no record is affected".to_owned());
         }
+        let topic = it.unplaced_topic.iter();
+        problems.extend(topic.map(|topic| unplaced(it.unplaced_records, topic)));
         lines.extend(
             problems
                 .iter()
@@ -29,13 +31,16 @@ pub(super) fn text(report: &Report) -> String {
     }
     let tables = report.consumer_groups.iter();
     lines.extend(tables.map(|it| located(GROUPS_TOPIC, it.partition, &groups(it))));
-    let readable: u64 = report.partitions.iter().map(|it| it.records).sum();
+    let partitions = report.partitions.iter();
+    let readable: u64 = partitions.map(|it| it.records + it.unplaced_records).sum();
     let ranges = report.partitions.iter().flat_map(|it| &it.ranges);
     let lost = ranges.filter(|it| it.cause == Cause::Lost);
     let lost: u64 = lost.map(|it| it.end_offset - it.start_offset).sum();
-    let verdict = match report.damaged {
-        true => format!("{lost} known to be lost"),
-        false => "no damage".to_owned(),
+    let verdict = match (report.has_uncounted_losses(), lost) {
+        _ if !report.damaged => "no damage".to_owned(),
+        (true, 0) => "an unknown number may be lost".to_owned(),
+        (true, _) => format!("{lost} known to be lost, and an unknown number more may be"),
+        (false, _) => format!("{lost} known to be lost"),
     };
     let partitions = counted(report.partitions.len(), "partition");
     lines.push(format!(
@@ -61,6 +66,11 @@ pub(crate) fn range(range: &OffsetRange) -> String {
         range.start_offset,
         range.end_offset - 1
     )
+}
+
+pub(super) fn unplaced(records: u64, topic: &str) -> String {
+    let records = counted(records, "sound record");
+    format!("the offsets of {records} are lost: salvage and dump use the topic {topic} instead")
 }
 
 fn groups(report: &GroupsReport) -> String {

@@ -26,7 +26,7 @@ pub(super) struct Replica<'a> {
     pub(super) source: &'a Source,
     pub(super) log: Log<'a>,
     applied: AppliedState,
-    /// Its last entry; without metadata, the last that can be read.
+    /// Its last entry; if that is not known, the last that can be read.
     last: Option<EntryId>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> Replica<'a> {
     fn open(source: &'a Source, group: RaftGroupId) -> Result<Option<Self>, Error> {
         let log = source.remains.log(group)?;
         let mut last = log.state.last;
-        while log.state.last.is_none()
+        while log.end().is_none()
             && let Some(entry) = log.entry_from(LogIndex(last.map_or(0, |it| it.index.0 + 1)))?
         {
             last = Some(entry.head.id);
@@ -124,7 +124,7 @@ impl<'a> Replica<'a> {
 
     /// Whether the other log certainly is a prefix of this one.
     pub(super) fn continues(&self, other: &Self) -> Result<bool, Error> {
-        let last = other.log.state.last.filter(|_| other.log.has_metadata);
+        let last = other.last.filter(|_| other.log.has_metadata);
         last.map_or(Ok(false), |last| Ok(self.has(last)? == Some(true)))
     }
 
@@ -159,7 +159,7 @@ impl<'a> Replica<'a> {
 
     /// Whether this log has an entry; `None` if that part is purged or damaged.
     fn has(&self, id: EntryId) -> Result<Option<bool>, Error> {
-        Ok(match self.log.state.last {
+        Ok(match self.log.state.last.and(self.last) {
             Some(last) if id.index > last.index => Some(false),
             Some(last) if (id.term, id.leader) == (last.term, last.leader) => Some(true),
             _ => self.head(id.index)?.map(|it| it.id == id),

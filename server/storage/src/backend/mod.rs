@@ -39,7 +39,7 @@ use kelda_types::lock::{Locked as _, Shared as _};
 use redb::Databases;
 use sealed::Sealed;
 use view::View;
-use volumes::VolumeId;
+use volumes::{Usage, VolumeId};
 
 /// Direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,6 +123,16 @@ struct Space {
     open: Vec<VolumeId>,
 }
 
+/// What the metadata say about the volumes, by the names of their files.
+pub(super) struct KnownVolumes {
+    /// The id in their labels.
+    pub(super) storage: Option<u64>,
+    /// Those that were sealed at the last checkpoint. No later transaction has written to them.
+    pub(super) sealed: Vec<String>,
+    /// The one that was made last.
+    pub(super) newest: String,
+}
+
 impl Backend {
     fn new(databases: Arc<Databases>, sealed: Arc<Sealed>, findings: Vec<Finding>) -> Self {
         Self {
@@ -151,6 +161,20 @@ impl Backend {
                 )),
             });
         self.findings.iter().cloned().chain(volumes).collect()
+    }
+
+    pub(super) fn known_volumes(&self) -> Result<KnownVolumes, Error> {
+        let _gate = self.gate.reading();
+        let view = self.view.locked().clone().ok_or(Error::Closed)?;
+        guarded(|| {
+            let volumes = Usage::of_all(&*view.metadata)?.into_iter();
+            let sealed = volumes.filter(|(_, usage)| usage.is_sealed());
+            Ok(KnownVolumes {
+                storage: self.sealed.storage(),
+                sealed: sealed.map(|(id, _)| id.file()).collect(),
+                newest: VolumeId::newest(&*view)?.file(),
+            })
+        })
     }
 
     /// Whether a read has found a volume to rewrite since this was last asked.

@@ -55,6 +55,11 @@ impl Sealed {
             .map_or(Ok(false), |identity| identity.is_foreign(id, file))
     }
 
+    /// The id in the labels of its volumes; `None` if the metadata are lost.
+    pub(super) fn storage(&self) -> Option<u64> {
+        self.identity.map(|identity| identity.storage)
+    }
+
     pub(super) fn is_unlabelled(&self, id: VolumeId) -> bool {
         self.identity
             .is_some_and(|identity| id <= identity.unlabelled)

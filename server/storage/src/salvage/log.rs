@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kelda_types::{COUNTER_MAX, LogIndex, NodeId, Offset, OffsetRow};
 
-use super::scan::{Span, first_key};
+use super::scan::{Scan, Span, first_key};
 use super::{FoundEntry, Writer, readable};
 use crate::backend::{self, Backend, Order, Read};
 use crate::keys::{self, Meta, Place, Table};
@@ -19,13 +19,14 @@ pub struct Log<'a> {
     pub state: RaftGroupState,
     /// Whether these are all of its state machine's rows.
     pub has_all_state_rows: bool,
-    /// Whether its metadata is whole. Otherwise entries may turn up that were purged or replaced.
+    /// Whether its metadata is whole, as of the last commit that is left. Otherwise purged entries may turn up.
     pub has_metadata: bool,
     backend: &'a Backend,
     writer: &'a Writer,
     place: Place,
-    /// Empty if it has its metadata.
-    spans: &'a [Span],
+    scan: &'a Scan,
+    /// Empty unless it [is scanned](Log::is_scanned).
+    spans: Vec<&'a Span>,
     /// The lowest index that was read of each term and leader.
     leader_starts: RefCell<BTreeMap<(u64, NodeId), LogIndex>>,
 }
@@ -42,21 +43,36 @@ impl<'a> Log<'a> {
         let state = readable(backend.read(|view| reader::state(view, place)))?;
         let state = state.filter(|_| writer.has_metadata);
         let mut log = Self {
+            scan: match state {
+                Some(_) => &writer.recent,
+                None => &writer.scan,
+            },
             has_all_state_rows: true,
             has_metadata: state.is_some(),
             state: state.unwrap_or_default(),
             backend,
             writer,
             place,
-            spans: &[],
+            spans: Vec::new(),
             leader_starts: RefCell::default(),
         };
         if !log.has_metadata {
-            let spans = writer.scan.spans()?.get(&place.group());
-            log.spans = spans.map_or(&[], Vec::as_slice);
             log.read_state_by_rows()?;
         }
+        if log.is_scanned() {
+            let spans = log.scan.spans()?.get(&place.group()).into_iter().flatten();
+            // An earlier life of the Raft group may have had another history.
+            let is_current = |span: &&Span| span.place >= place || !log.has_metadata;
+            log.spans = spans.filter(is_current).collect();
+            let last = log.state.last.map(|it| ((it.term, it.leader), it.index));
+            log.leader_starts.get_mut().extend(last);
+        }
         Ok(log)
+    }
+
+    /// Whether it is also read from the leaves of the volumes. Then entries may turn up that were replaced.
+    pub fn is_scanned(&self) -> bool {
+        !self.has_metadata || self.writer.has_lost_commits
     }
 
     fn read_state_by_rows(&mut self) -> Result<(), Error> {
@@ -95,17 +111,20 @@ impl<'a> Log<'a> {
 
     /// The first entry at or after `from` whose head is sound.
     pub fn entry_from(&self, from: LogIndex) -> Result<Option<FoundEntry>, Error> {
-        let unknown_end = if self.has_metadata { 0 } else { COUNTER_MAX };
-        let end = self.state.last.map_or(unknown_end, |it| it.index.0 + 1);
-        let mut index = from.0;
+        let after = |id: Option<EntryId>| {
+            id.filter(|_| self.has_metadata)
+                .map_or(0, |it| it.index.0 + 1)
+        };
+        let end = self.end().map_or(COUNTER_MAX, |it| it.0);
+        let mut index = from.0.max(after(self.state.purged));
         while index < end {
             if let Some(entry) = self.entry(LogIndex(index))?
-                && (self.has_metadata || !self.was_truncated(entry.head.id))
+                && !(self.is_scanned() && self.was_truncated(entry.head.id))
             {
                 return Ok(Some(entry));
             }
             index += 1;
-            if !self.has_metadata {
+            if self.is_scanned() && index >= after(self.state.last) {
                 index = self.lowest_key(Table::Heads, index)?.unwrap_or(end);
             }
         }
@@ -120,7 +139,7 @@ impl<'a> Log<'a> {
         starts
             .range(leader..)
             .skip(1)
-            .any(|(_, start)| *start < id.index)
+            .any(|(_, start)| *start <= id.index)
     }
 
     fn entry(&self, index: LogIndex) -> Result<Option<FoundEntry>, Error> {
@@ -161,7 +180,7 @@ impl<'a> Log<'a> {
             if let Some(block) = block {
                 return Ok(block.rows);
             }
-            if self.has_metadata {
+            if !self.is_scanned() {
                 let after = self.read(None, |view, place| {
                     Ok(reader::bracket(view, place, Search::Contains(from))?.after)
                 })?;
@@ -175,7 +194,7 @@ impl<'a> Log<'a> {
     /// The lowest index or base offset from `from` on that any source has.
     fn lowest_key(&self, table: Table, from: u64) -> Result<Option<u64>, Error> {
         let mut lowest = None;
-        for source in self.spans.iter().map(Some).chain([None]) {
+        for source in self.spans.iter().copied().map(Some).chain([None]) {
             if source.is_none_or(|it| it.overlaps(table, from..=lowest.unwrap_or(u64::MAX))) {
                 let first = self.read(source, |view, place| {
                     first_key(view, table, place, from, Order::Ascending)
@@ -187,10 +206,8 @@ impl<'a> Log<'a> {
     }
 
     fn sources(&self, table: Table, at: u64) -> impl Iterator<Item = Source<'a>> {
-        let spans = self
-            .spans
-            .iter()
-            .filter(move |it| it.overlaps(table, at..=at));
+        let spans = self.spans.iter().copied();
+        let spans = spans.filter(move |it| it.overlaps(table, at..=at));
         spans.map(Some).chain([None])
     }
 
@@ -213,7 +230,7 @@ impl<'a> Log<'a> {
         let found = match source {
             None => self.backend.read(|view| work(view, self.place)),
             Some(span) => {
-                let leaves = self.writer.scan.leaves(&span.file);
+                let leaves = self.scan.leaves(&span.file);
                 leaves.and_then(|leaves| work(&*leaves, span.place))
             }
         };

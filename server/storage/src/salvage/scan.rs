@@ -26,7 +26,7 @@ type Spans = BTreeMap<RaftGroupId, Vec<Span>>;
 pub(super) struct Scan {
     dir: PathBuf,
     /// Files that are left out.
-    pub(super) foreign: Vec<PathBuf>,
+    pub(super) skipped: Vec<PathBuf>,
     spans: OnceCell<Spans>,
     open: RefCell<Vec<(Rc<str>, Rc<Leaves>)>>,
 }
@@ -40,17 +40,18 @@ pub(super) struct Span {
 }
 
 impl Scan {
-    pub(super) fn new(dir: &Path, foreign: Vec<PathBuf>) -> Self {
+    pub(super) fn new(dir: &Path, skipped: Vec<PathBuf>) -> Self {
         Self {
             dir: dir.to_owned(),
-            foreign,
+            skipped,
             spans: OnceCell::new(),
             open: RefCell::default(),
         }
     }
 
-    /// Without metadata, the storage's id is the one that most volumes have.
-    pub(super) fn find_foreign(&mut self) {
+    /// Leaves out the volumes of other storages, and returns the newest of this one. Without metadata, its id is the one that
+    /// most volumes have.
+    pub(super) fn skip_foreign(&mut self, storage: Option<u64>) -> Option<PathBuf> {
         let mut by_id: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
         // The scan itself reports errors.
         for name in self.files().unwrap_or_default() {
@@ -58,10 +59,11 @@ impl Scan {
                 by_id.entry(id).or_default().push(self.dir.join(&*name));
             }
         }
-        let mut storages = Vec::from_iter(by_id.into_values());
-        storages.sort_by_key(|files| (files.len(), files.last().cloned()));
-        storages.pop();
-        self.foreign = storages.concat();
+        let largest = by_id.iter().max_by_key(|(_, it)| (it.len(), it.last()));
+        let storage = storage.or(largest.map(|(id, _)| *id));
+        let mut own = by_id.remove(&storage?).unwrap_or_default();
+        self.skipped.extend(by_id.into_values().flatten());
+        own.pop()
     }
 
     fn file(&self, name: &str) -> Result<File, Error> {
@@ -97,7 +99,7 @@ impl Scan {
         for file in fs::read_dir(&self.dir).map_err(unlisted)? {
             let file = file.map_err(unlisted)?;
             let name = file.file_name().into_string().unwrap_or_default();
-            if name.ends_with(".redb") && !self.foreign.contains(&file.path()) {
+            if name.ends_with(".redb") && !self.skipped.contains(&file.path()) {
                 names.push(name.into());
             }
         }
@@ -155,7 +157,7 @@ pub(super) fn first_key(
 ) -> Result<Option<u64>, Error> {
     let mut found = None;
     let (low, high) = (keys::pair(place, from), keys::place_end(place));
-    view.scan(table, &low, &high, order, &mut |key, _| {
+    view.scan_readable(table, &low, &high, order, &mut |key, _| {
         found = keys::second(key).filter(|at| *at >= from);
         found.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
     })?;

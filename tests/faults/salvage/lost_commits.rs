@@ -1,0 +1,110 @@
+//! Salvage of large batches, which are in their volume before any checkpoint, after the write-ahead log is lost.
+
+use std::{collections::BTreeMap, fs};
+
+use kelda_proto::{
+    payload,
+    v1::{self, produce_service_client::ProduceServiceClient},
+};
+use serde_json::Value;
+use support::record;
+
+use super::{
+    image::Image,
+    site::{DAMAGED, Site},
+};
+
+const BATCHES: u64 = 5;
+
+fn value(topic: &str, offset: u64) -> String {
+    format!("<{topic} {offset}>{}", "x".repeat(40_000))
+}
+
+/// A killed node without its log. The last checkpoint knows the topic `old`, and neither its records nor the topic `new`.
+async fn without_log() -> Site {
+    let site = Site::empty();
+    let node = site.serve("data").await.expect("it starts");
+    site.run(&format!("--server {} topic create old", node.address), 0);
+    node.stop().await;
+    // Its write-ahead log is so large that no checkpoint becomes due.
+    let node = site.serve("data --volume-bytes 16MiB").await;
+    let node = node.expect("it starts");
+    site.run(&format!("--server {} topic create new", node.address), 0);
+    for topic in ["old", "new"] {
+        for offset in 0..BATCHES {
+            let request = v1::ProduceRequest {
+                topic: topic.to_owned(),
+                partition: Some(0),
+                payload: payload::records(vec![record(&value(topic, offset))]),
+                session: Some(v1::ProducerSession {
+                    id: "producer".to_owned(),
+                    epoch: 0,
+                    sequence: offset.cast_signed(),
+                }),
+                ..Default::default()
+            };
+            let mut client = ProduceServiceClient::new(node.channel.clone());
+            client.produce(request).await.expect("produced");
+        }
+    }
+    drop(node);
+    fs::remove_file(site.path("data/kelda.wal")).expect("deleted");
+    site
+}
+
+/// The topic and offset of each value.
+fn dumped(site: &Site, directory: &str, code: i32) -> BTreeMap<String, (Value, Value)> {
+    let lines = site.run(&format!("storage dump --data-dir {directory}"), code);
+    let records = lines.stdout.lines().map(|line| {
+        let record: Value = serde_json::from_str(line).expect("JSON");
+        let value = record["value"].as_str().expect("text").to_owned();
+        (value, (record["topic"].clone(), record["offset"].clone()))
+    });
+    records.collect()
+}
+
+#[tokio::test]
+async fn the_batches_in_the_volumes_keep_their_offsets_and_the_loss_is_not_counted_as_zero() {
+    let site = without_log().await;
+    let report = site.run("storage salvage --data-dir data --to saved", DAMAGED);
+    let summary = report.stdout.lines().last().expect("a summary");
+    assert!(
+        summary.starts_with("10 readable") && summary.ends_with("an unknown number may be lost"),
+        "{summary}"
+    );
+    let saved = dumped(&site, "saved", 0);
+    for offset in 0..BATCHES {
+        assert_eq!(saved[&value("old", offset)], ("old".into(), offset.into()));
+        assert_eq!(saved[&value("new", offset)].1, offset);
+    }
+}
+
+#[tokio::test]
+async fn sound_batches_whose_offsets_are_lost_too_get_a_topic_of_their_own() {
+    let site = without_log().await;
+    let image = Image::of(&site.path("data"));
+    // The head of an entry is in front of its first record, and has the name of its session.
+    for page in image.find(b"<old 1>") {
+        let record = page.find(b"<old 1>").expect("found");
+        let mut front = page.bytes[..record].windows(8);
+        let session = front.rposition(|it| it == b"producer").expect("a head");
+        page.flip(&site.path("data"), session, 0);
+    }
+    site.run("storage salvage --data-dir data --to saved", DAMAGED);
+    let saved = dumped(&site, "saved", 0);
+    assert!(saved == dumped(&site, "data", DAMAGED));
+    assert_eq!(saved[&value("old", 0)], ("old".into(), 0.into()));
+    for offset in 2..BATCHES {
+        let (topic, at) = &saved[&value("old", offset)];
+        // On a slow machine, the node may have made a checkpoint.
+        let is_in_place = topic == "old" && *at == offset;
+        assert!(is_in_place || topic == "salvaged-1-unplaced", "{topic}");
+    }
+    let node = site.serve("saved").await.expect("it starts");
+    let (topic, _) = &saved[&value("old", BATCHES - 1)];
+    let topic = topic.as_str().expect("a name");
+    site.run(
+        &format!("--server {} topic describe {topic}", node.address),
+        0,
+    );
+}
