@@ -6,6 +6,7 @@ mod calls;
 mod client;
 mod damaged_records;
 mod dead_letters;
+mod holds;
 mod keys;
 mod leases;
 mod limits;

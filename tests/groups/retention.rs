@@ -22,7 +22,7 @@ use super::{
     retry::{describe_record, retry},
 };
 
-async fn impatient() -> (TestNode, Group) {
+pub(super) async fn impatient() -> (TestNode, Group) {
     let node = TestNode::start(Config {
         retention_interval: Duration::from_millis(50),
         ..config(None)
@@ -51,7 +51,7 @@ pub(super) fn in_an_hour() -> v1::LogRecord {
 }
 
 /// Waits until the log starts here, and asserts that it has not gone further. It asks no consumer group.
-async fn starts_at(node: &TestNode, topic: &str, offset: i64) {
+pub(super) async fn starts_at(node: &TestNode, topic: &str, offset: i64) {
     let request = v1::GetTopicRequest {
         name: topic.to_owned(),
         topic_id: None,

@@ -180,6 +180,20 @@ groups:
           summary: "Records were deleted before consumer group {{ $labels.group }} had processed them."
           runbook: docs/run/alerts.md#keldagrouprecordslost
 
+      - alert: KeldaRetentionBlocked
+        expr: max by (job, namespace, app_kubernetes_io_name, topic, group) (kelda_retention_hold_seconds{reason="blocked"}) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.group }} blocks the retention of topic {{ $labels.topic }}."
+          runbook: docs/run/alerts.md#keldaretentionblocked
+
+      - alert: KeldaRetentionExtended
+        expr: max by (job, namespace, app_kubernetes_io_name, topic, group) (kelda_retention_hold_seconds{reason="waiting"}) > 86400
+        labels: {severity: info}
+        annotations:
+          summary: "A waiting record of consumer group {{ $labels.group }} keeps topic {{ $labels.topic }} beyond its retention."
+          runbook: docs/run/alerts.md#keldaretentionextended
+
       # The range bridges a change of coordinator, during which no node shows the gauge.
       - alert: KeldaGroupDeadLettersWaiting
         expr: max by (job, namespace, app_kubernetes_io_name, group) (last_over_time(kelda_group_waiting_dead_letters[5m])) > 0
@@ -242,3 +256,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped audit events."
           runbook: docs/run/alerts.md#keldaauditgap
+
+      - alert: KeldaAuditOverflow
+        expr: increase(kelda_audit_overflow_events_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A caller of {{ $labels.instance }} has exceeded its share of the audit log."
+          runbook: docs/run/alerts.md#keldaauditoverflow

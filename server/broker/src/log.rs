@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     Bounds, Error,
+    maintenance::hold::Holding,
     produce::{accumulator::Accumulator, pending::Key},
 };
 
@@ -30,6 +31,7 @@ pub(super) struct Log {
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     pub(super) backlog: Mutex<Backlog>,
+    pub(super) holding: Mutex<Holding>,
     /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
     pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
     /// The damaged records that were logged last. Consumer groups try them again and again.
@@ -70,6 +72,7 @@ impl Log {
             topic: key.topic.clone(),
             number: key.number,
             backlog: Mutex::default(),
+            holding: Mutex::default(),
             deleting: Arc::default(),
             logged_damage: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),

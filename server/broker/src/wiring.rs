@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, Groups};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
@@ -63,6 +64,7 @@ impl Broker {
             directory: directory.clone(),
             consumer_groups: Arc::clone(&broker.consumer_groups),
             storage: storage.clone(),
+            holds_changed: Arc::clone(&broker.placement.holds_changed),
         };
         let freeing = deleter
             .clone()
@@ -126,6 +128,7 @@ impl Broker {
         let consumer_groups = ConsumerGroups::new(
             catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
             readiness(), metrics(), quotas(), changes,
+            resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode()),
         );
         let status = shared(NodeStatus::new(
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
@@ -136,7 +139,7 @@ impl Broker {
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
-            audit: AuditWriter::new(resources, lookup(), topics(), producer()),
+            audit: AuditWriter::new(resources, lookup(), topics(), producer(), reader.clone()),
             lookup: lookup(),
             readiness: readiness(),
             access: Arc::new(access),
@@ -201,6 +204,9 @@ impl Broker {
         if let Some(audit) = self.audit.clone() {
             tasks.spawn_on(audit.run(), background);
         }
+        let (chores, topics) = (&self.producer.key_chores, Arc::clone(&self.topics));
+        let keeping = maintenance::keys::run(Arc::clone(chores), Arc::clone(&self.lookup), topics);
+        tasks.spawn_on(keeping, background);
         self.consumer_groups.spawn_tasks(tasks, background);
         tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
         #[cfg(feature = "tomorrow")]

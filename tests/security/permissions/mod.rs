@@ -9,10 +9,13 @@ macro_rules! message {
     }};
 }
 
+mod anonymous;
 mod calls;
 mod dead_letters;
 mod every_call;
 mod groups;
 mod hidden;
+mod revoked;
 mod routes;
 mod table;
+mod tenants;

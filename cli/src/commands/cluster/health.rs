@@ -16,7 +16,7 @@ use crate::{
     output::{OutputOption, pairs},
 };
 
-/// Replicas that are named in text; JSON has all.
+/// Replicas and holds that are named in text; JSON has all.
 const SHOWN_MAX: usize = 5;
 /// How long new leaders may take to become known.
 const REPORT_PATIENCE: Duration = Duration::from_secs(5);
@@ -27,9 +27,11 @@ const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 /// A partition has no leader if most of its replicas are silent or do not run. Otherwise its leader may only be unknown, as during
 /// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders, and for nodes to be ready.
 ///
+/// It also names the consumer groups for which retention waits. These holds end by themselves, and leave the cluster healthy.
+///
 /// JSON: healthy, catalog_leader (its name, or null), silent_nodes, unready_nodes and full_nodes (their names), leaderless_partition_count,
 /// unknown_partition_count, unsettled_partition_count, unwell_replicas [{topic, partition, node_id, node_name, state (behind,
-/// closed or damaged), behind_bytes, behind_ms}].
+/// closed or damaged), behind_bytes, behind_ms}], retention_holds [{topic, partition, group, waiting}].
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Wait until the cluster is healthy, for at most --timeout
@@ -53,6 +55,16 @@ struct View {
     unknown_partition_count: usize,
     unsettled_partition_count: usize,
     unwell_replicas: Vec<Unwell>,
+    retention_holds: Vec<Held>,
+}
+
+/// A partition whose retention waits for a consumer group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Held {
+    topic: String,
+    partition: i32,
+    #[serde(flatten)]
+    hold: v1::RetentionHold,
 }
 
 /// A replica that does not run, or lacks records.
@@ -207,8 +219,12 @@ impl Known {
                 .values()
                 .flat_map(|it| unwell(it, &names))
                 .collect(),
+            retention_holds: Vec::new(),
         };
         view.healthy = view == View::default();
+        // Otherwise any worker could stop a rolling restart that waits for the cluster to be healthy.
+        view.retention_holds = self.places.values().filter_map(held).collect();
+        view.retention_holds.sort_by_key(|it| it.hold.waiting);
         view.catalog_leader = leader.map(|node| node.name.clone());
         view
     }
@@ -221,6 +237,25 @@ fn unwell(place: &v1::PartitionAssignment, names: &NodeNames) -> impl Iterator<I
         node_name: names.name(replica.node_id),
         replica: *replica,
     })
+}
+
+fn held(place: &v1::PartitionAssignment) -> Option<Held> {
+    Some(Held {
+        hold: place.retention_hold.clone()?,
+        topic: place.topic.clone(),
+        partition: place.partition,
+    })
+}
+
+fn first_of(items: impl ExactSizeIterator<Item = String>) -> String {
+    let more = items.len().saturating_sub(SHOWN_MAX);
+    let mut shown: Vec<String> = items.take(SHOWN_MAX).collect();
+    match more {
+        0 if shown.is_empty() => shown.push("none".to_owned()),
+        0 => {}
+        more => shown.push(format!("{more} more")),
+    }
+    shown.join("; ")
 }
 
 impl View {
@@ -238,16 +273,25 @@ impl View {
             nodes => nodes.join(", "),
         };
         let healthy = if self.healthy { "yes" } else { "no" };
-        let replicas = self.unwell_replicas.iter().take(SHOWN_MAX).map(|it| {
+        let replicas = self.unwell_replicas.iter().map(|it| {
             let (node, trouble) = (&it.node_name, trouble(&it.replica));
             format!("{}/{} on node {node}: {trouble}", it.topic, it.partition)
         });
-        let mut replicas: Vec<String> = replicas.collect();
-        match self.unwell_replicas.len().saturating_sub(SHOWN_MAX) {
-            0 if replicas.is_empty() => replicas.push("none".to_owned()),
-            0 => {}
-            more => replicas.push(format!("{more} more")),
-        }
+        let holds = self.retention_holds.iter().map(|it| {
+            let why = match it.hold.waiting {
+                true => "a record waits for its delivery",
+                false => "a lease, its filter or its dead letters",
+            };
+            let Held {
+                topic,
+                partition,
+                hold,
+            } = it;
+            format!(
+                "{topic}/{partition} by consumer group {}: {why}",
+                hold.group
+            )
+        });
         let no_leader = if self.lacks_catalog_leader {
             "none"
         } else {
@@ -277,7 +321,8 @@ impl View {
                 "partitions without all replicas",
                 self.unsettled_partition_count.to_string(),
             ),
-            ("unhealthy replicas", replicas.join("; ")),
+            ("unhealthy replicas", first_of(replicas)),
+            ("retention held", first_of(holds)),
         ])
     }
 }
@@ -337,6 +382,28 @@ mod tests {
             ..ClusterUpdate::default()
         });
         assert!(known.view().healthy);
+    }
+
+    #[test]
+    fn a_hold_of_retention_is_named_and_leaves_the_cluster_healthy() {
+        let mut known = Known::default();
+        known.take(ClusterUpdate {
+            partitions: vec![v1::PartitionAssignment {
+                topic: "orders".to_owned(),
+                partition: 3,
+                leader_id: Some(1),
+                settled: true,
+                retention_hold: Some(v1::RetentionHold {
+                    group: "mail".to_owned(),
+                    waiting: false,
+                }),
+                ..v1::PartitionAssignment::default()
+            }],
+            ..ClusterUpdate::default()
+        });
+        let view = known.view();
+        assert!(view.healthy);
+        assert!(view.text().contains("orders/3 by consumer group mail"));
     }
 
     #[test]

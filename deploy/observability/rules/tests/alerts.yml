@@ -440,6 +440,29 @@ tests:
               summary: Records were deleted before consumer group returns had processed them.
               runbook: docs/run/alerts.md#keldagrouprecordslost
 
+  - name: a blocked retention is reported after a minute, and a waiting record after a day
+    interval: 1m
+    input_series:
+      - {series: 'kelda_retention_hold_seconds{job="kelda", instance="node1", topic="orders", group="stuck", reason="blocked"}', values: 0+60x9}
+      - {series: 'kelda_retention_hold_seconds{job="kelda", instance="node1", topic="jobs", group="later", reason="waiting"}', values: 86160+60x9}
+    alert_rule_test:
+      - {alertname: KeldaRetentionBlocked, eval_time: 1m}
+      - alertname: KeldaRetentionBlocked
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, topic: orders, group: stuck}
+            exp_annotations:
+              summary: Consumer group stuck blocks the retention of topic orders.
+              runbook: docs/run/alerts.md#keldaretentionblocked
+      - {alertname: KeldaRetentionExtended, eval_time: 4m}
+      - alertname: KeldaRetentionExtended
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: info, job: kelda, topic: jobs, group: later}
+            exp_annotations:
+              summary: A waiting record of consumer group later keeps topic jobs beyond its retention.
+              runbook: docs/run/alerts.md#keldaretentionextended
+
   - name: a dead letter waits across a change of coordinator; those that are retried soon do not count
     interval: 1m
     input_series:

@@ -1,11 +1,15 @@
 //! What a scrape shows of the broker's state, read when it asks.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use kelda_telemetry::{Metrics, Series};
-use kelda_types::NodeId;
+use kelda_types::{NodeId, lock::Locked as _};
 
 use super::{placement::closed, status::NodeStatus};
+
+/// Holds of retention that have a series of their own, for each reason.
+const HOLDS_MAX: usize = 100;
+const OTHER: &str = "(other)";
 
 /// Shows the node's state in its metrics. The gauges hold only a weak reference, so that the storage can close.
 pub(crate) fn register(status: &Arc<NodeStatus>, metrics: &Metrics) {
@@ -15,6 +19,11 @@ pub(crate) fn register(status: &Arc<NodeStatus>, metrics: &Metrics) {
     storage(status, metrics);
     database(status, metrics);
     sessions(status, metrics);
+    metrics.instruments().observe_gauges(
+        "kelda.retention.hold_seconds",
+        "Time for which a consumer group has kept records that retention would delete, in partitions that this node leads.",
+        reader(status, show_holds),
+    );
 }
 
 fn gauge(
@@ -234,6 +243,33 @@ fn under_replicated(status: &NodeStatus) -> usize {
         led.members.voters.iter().filter(is_in_sync).count() < placed.replicas.len()
     });
     short.count()
+}
+
+fn show_holds(status: &NodeStatus, series: &Series<'_>) {
+    let directory = status.lookup.directory();
+    let mut longest = BTreeMap::<_, Duration>::new();
+    for log in directory.partitions().filter_map(|it| it.log().ok()) {
+        let present = log.holding.locked().present();
+        if let Some((hold, since)) = present.filter(|_| log.may_lead()) {
+            let time = longest
+                .entry((hold.waiting, &log.topic, hold.group))
+                .or_default();
+            *time = since.elapsed().max(*time);
+        }
+    }
+    for (waiting, reason) in [(false, "blocked"), (true, "waiting")] {
+        let mut holds: Vec<_> = longest.iter().filter(|(key, _)| key.0 == waiting).collect();
+        holds.sort_by_key(|(_, time)| Reverse(**time));
+        let show = |time: Duration, topic: &str, group: &str| {
+            let labels = [("topic", topic), ("group", group), ("reason", reason)];
+            series.show(time.as_secs_f64(), &labels);
+        };
+        for ((_, topic, group), time) in holds.iter().take(HOLDS_MAX) {
+            show(**time, topic, group);
+        }
+        let rest = holds.get(HOLDS_MAX).map(|(_, time)| **time);
+        show(rest.unwrap_or_default(), OTHER, OTHER);
+    }
 }
 
 fn show_lags(status: &NodeStatus, series: &Series<'_>) {

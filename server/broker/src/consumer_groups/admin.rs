@@ -39,7 +39,7 @@ impl ConsumerGroups {
             self.list_visible(visible, list).await?
         };
         for group in &mut page.groups {
-            redact_group(visible, group);
+            redact_group(visible, group, false);
         }
         Ok(page)
     }
@@ -176,7 +176,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         }
         let mut updated = self.call(&change).await?;
         if let Some(group) = &mut updated.group {
-            redact_group(&self.proof.visibility(), group);
+            redact_group(&self.proof.visibility(), group, change.filter.is_some());
         }
         Ok(updated)
     }
@@ -266,6 +266,15 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
         self.gateway.check_upgraded()?;
         self.check_topic(&record.topic, record.topic_id).await?;
         let mut described = self.call(&record).await?;
+        // Whether the filter matches a record tells what the record holds.
+        let source = Resource::Topic(&record.topic);
+        if matches!(described.state(), RecordState::Done | RecordState::Filtered)
+            && !self.proof.authorizer().allows(Operation::Consume, source)
+            && (described.state() == RecordState::Filtered
+                || !self.summary().await?.filter.is_empty())
+        {
+            described.set_state(RecordState::Passed);
+        }
         if matches!(
             described.state(),
             RecordState::DeadLetter | RecordState::Passed

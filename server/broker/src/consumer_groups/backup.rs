@@ -18,7 +18,7 @@ use kelda_proto::{
     internal::v1::GroupImport,
     v1::{ExportGroupRequest, GroupExport, ImportGroupRequest, ImportGroupResponse},
 };
-use kelda_types::{PartitionNumber, TopicId};
+use kelda_types::{PartitionNumber, TopicId, access::Operation};
 use tokio::time::timeout;
 
 use super::ConsumerGroupCaller;
@@ -70,8 +70,17 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
 
 impl ConsumerGroupCaller<may::ManageGroup> {
     /// Imports a page, up to the ends of the restored logs.
-    pub async fn import(&self, request: ImportGroupRequest) -> Result<ImportGroupResponse, Error> {
+    pub async fn import(
+        &self,
+        mut request: ImportGroupRequest,
+    ) -> Result<ImportGroupResponse, Error> {
         self.require_imported(&request).await?;
+        let original = &request.renamed_from;
+        if !original.is_empty() && !self.proof.visibility().has_topic(original) {
+            // The coordinator's answer would tell whether the original exists. That matters only if the consumer group reads it.
+            self.require_on_all_topics(Operation::Describe).await?;
+            rename(&mut request);
+        }
         let gateway = &self.gateway;
         gateway.check_upgraded()?;
         // It is not compiled, since the schemas may be restored later.
@@ -95,6 +104,20 @@ impl ConsumerGroupCaller<may::ManageGroup> {
             logs,
         })
         .await
+    }
+}
+
+/// Lets a page name the restored topic, as if it had always had that name.
+fn rename(request: &mut ImportGroupRequest) {
+    let from = std::mem::take(&mut request.renamed_from);
+    let to = std::mem::take(&mut request.renamed_to);
+    let Some(page) = &mut request.page else {
+        return;
+    };
+    let listed = page.topics.iter_mut().flat_map(|it| &mut it.names);
+    let names = listed.chain(page.partitions.iter_mut().map(|it| &mut it.topic));
+    for name in names.filter(|it| **it == from) {
+        name.clone_from(&to);
     }
 }
 

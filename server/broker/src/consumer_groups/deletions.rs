@@ -44,7 +44,12 @@ impl Plan {
 
     /// The part of a deletion that consumer groups must give up first.
     pub(crate) fn eviction(&self, deletion: &Deletion) -> Option<Deletion> {
-        let end_offset = self.hold(deletion)?.offset.min(deletion.end_offset);
+        // No hold keeps the records beyond `retention_bytes` for long.
+        let unheld = self
+            .hold(deletion)?
+            .offset
+            .max(deletion.oversize_end_offset);
+        let end_offset = unheld.min(deletion.end_offset);
         (!deletion.keep_until_settled && end_offset > deletion.start_offset).then(|| Deletion {
             end_offset,
             ..deletion.clone()

@@ -17,7 +17,7 @@ use kelda_types::Amount;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, dead_letters::read_letter, is_unreached, release::Release};
+use super::{ConsumerGroupCaller, dead_letters::read_letter, release::Release};
 use crate::{Error, PageRecord, RECORD_OVERHEAD_MAX};
 
 /// Leases whose records are read at a time.
@@ -83,11 +83,13 @@ impl ConsumerGroupCaller {
             self.require_topics(terms.topics.as_ref()).boxed().await?;
             self.reader.admit_filter(&terms.filter).await?;
         }
-        let taken = match self.call_waiting(&take, wait).await {
-            Err(error) if is_unreached(&error) => self.call(&take).await,
-            taken => taken,
+        let consumer = self.member.is_none().then(|| self.consumer()).flatten();
+        let mut taken = match self.call_waiting(&take, wait, consumer.as_ref()).await {
+            Ok(taken) => taken,
+            Err(error) => {
+                return Err(self.redact_misfit(error, take.terms.as_ref()).boxed().await);
+            }
         };
-        let mut taken = taken?;
         self.require_taken(&taken).await?;
         self.redact_throttles(&mut taken.throttles);
         let mut delivery = Delivery {

@@ -17,7 +17,7 @@ use kelda_proto::{
 use kelda_types::TopicId;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, coordinator::context::rack_of_node, is_unreached};
+use super::{ConsumerGroupCaller, coordinator::context::rack_of_node};
 use crate::{
     Error, PartitionReader, Start, may,
     read::remote::{LEADERS_AT_ONCE, position},
@@ -82,16 +82,18 @@ impl ConsumerGroupCaller {
         if description.rack.is_empty() {
             description.rack = rack_of_node(&gateway.catalog.view(), node);
         }
-        self.call(&join).await
+        match self.call(&join).await {
+            Err(error) => Err(self.redact_misfit(error, join.terms.as_ref()).boxed().await),
+            welcome => welcome,
+        }
     }
 
     /// Waits for news; the member's session lasts meanwhile. Fails if the coordinator cannot be reached for some seconds.
     pub async fn watch(&self, watch: GroupWatch) -> Result<GroupNews, Error> {
-        let mut news = match self.call_waiting(&watch, WATCH_WAIT).await {
-            // A call that has waited for long has no time left to look for the next coordinator.
-            Err(error) if is_unreached(&error) => self.call(&watch).await,
-            response => response,
-        }?;
+        let consumer = self.consumer();
+        let mut news = self
+            .call_waiting(&watch, WATCH_WAIT, consumer.as_ref())
+            .await?;
         self.require_offered(offered_topics(&news)).await?;
         self.redact_throttles(&mut news.throttles);
         Ok(news)

@@ -25,11 +25,12 @@ use coordinator::{Coordinator, context::CoordinatorContext, dispatch::Serve, sur
 use crc_fast::{CrcAlgorithm, checksum};
 use dead_letters::write::DeadLetterWriter;
 use futures::FutureExt as _;
+use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, Groups};
 use kelda_machine::{consumer_group::Refusal, protocol, topic_config::validate_name};
 use kelda_proto::{
     GROUPS_TOPIC,
-    internal::v1::{CoordinateRequest, MemberStream, coordinate_response::Answer},
+    internal::v1::{CoordinateRequest, GroupConsumer, MemberStream, coordinate_response::Answer},
     limits::GROUP_NAME_BYTES_MAX,
     partitioner::partition_for_key,
 };
@@ -95,6 +96,7 @@ impl ConsumerGroups {
         metrics: Arc<Metrics>,
         quotas: Arc<Quotas>,
         changes: ChangeRunner,
+        auth: Mode,
     ) -> Self {
         let runtime = Handle::current();
         let topic = GroupsTopic::new(Arc::clone(&lookup), Arc::clone(&topics));
@@ -111,6 +113,7 @@ impl ConsumerGroups {
             Arc::clone(&dead_letters),
             Arc::clone(&metrics),
             quotas,
+            auth,
         );
         Self {
             catalog,
@@ -212,10 +215,30 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
     }
 
     async fn call<C: Serve>(&self, call: &C) -> Result<C::Response, Error> {
-        self.call_waiting(call, Duration::ZERO).await
+        self.call_once(call, Duration::ZERO, None).await
     }
 
-    async fn call_waiting<C: Serve>(&self, call: &C, wait: Duration) -> Result<C::Response, Error> {
+    async fn call_waiting<C: Serve>(
+        &self,
+        call: &C,
+        wait: Duration,
+        consumer: Option<&GroupConsumer>,
+    ) -> Result<C::Response, Error> {
+        match self.call_once(call, wait, consumer).await {
+            // A call that has waited for long has no time left to look for the next coordinator.
+            Err(error) if is_unreached(&error) => {
+                self.call_once(call, Duration::ZERO, consumer).await
+            }
+            response => response,
+        }
+    }
+
+    async fn call_once<C: Serve>(
+        &self,
+        call: &C,
+        wait: Duration,
+        consumer: Option<&GroupConsumer>,
+    ) -> Result<C::Response, Error> {
         let gateway = &self.gateway;
         // Boxed, as idle members wait here all the time.
         if !gateway
@@ -231,6 +254,7 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
             consumer_group: self.group(),
             catalog_version: gateway.catalog.view().version(),
             member: self.member.as_ref(),
+            consumer,
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
         };
         gateway.call(header, call).await

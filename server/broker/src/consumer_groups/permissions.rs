@@ -1,12 +1,17 @@
 //! The permissions on topics that calls of a consumer group need.
 //!
 //! A caller's topics are checked before the coordinator hears of it, so a refused caller changes nothing. A consumer group may
-//! gain topics later, so each assignment and lease is checked again.
+//! gain topics later, so each assignment and lease is checked again. `coordinator/consumers.rs` checks what a queue does by itself.
 
 use std::collections::BTreeSet;
 
-use kelda_proto::v1::{GroupTopics, ImportGroupRequest};
-use kelda_types::access::{AUDIT_TOPIC, Operation, Resource};
+use futures::FutureExt as _;
+use kelda_admission::auth::Mode;
+use kelda_proto::{
+    internal::v1::GroupConsumer,
+    v1::{DescribeGroupRequest, GroupMode, GroupTopics, ImportGroupRequest},
+};
+use kelda_types::access::{AUDIT_TOPIC, Operation, Principal, Resource, TokenId};
 
 use super::{ConsumerGroupCaller, dead_letters::topic_name};
 use crate::{Error, may};
@@ -67,20 +72,63 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
 
     /// Requires an operation on the topics and prefixes that the consumer group has now, if it exists.
     pub(super) async fn require_on_all_topics(&self, operation: Operation) -> Result<(), Error> {
-        let allows = |resource| self.proof.authorizer().allows(operation, resource);
-        let allows_all = allows(Resource::TopicPrefix("")) && allows(Resource::Topic(AUDIT_TOPIC));
-        if allows_all || !self.gateway.topic.exists(false).await? {
-            return Ok(());
-        }
-        let group = self.summary().await?;
-        let topics = group.topics.unwrap_or_default();
-        let prefixes = group.added_prefixes.iter().chain([&topics.prefix]);
-        let mut resources: Vec<_> = prefixes.flat_map(|it| selected_by(it)).collect();
-        resources.extend(topics.names.iter().map(|it| Resource::Topic(it)));
-        for resource in resources {
+        let (names, prefixes) = self.topics_to_check(operation).await?;
+        for resource in resources(&names, &prefixes) {
             self.proof.require_unnamed(operation, resource).await?;
         }
         Ok(())
+    }
+
+    /// Whether the caller may describe all of them.
+    pub(super) async fn sees_all_topics(&self) -> Result<bool, Error> {
+        let (names, prefixes) = self.topics_to_check(Operation::Describe).await?;
+        let visible = self.proof.visibility();
+        Ok(resources(&names, &prefixes)
+            .into_iter()
+            .all(|it| visible.has(it)))
+    }
+
+    /// The names and the prefixes of the consumer group; none if the caller has the permission on every topic.
+    async fn topics_to_check(
+        &self,
+        operation: Operation,
+    ) -> Result<(Vec<String>, Vec<String>), Error> {
+        let allows = |resource| self.proof.authorizer().allows(operation, resource);
+        let allows_all = allows(Resource::TopicPrefix("")) && allows(Resource::Topic(AUDIT_TOPIC));
+        if allows_all || !self.gateway.topic.exists(false).await? {
+            return Ok(Default::default());
+        }
+        let group = self.summary().await?;
+        let (exists, mut prefixes) = (group.mode() != GroupMode::Unspecified, group.added_prefixes);
+        let mut names = Vec::new();
+        if let Some(topics) = group.topics {
+            names = topics.names;
+            prefixes.push(topics.prefix);
+        } else if exists {
+            // It has only offsets, and a list does not name their topics.
+            let described = self.call(&DescribeGroupRequest::default()).boxed().await?;
+            let partitions = described.partitions.into_iter();
+            names.extend(partitions.filter_map(|it| Some(it.position?.topic)));
+            names.dedup();
+        }
+        Ok((names, prefixes))
+    }
+
+    /// The caller, so that the coordinator can check its grants.
+    pub(super) fn consumer(&self) -> Option<GroupConsumer> {
+        let authorizer = self.proof.authorizer();
+        (authorizer.mode() == Mode::Enforce).then(|| {
+            let groups = authorizer.identity().into_iter().flat_map(|it| &it.groups);
+            let principal = authorizer.principal();
+            let token_id = authorizer.token_id();
+            GroupConsumer {
+                principal: principal
+                    .map_or(Principal::ANONYMOUS, Principal::as_str)
+                    .to_owned(),
+                groups: groups.map(Principal::to_string).collect(),
+                token_id: token_id.and_then(|it| Some(it.parse::<TokenId>().ok()?.0)),
+            }
+        })
     }
 
     /// Requires that the caller may consume every topic that an import can give the consumer group.
@@ -98,6 +146,10 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         self.require_named(names).await?;
         for prefix in page.added_prefixes.iter().chain([&topics.prefix]) {
             self.require_prefix(prefix).await?;
+        }
+        // The filter would apply to the topics that the consumer group has already, too.
+        if !page.filter.is_empty() {
+            self.require_on_all_topics(Operation::Consume).await?;
         }
         // Workers would get such a dead letter as a record of the topic that the page names.
         let has_letters = page
@@ -118,6 +170,13 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
             .await
             .map(drop)
     }
+}
+
+fn resources<'a>(names: &'a [String], prefixes: &'a [String]) -> Vec<Resource<'a>> {
+    let selected = prefixes.iter().flat_map(|it| selected_by(it));
+    selected
+        .chain(names.iter().map(|it| Resource::Topic(it)))
+        .collect()
 }
 
 /// A consumer group's prefix may select the audit log, which no grant for a prefix covers.

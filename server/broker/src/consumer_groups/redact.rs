@@ -1,41 +1,88 @@
-//! Takes the topics that a caller may not see out of a coordinator's responses.
+//! Takes the topics that a caller may not see out of a coordinator's responses. With them go the consumer group's filter, which
+//! names their fields, and its counts, which tell what their records hold.
 
-use kelda_proto::v1::{ConsumerGroup, DescribeGroupResponse, GroupThrottle, GroupTopics};
+use kelda_proto::{
+    internal::v1::GroupTerms,
+    v1::{
+        ConsumerGroup, DescribeGroupResponse, ErrorReason, GroupCounts, GroupThrottle, GroupTopics,
+        SubscribeWelcome,
+    },
+};
 use kelda_types::access::Resource;
 
 use super::{ConsumerGroupCaller, dead_letters::topic_name};
-use crate::{Visibility, may};
+use crate::{Error, Visibility, may, proof::HIDDEN_NAME};
 
 const HIDDEN_THROTTLE: &str = "records are held back in a topic that you may not see";
 
 impl<P: may::OnGroup> ConsumerGroupCaller<P> {
     pub(super) fn redact_description(&self, described: &mut DescribeGroupResponse) {
         let visible = self.proof.visibility();
-        if let Some(group) = &mut described.group {
-            redact_group(&visible, group);
-        }
-        for member in &mut described.members {
-            redact_topics(&visible, &mut member.topics);
-        }
+        let count = described.partitions.len();
         described
             .partitions
             .retain(|it| it.position.iter().all(|it| visible.has_topic(&it.topic)));
+        let has_hidden = described.partitions.len() < count;
+        if let Some(group) = &mut described.group {
+            redact_group(&visible, group, !has_hidden);
+        }
+        for member in &mut described.members {
+            let is_whole = redact_topics(&visible, &mut member.topics).unwrap_or(!has_hidden);
+            if !is_whole {
+                (member.partition_count, member.leased_records) = (0, 0);
+            }
+        }
+        if let Some(counts) = described.counts.as_mut().filter(|_| has_hidden) {
+            *counts = GroupCounts {
+                rebalances: counts.rebalances,
+                ..GroupCounts::default()
+            };
+        }
         self.redact_throttles(&mut described.throttles);
+    }
+
+    /// Returns the filter of the consumer group, which the welcome may no longer have. `named` is that of the member's hello.
+    pub async fn redact_welcome(
+        &self,
+        welcome: &mut SubscribeWelcome,
+        named: &str,
+    ) -> Result<String, Error> {
+        let filter = welcome.filter.clone();
+        if !filter.is_empty() && filter != named && !self.sees_all_topics().await? {
+            HIDDEN_NAME.clone_into(&mut welcome.filter);
+        }
+        Ok(filter)
+    }
+
+    /// The error for a topic that does not fit the filter of the consumer group quotes that filter.
+    pub(super) async fn redact_misfit(&self, error: Error, terms: Option<&GroupTerms>) -> Error {
+        if error.reason() != ErrorReason::InvalidFilter
+            || terms.is_some_and(|it| !it.filter.is_empty())
+            || self.sees_all_topics().await.unwrap_or(false)
+        {
+            return error;
+        }
+        Error::InvalidFilter {
+            line: 1,
+            column: 1,
+            message: "the filter of the consumer group does not fit these topics: use another consumer group".to_owned(),
+        }
     }
 
     /// A throttle concerns the whole consumer group, and its message names a topic as `topic NAME`.
     pub(super) fn redact_throttles(&self, throttles: &mut [GroupThrottle]) {
         let visible = self.proof.visibility();
-        let is_hidden = |name: &str| {
+        // Other words follow `topic`, too, and the topic of a partition may be deleted by now.
+        let is_hidden = |before: &str, name: &str| {
             !visible.has_topic(name)
-                && self.gateway.catalog.has_topic(name)
+                && (before == "of" || self.gateway.catalog.has_topic(name))
                 && name != topic_name(self.group())
         };
         for throttle in throttles {
             let words: Vec<_> = throttle.message.split([' ', ':', ',']).collect();
             if words
-                .windows(2)
-                .any(|it| it[0] == "topic" && is_hidden(it[1]))
+                .windows(3)
+                .any(|it| it[1] == "topic" && is_hidden(it[0], it[2]))
             {
                 (throttle.message, throttle.damage) = (HIDDEN_THROTTLE.to_owned(), None);
             }
@@ -43,17 +90,26 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
     }
 }
 
-pub(super) fn redact_group(visible: &Visibility, group: &mut ConsumerGroup) {
-    redact_topics(visible, &mut group.topics);
+/// `sees_offsets`: the caller is known to see the topics of a consumer group that has only offsets.
+pub(super) fn redact_group(visible: &Visibility, group: &mut ConsumerGroup, sees_offsets: bool) {
+    let is_whole = redact_topics(visible, &mut group.topics)
+        .unwrap_or_else(|| sees_offsets || visible.has(Resource::TopicPrefix("")));
+    let prefixes = group.added_prefixes.len();
     group
         .added_prefixes
         .retain(|it| visible.has(Resource::TopicPrefix(it)));
+    if !group.filter.is_empty() && (!is_whole || group.added_prefixes.len() < prefixes) {
+        HIDDEN_NAME.clone_into(&mut group.filter);
+    }
 }
 
-fn redact_topics(visible: &Visibility, topics: &mut Option<GroupTopics>) {
-    let Some(topics) = topics else { return };
+/// Returns whether they are still whole, if there are any.
+fn redact_topics(visible: &Visibility, topics: &mut Option<GroupTopics>) -> Option<bool> {
+    let topics = topics.as_mut()?;
+    let before = (topics.names.len(), topics.prefix.len());
     topics.names.retain(|it| visible.has_topic(it));
     if !visible.has(Resource::TopicPrefix(&topics.prefix)) {
         topics.prefix.clear();
     }
+    Some(before == (topics.names.len(), topics.prefix.len()))
 }

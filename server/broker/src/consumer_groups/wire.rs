@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use kelda_proto::{
     internal::v1::{
-        CoordinateRequest, Deletions, GroupImport, GroupJoin, GroupLeases, GroupLeave, GroupNews,
-        GroupRecordsPage, GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms,
-        GroupWatch, Holds, MemberStream, Redriven, TableWrite, coordinate_request::Call,
-        coordinate_response::Answer,
+        CoordinateRequest, Deletions, GroupConsumer, GroupImport, GroupJoin, GroupLeases,
+        GroupLeave, GroupNews, GroupRecordsPage, GroupRetry, GroupSubmit, GroupSubmitted,
+        GroupTake, GroupTerms, GroupWatch, Holds, MemberStream, Redriven, TableWrite,
+        coordinate_request::Call, coordinate_response::Answer,
     },
     v1,
 };
@@ -40,6 +40,7 @@ pub(super) struct Header<'a> {
     pub(super) consumer_group: &'a str,
     pub(super) catalog_version: u64,
     pub(super) member: Option<&'a MemberStream>,
+    pub(super) consumer: Option<&'a GroupConsumer>,
     pub(super) wait_ms_max: u32,
 }
 
@@ -143,6 +144,7 @@ impl<'a> Header<'a> {
             consumer_group: &request.group,
             catalog_version: request.catalog_version,
             member: request.member.as_ref(),
+            consumer: request.consumer.as_ref(),
             wait_ms_max: request.wait_ms_max,
         }
     }
@@ -153,6 +155,7 @@ impl<'a> Header<'a> {
             group: self.consumer_group.to_owned(),
             catalog_version: self.catalog_version,
             member: self.member.cloned(),
+            consumer: self.consumer.cloned(),
             wait_ms_max: self.wait_ms_max,
             call: Some(call.to_wire()),
         }

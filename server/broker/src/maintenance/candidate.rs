@@ -3,10 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use kelda_machine::topic_config::Effective;
-use kelda_proto::internal::v1::Deletion;
-use kelda_types::Offset;
-use tokio::{sync::OwnedMutexGuard, time::Instant};
+use kelda_proto::internal::v1::{Deletion, Hold};
+use kelda_types::{Offset, lock::Locked as _};
+use tokio::{
+    sync::{Notify, OwnedMutexGuard},
+    time::Instant,
+};
 
+use super::hold::Holding;
 use crate::{directory::TopicHandle, log::Log};
 
 /// How long a log waits for a coordinator before it deletes what it must. Elections and restarts take less.
@@ -20,6 +24,8 @@ pub(super) struct Candidate {
     /// The configuration that has chosen the records.
     pub(super) config: Effective,
     pub(super) deletion: Deletion,
+    /// When the consumer groups were asked last.
+    asked: Instant,
     /// See [`Log::deleting`].
     unanswered: OwnedMutexGuard<Option<(u64, Instant)>>,
 }
@@ -36,6 +42,7 @@ impl Candidate {
         let (start, end) = (log.bounds().log_start, by_age.max(by_size));
         if end <= start || topic.topic.is_held() {
             *unanswered = None;
+            *log.holding.locked() = Holding::default();
             return None;
         }
         Some(Self {
@@ -50,7 +57,9 @@ impl Candidate {
                 oversize_end_offset: by_size.into(),
                 retention_ms: topic.config.retention_ms.unwrap_or(i64::MAX),
                 keep_until_settled: topic.config.keep_until_settled,
+                overdue_end_offset: 0,
             },
+            asked: Instant::now(),
             unanswered,
         })
     }
@@ -58,6 +67,29 @@ impl Candidate {
     /// All records of a topic that keeps them until they are settled: its consumer groups decide.
     pub(super) fn settled(topic: &TopicHandle, log: &Arc<Log>) -> Option<Self> {
         Self::expired(topic, log, log.bounds().end, Offset(0))
+    }
+
+    /// The consumer groups are about to be asked.
+    pub(super) fn begin_round(&mut self) {
+        self.asked = Instant::now();
+        let holding = self.log.holding.locked();
+        self.deletion.overdue_end_offset = holding.overdue_end(&self.deletion, self.asked);
+    }
+
+    /// How far the log deletes, given the lowest hold. `changed` hears when a hold begins or ends.
+    pub(super) fn end_offset(&self, hold: Option<&Hold>, changed: &Arc<Notify>) -> i64 {
+        let (deletion, mut holding) = (&self.deletion, self.log.holding.locked());
+        if let Some(hold) = hold.filter(|_| !deletion.keep_until_settled) {
+            return holding.note(deletion, hold, self.asked, changed);
+        }
+        *holding = Holding::default();
+        if deletion.keep_until_settled {
+            hold.map_or(deletion.start_offset, |it| {
+                it.offset.min(deletion.end_offset)
+            })
+        } else {
+            deletion.end_offset
+        }
     }
 
     /// Every coordinator has answered.

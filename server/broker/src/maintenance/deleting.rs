@@ -7,7 +7,7 @@ use kelda_proto::internal::v1::{Deletion, Hold};
 use kelda_storage::{Search, Storage};
 use kelda_types::lock::Locked as _;
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Deleter {
     pub(crate) directory: watch::Receiver<Arc<Directory>>,
     pub(crate) consumer_groups: Arc<ConsumerGroups>,
     pub(crate) storage: Storage,
+    /// Hears when a consumer group begins or ceases to hold a log.
+    pub(crate) holds_changed: Arc<Notify>,
 }
 
 /// A trim that has overtaken a consumer group, and its candidate if that is unfinished.
@@ -58,6 +60,7 @@ impl Deleter {
             if candidates.is_empty() {
                 return;
             }
+            candidates.iter_mut().for_each(Candidate::begin_round);
             // First, so that no queue gives up a record that the log keeps for another.
             let plan = self
                 .consumer_groups
@@ -123,12 +126,7 @@ impl Deleter {
         if self.directory.borrow().topic(&log.topic).ok()?.config != candidate.config {
             return None;
         }
-        let unheld = if deletion.keep_until_settled {
-            deletion.start_offset
-        } else {
-            deletion.end_offset
-        };
-        let end_offset = hold.map_or(unheld, |it| it.offset.min(deletion.end_offset));
+        let end_offset = candidate.end_offset(hold, &self.holds_changed);
         let has_trimmed = candidate.trim(offset(end_offset)).await;
         if deletion.keep_until_settled {
             let start_bytes = start_bytes(log).await.unwrap_or(0);
@@ -155,7 +153,7 @@ impl Deleter {
                 topic = log.topic,
                 partition = log.number.0,
                 consumer_group = hold.group,
-                "retention waits for a lease or for dead letters: describe the consumer group, or trim the topic"
+                "retention waits for a lease, a filter or dead letters, and deletes the records if that lasts: describe the consumer group"
             );
         }
         None

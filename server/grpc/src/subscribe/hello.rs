@@ -35,6 +35,8 @@ const HOUR_MS: i64 = 3_600_000;
 pub(super) struct Joined {
     pub(super) caller: ConsumerGroupCaller,
     pub(super) welcome: SubscribeWelcome,
+    /// That of the consumer group. The welcome may hide it.
+    pub(super) filter: String,
     pub(super) times: Times,
     pub(super) format: Format,
     pub(super) last_lease_id: u64,
@@ -125,6 +127,7 @@ async fn join_with(
     token
         .topics
         .take_if(|_| consumer_groups.check_upgraded().is_err());
+    let filter = Box::pin(caller.redact_welcome(&mut welcome, &hello.filter)).await?;
     let welcome = SubscribeWelcome {
         resume_token: write_token(&token),
         heartbeat_interval_ms: times.heartbeat.as_millis() as i32,
@@ -140,6 +143,7 @@ async fn join_with(
     Ok(Joined {
         caller,
         welcome,
+        filter,
         times,
         format,
         last_lease_id,

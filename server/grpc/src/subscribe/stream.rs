@@ -101,7 +101,7 @@ impl Stream {
                 joined.caller.clone(),
                 joined.format,
                 share,
-                &joined.welcome.filter,
+                &joined.filter,
             ))),
             _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
         };

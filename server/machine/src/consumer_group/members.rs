@@ -158,6 +158,11 @@ impl ConsumerGroup {
         }
     }
 
+    /// The topics that a member has named. `None`: all of the consumer group.
+    pub fn topics_of(&self, stream: &MemberStream) -> Result<Option<&GroupTopics>, Refusal> {
+        Ok(self.member(stream)?.topics())
+    }
+
     fn member_mut(&mut self, stream: &MemberStream) -> Result<&mut Member, Refusal> {
         self.member(stream)?;
         Ok(self

@@ -7,6 +7,7 @@
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
 
 mod assign;
+mod audience;
 mod budget;
 mod charges;
 mod chunks;
@@ -44,6 +45,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use audience::Audience;
 use budget::Usage;
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
@@ -66,7 +68,7 @@ use rows::Key;
 pub use rows::{are_counters, summary};
 pub use settings::Defaults;
 pub use submit::DETAIL_BYTES_MAX;
-pub use topics::selected;
+pub use topics::{includes, selected};
 pub use unreported::Unreported;
 pub use views::most_lagging;
 

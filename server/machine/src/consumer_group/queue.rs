@@ -463,4 +463,9 @@ impl Queue {
     pub(super) fn dead(&self) -> impl Iterator<Item = At> {
         self.dead.iter().copied()
     }
+
+    pub(super) fn dead_in(&self, id: PartitionId, offsets: Range<i64>) -> impl Iterator<Item = At> {
+        let end = offsets.end.max(offsets.start);
+        self.dead.range((id, offsets.start)..(id, end)).copied()
+    }
 }

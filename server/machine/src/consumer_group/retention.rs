@@ -2,11 +2,13 @@
 //!
 //! A record that the queue has made wait ages from the end of that wait, and the log keeps it meanwhile. If it must go all the
 //! same, it becomes a dead letter first. A leased record stays until it is settled. The rest of the backlog is lost.
+//! No hold lasts for ever: an *overdue* record goes even if it is leased, or its dead letter is refused.
 
 use std::ops::Range;
 
 use kelda_proto::{
     internal::v1::Deletion,
+    limits::DELAY_MS_MAX,
     v1::{DeadLetterReason, RecordState},
 };
 
@@ -42,9 +44,14 @@ impl ConsumerGroup {
     }
 
     fn is_held(&self, record: &Record, deletion: &Deletion) -> bool {
+        // A member could otherwise put a record off again and again.
+        let latest_ms = record
+            .due_ms
+            .saturating_add(deletion.retention_ms)
+            .saturating_add(DELAY_MS_MAX);
         let until_ms = record
             .waited_until_ms()
-            .map(|it| it.saturating_add(deletion.retention_ms));
+            .map(|it| it.min(latest_ms).saturating_add(deletion.retention_ms));
         record.needs_log()
             && until_ms > Some(self.now.wall_ms)
             && !record.has_expired(self.now.wall_ms)
@@ -88,9 +95,33 @@ impl ConsumerGroup {
             .unwrap_or(deletion.start_offset)
             .min(deletion.end_offset);
         let mut records = self.queue.range(id, deletion.start_offset..end);
+        // Its member has the bytes, so it is lost only if it comes back.
+        let is_overdue_lease = |at: &At, it: &Record| {
+            at.1 < deletion.overdue_end_offset && matches!(it.state, State::Leased { .. })
+        };
         records
-            .find(|(_, it)| it.needs_log())
+            .find(|(at, it)| it.needs_log() && !is_overdue_lease(at, it))
             .map_or(end, |(at, _)| at.1)
+    }
+
+    /// Whether a deletion waits for dead letters.
+    pub fn has_dead_in(&self, deletion: &Deletion) -> bool {
+        let mut dead = self.dead_before(deletion, deletion.end_offset);
+        dead.any(|at| !self.is_damaged(at))
+    }
+
+    /// Counts the overdue records of a deletion as lost whose dead letters are not written.
+    pub fn lose_overdue_dead(&mut self, deletion: &Deletion) {
+        let end = deletion.overdue_end_offset.min(deletion.end_offset);
+        for at in self.dead_before(deletion, end).collect::<Vec<_>>() {
+            self.lose_record(at, RecordState::Lost);
+        }
+    }
+
+    fn dead_before(&self, deletion: &Deletion, end: i64) -> impl Iterator<Item = At> {
+        let (id, start) = (PartitionId::from(deletion), deletion.start_offset);
+        let dead = self.queue.dead_in(id, start..end);
+        dead.filter(|at| self.queue.record(*at).needs_log())
     }
 
     /// Gives up unread records from offset `from` on, if the queue is still there. Shortens the deletion if it holds one.

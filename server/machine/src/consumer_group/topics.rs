@@ -18,7 +18,7 @@ pub fn selected<'a>(topics: &'a GroupTopics, catalog: &'a Catalog) -> Vec<&'a To
 }
 
 /// Whether a caller that names these topics, or none, gets the records of a topic.
-pub(super) fn includes(topics: Option<&GroupTopics>, topic: &str) -> bool {
+pub fn includes(topics: Option<&GroupTopics>, topic: &str) -> bool {
     topics.is_none_or(|it| it.names.iter().any(|name| name == topic) || matches(&it.prefix, topic))
 }
 

@@ -30,6 +30,7 @@ use kelda_machine::{
 };
 use kelda_proto::{internal::v1::ReplicaSet, v1};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _};
+use tokio::sync::Notify;
 use watch::LastSent;
 
 use crate::{
@@ -82,6 +83,8 @@ pub struct Placement {
     placer: Mutex<Option<RecentPlacer>>,
     last_sent: LastSent,
     lagging_replicas: Mutex<BTreeSet<(RaftGroupId, NodeId)>>,
+    /// Asks for a report, since a consumer group has begun or ceased to hold the retention of a partition.
+    pub(crate) holds_changed: Arc<Notify>,
 }
 
 impl Placement {
@@ -99,6 +102,7 @@ impl Placement {
             placer: Mutex::default(),
             last_sent: LastSent::default(),
             lagging_replicas: Mutex::default(),
+            holds_changed: Arc::default(),
             catalog,
             raft_groups,
             lookup,

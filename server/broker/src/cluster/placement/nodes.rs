@@ -86,6 +86,7 @@ impl Placement {
                 learners: members.learners,
                 load: placement::Load::default(),
                 lagging: Vec::new(),
+                retention_hold: None,
                 epoch: ReportEpoch {
                     term: raft_group.term(),
                     ..ReportEpoch::default()

@@ -8,7 +8,10 @@ use std::{
 };
 
 use kelda_consensus::Led;
-use kelda_proto::internal::v1::{ClosedReplica, PartitionReport, ReportRequest};
+use kelda_proto::{
+    internal::v1::{ClosedReplica, PartitionReport, ReportRequest},
+    v1::RetentionHold,
+};
 use kelda_types::{NodeId, RaftGroupId, lock::Locked as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -51,6 +54,7 @@ struct Reported {
     led: BTreeMap<u64, (u64, u64)>,
     lags: Lags,
     closed: Vec<ClosedReplica>,
+    holds: BTreeMap<u64, RetentionHold>,
 }
 
 struct Measured {
@@ -91,6 +95,7 @@ pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
                 Err(_) => return,
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
+            () = placement.holds_changed.notified() => sleep(GATHER.max(pause)).await,
             () = sleep_until(next) => {}
             () = placement.raft_groups.rest(check_interval, asleep) => reporting.check(&placement).await,
         }
@@ -152,6 +157,10 @@ impl Reporting {
                 .collect(),
             lags: self.lags.clone(),
             closed: closed.clone(),
+            holds: partitions
+                .iter()
+                .filter_map(|it| Some((it.group, it.retention_hold.clone()?)))
+                .collect(),
         };
         if self.reported.as_ref() == Some(&now) && !measure {
             return true;
@@ -192,6 +201,7 @@ impl Reporting {
             term: led.term,
             membership_index: led.membership_index.0,
             lagging: lagging.copied().map(Into::into).collect(),
+            retention_hold: log.and_then(|log| Some(log.holding.locked().present()?.0)),
         }
     }
 }

@@ -22,7 +22,7 @@ use super::{
     nodes::{CatalogRoles, described_nodes, hide_counts},
     overview::{Known, Leader},
 };
-use crate::{Liveness, Visibility, contract::describe_topic};
+use crate::{Liveness, Visibility, contract::describe_topic, proof::HIDDEN_NAME};
 
 /// Elements of a message at most: the largest stay far below the limit of a message.
 const ELEMENTS_MAX: usize = 1000;
@@ -129,7 +129,13 @@ impl ClusterChanges {
             .filter(|it| self.visible.has_topic(&it.name))
             .map(|it| it.id);
         let visible_topics = (!self.visible.has_all_topics()).then(|| visible.collect());
+        let holds = overview
+            .partitions
+            .values()
+            .flat_map(|it| &it.retention_hold);
+        let hidden = holds.filter(|it| !self.visible.has_group(&it.group));
         let now = Seen {
+            hidden_groups: hidden.map(|it| it.group.clone()).collect(),
             visible_topics,
             hides_counts: !self.visible.has_cluster(),
             only_unwell: self.sent.only_unwell,
@@ -165,6 +171,7 @@ fn is_same(one: &Overview, other: &Overview) -> bool {
             && one.1.voters == other.1.voters
             && one.1.learners == other.1.learners
             && one.1.lagging == other.1.lagging
+            && one.1.retention_hold == other.1.retention_hold
     };
     one.version == other.version
         && one.alive == other.alive
@@ -186,6 +193,8 @@ struct Seen {
     unready: BTreeSet<NodeId>,
     /// `None`: all. A new grant shows as a new topic, and a removed one as a removed topic.
     visible_topics: Option<TopicSet>,
+    /// Those among the consumer groups that hold a partition's retention.
+    hidden_groups: BTreeSet<String>,
     hides_counts: bool,
     /// As in `WatchClusterRequest`.
     only_unwell: bool,
@@ -220,6 +229,7 @@ impl Seen {
             && self.unready == before.unready
             && self.roles == before.roles
             && self.visible_topics == before.visible_topics
+            && self.hidden_groups == before.hidden_groups
             && self.hides_counts == before.hides_counts
         {
             return Vec::new();
@@ -312,9 +322,19 @@ impl Seen {
                     && is_settled(placed.group, &placed.replicas, &self.overview),
                 unwell: self.overview.unhealthy(placed),
                 topic_id: topic.id.0,
+                retention_hold: self.retention_hold(placed),
             }
         };
         (0..).zip(&topic.partitions).map(assignment)
+    }
+
+    fn retention_hold(&self, placed: &Partition) -> Option<v1::RetentionHold> {
+        let known = self.overview.partitions.get(&placed.group)?;
+        let mut hold = known.retention_hold.clone()?;
+        if self.hidden_groups.contains(&hold.group) {
+            HIDDEN_NAME.clone_into(&mut hold.group);
+        }
+        Some(hold)
     }
 }
 

@@ -23,6 +23,7 @@ impl From<&PartitionReport> for Known {
                 disk_bytes: report.stored_bytes,
             },
             lagging: report.lagging.iter().map(Lagging::from).collect(),
+            retention_hold: report.retention_hold.clone(),
             epoch: ReportEpoch {
                 term: report.term,
                 leader: NodeId(report.leader),
@@ -44,6 +45,7 @@ fn report(raft_group: RaftGroupId, known: &Known) -> PartitionReport {
         term: known.epoch.term,
         membership_index: known.epoch.membership.0,
         lagging: known.lagging.iter().copied().map(Into::into).collect(),
+        retention_hold: known.retention_hold.clone(),
     }
 }
 
@@ -117,6 +119,7 @@ mod tests {
                 }
                 .into(),
             ],
+            retention_hold: Some(Default::default()),
         };
         let overview = Overview {
             version: 11,

@@ -38,9 +38,13 @@ impl ConsumerGroupCall for GroupJoin {
 
 impl ConsumerGroupCall for GroupWatch {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
-        running
-            .watch(member(header)?, *self, header.wait_max())
-            .await
+        let member = member(header)?;
+        let topics = running.with_state(|state, _| {
+            let topics = state.group.topics_of(member).ok();
+            Some(topics.filter(|_| state.group.is_queue())?.cloned())
+        });
+        let _consumer = topics.and_then(|it| running.add_consumer(header.consumer, it.as_ref()));
+        running.watch(member, *self, header.wait_max()).await
     }
 }
 
@@ -55,6 +59,10 @@ impl ConsumerGroupCall for GroupTake {
             // Boxed, so that this call stays small while it waits for records.
             running.open(terms, GroupMode::Queue).boxed().await?;
         }
+        // A member counts while it waits for news, which it does all the time.
+        let terms = self.terms.as_ref().filter(|_| header.member.is_none());
+        let _consumer =
+            terms.and_then(|it| running.add_consumer(header.consumer, it.topics.as_ref()));
         running.take(header.member, self, header.wait_max()).await
     }
 }

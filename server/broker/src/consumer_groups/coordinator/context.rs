@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
+use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
 use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
@@ -21,11 +22,16 @@ pub(crate) struct CoordinatorContext {
     pub(super) dead_letters: Arc<DeadLetterWriter>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) quotas: Arc<Quotas>,
+    pub(super) auth: Mode,
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
 }
 
 impl CoordinatorContext {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
     pub(crate) fn new(
         catalog: CatalogGroup,
         raft_groups: Groups,
@@ -34,6 +40,7 @@ impl CoordinatorContext {
         dead_letters: Arc<DeadLetterWriter>,
         metrics: Arc<Metrics>,
         quotas: Arc<Quotas>,
+        auth: Mode,
     ) -> Self {
         Self {
             partitions: AtomicUsize::new(0),
@@ -44,6 +51,7 @@ impl CoordinatorContext {
             dead_letters,
             metrics,
             quotas,
+            auth,
         }
     }
 

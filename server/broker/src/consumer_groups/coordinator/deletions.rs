@@ -3,21 +3,15 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kelda_machine::consumer_group::{Eviction, Judged, Outline, PartitionId, Refusal};
+use kelda_machine::consumer_group::{Outline, PartitionId, Refusal};
 use kelda_proto::{
     internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
     v1::GroupLoss,
 };
-use tokio::{
-    task::{coop::consume_budget, yield_now},
-    time::{Instant, timeout_at},
-};
+use tokio::{task::coop::consume_budget, time::Instant};
 
 use super::{
-    Coordinator, Tenure,
-    context::CoordinatorContext,
-    dispatch::Serve,
-    feed::{find, find_all},
+    Coordinator, Tenure, context::CoordinatorContext, dispatch::Serve, eviction::evict,
     running::Running,
 };
 use crate::{
@@ -189,15 +183,8 @@ impl Round<'_> {
                     answer.holds.push(hold(&running.name, deletion, offset));
                 }
                 DeletionStep::Evict => {
-                    let evicted = timeout_at(self.deadline, evict(running, deletion.clone())).await;
-                    let is_unfinished = evicted.is_err();
-                    let offset = evicted.ok().flatten().unwrap_or_else(|| {
-                        running.with_state(|state, _| state.group.needed_from(deletion))
-                    });
-                    answer.holds.push(Hold {
-                        is_unfinished,
-                        ..hold(&running.name, deletion, offset)
-                    });
+                    let hold = evict(running, deletion.clone(), self.deadline).await;
+                    answer.holds.push(hold);
                 }
                 DeletionStep::Done => running.with_state(|state, _| state.group.deleted(deletion)),
             }
@@ -209,63 +196,12 @@ impl Round<'_> {
     }
 }
 
-/// Returns how far the log may delete; `None` if it cannot be read now. Safe to cancel.
-async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
-    let id = PartitionId::from(&deletion);
-    loop {
-        match running.change(|state, _| state.group.evict(&deletion)) {
-            Eviction::Done(offset) => return Some(offset),
-            Eviction::Wait => running.wait_for_dead_letters().await,
-            Eviction::Read(from) => {
-                match find_evicted(running, (id, &deletion.topic), from).await {
-                    Ok((filter, found)) => {
-                        running.change(|state, _| {
-                            state
-                                .group
-                                .evict_judged(&mut deletion, from, &filter, &found);
-                        });
-                    }
-                    // No reader can have these records, and the log must get rid of them.
-                    Err(error) if error.is_corrupt() => running.change(|state, _| {
-                        let end = error.damaged().map_or(from + 1, |it| it.end);
-                        state.group.evict_damaged(&deletion, from..end);
-                    }),
-                    Err(_) => return None,
-                }
-            }
-        }
-        // Pages from the cache never wait.
-        yield_now().await;
-    }
-}
-
-/// Unread records, with the filter of the consumer group as it was before they were read.
-async fn find_evicted(
-    running: &Running,
-    log: (PartitionId, &str),
-    from: i64,
-) -> Result<(String, Vec<Judged>), Error> {
-    let filter = running.with_state(|state, _| state.group.filter().to_owned());
-    // A filter that does not fit the schema must not keep the disks from being freed, so it fails on each record.
-    if !filter.is_empty()
-        && let Err(error) = running.reader.filter(&filter, log.1).boxed().await
-    {
-        let (found, cause) = (find_all(running, log, from).await?, error.to_string());
-        let failed = found
-            .into_iter()
-            .map(|it| Judged::Failed(it, cause.clone()));
-        return Ok((filter, failed.collect()));
-    }
-    let (found, _) = find(running, log, from, &filter, i64::MAX).await?;
-    Ok((filter, found))
-}
-
 fn hold(group: &str, deletion: &Deletion, offset: i64) -> Hold {
     Hold {
         topic_id: deletion.topic_id,
         partition: deletion.partition,
         offset,
         group: group.to_owned(),
-        is_unfinished: false,
+        ..Hold::default()
     }
 }

@@ -5,7 +5,10 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use kelda_machine::consumer_group::{ConsumerGroup, Now};
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::{ConsumerGroup, Now},
+};
 use kelda_proto::{internal::v1::TableWrite, v1::GroupCounts};
 use kelda_types::lock::Locked as _;
 use tokio::time::{Instant, sleep_until};
@@ -125,8 +128,8 @@ impl Driver<'_> {
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
-            let (due, exists) =
-                running.with_state(|state, _| (self.step(state), state.group.exists()));
+            let (due, exists) = running
+                .with_state(|state, catalog| (self.step(state, catalog), state.group.exists()));
             if self.writing.is_empty() {
                 self.respond();
             }
@@ -162,7 +165,7 @@ impl Driver<'_> {
     }
 
     /// Starts what is to be done, and says when to check again.
-    fn step(&mut self, state: &mut State) -> Option<Instant> {
+    fn step(&mut self, state: &mut State, catalog: &Catalog) -> Option<Instant> {
         let (now, running) = (Instant::now(), self.running);
         if std::mem::take(&mut state.has_imported_counts) {
             (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
@@ -173,7 +176,7 @@ impl Driver<'_> {
         if self.writing.is_empty() {
             self.served = state.takers.serve(&mut state.group);
         }
-        self.feed.start(state);
+        self.feed.start(state, catalog);
         if self.writing.is_empty() && state.group.has_changes() {
             let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
             if state.awaited > state.writes || !self.served.is_empty() || now >= lazy_write {

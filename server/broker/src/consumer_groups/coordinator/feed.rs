@@ -11,14 +11,19 @@ use futures::{
     future::{AbortHandle, Abortable, BoxFuture, abortable},
     stream::FuturesUnordered,
 };
-use kelda_machine::consumer_group::{
-    ConsumerGroup, Dead, Found, Judged, PartitionId, TAKE_BYTES_MAX,
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::{ConsumerGroup, Dead, Found, Judged, PartitionId, TAKE_BYTES_MAX},
 };
 use kelda_proto::{
     batch::{framed_len, queue_fields},
-    v1::DeadLetterReason,
+    v1::{DeadLetterReason, ErrorReason},
 };
-use tokio::{task::yield_now, time::sleep};
+use kelda_types::TopicId;
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 use super::{
     filter::judged,
@@ -34,6 +39,8 @@ const READ_RECORDS_MAX: usize = 1024;
 const DEAD_AT_ONCE: usize = 500;
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
+/// A dead-letter topic that is unavailable for longer counts as one that refuses. Elections and restarts take less.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// See the module.
 pub(super) struct Feed<'a> {
@@ -47,8 +54,8 @@ pub(super) struct Feed<'a> {
     reads: FuturesUnordered<Read<'a>>,
     retries: FuturesUnordered<Read<'a>>,
     last_read: PartitionId,
-    /// At most one.
-    dead_letters: FuturesUnordered<BoxFuture<'a, ()>>,
+    /// At most one. It ends with the partition after which the next one begins.
+    dead_letters: FuturesUnordered<BoxFuture<'a, PartitionId>>,
     last_dead: PartitionId,
 }
 
@@ -80,7 +87,7 @@ impl<'a> Feed<'a> {
     }
 
     /// Starts what the consumer group needs now.
-    pub(super) fn start(&mut self, state: &State) {
+    pub(super) fn start(&mut self, state: &State, catalog: &Catalog) {
         let group = &state.group;
         let revision =
             (group.is_queue() && state.is_consumed).then(|| group.revisions().partitions);
@@ -97,7 +104,13 @@ impl<'a> Feed<'a> {
                 });
             }
         }
-        let mut unread = group.to_read(self.last_read);
+        // A topic may have thousands of partitions, which come one after the other.
+        let (running, mut last) = (self.running, None::<(TopicId, bool)>);
+        let mut unread = group.to_read(self.last_read).filter(|(id, topic, _)| {
+            last.take_if(|(of, _)| *of != id.topic);
+            let check = || (id.topic, running.may_read(state, catalog, topic));
+            last.get_or_insert_with(check).1
+        });
         while self.reads.len() < READS_AT_ONCE
             && let Some((id, topic, from)) = unread.next()
         {
@@ -138,8 +151,7 @@ impl<'a> Feed<'a> {
             fits
         });
         self.dead_letters
-            .push(write_dead_letters(self.running, log, dead.collect()).boxed());
-        self.last_dead = id;
+            .push(write_if_allowed(self.running, id, log, dead.collect()).boxed());
     }
 
     /// Waits until something is done. Safe to cancel.
@@ -147,7 +159,10 @@ impl<'a> Feed<'a> {
         // The futures stay in their sets.
         let (id, has_succeeded) = tokio::select! {
             Some(watch) = self.watches.next() => return watch.into_iter().for_each(|it| self.watch(it)),
-            Some(()) = self.dead_letters.next() => return,
+            Some(last) = self.dead_letters.next() => {
+                self.last_dead = last;
+                return;
+            }
             Some(read) = self.reads.next() => read,
             Some(read) = self.retries.next() => read,
             else => pending().await,
@@ -249,7 +264,14 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
         (group.filter().to_owned(), group.window_left(id))
     });
     let found = find(running, (id, &topic), from, &filter, wanted).await;
-    let has_succeeded = tell(running, |group| {
+    let has_succeeded = running.with_state(|state, catalog| {
+        // The grant may have been removed during the read, or since a read that failed.
+        let may_read = running.may_read(state, catalog, &topic);
+        let group = &mut state.group;
+        if !may_read {
+            group.set_failure(id, None);
+            return true;
+        }
         if let Some(damaged) = found.as_ref().err().and_then(Error::damaged) {
             group.note_damage(id, damaged);
             group.set_failure(id, None);
@@ -305,6 +327,30 @@ fn unless_deleted(group: &mut ConsumerGroup, id: PartitionId, error: &Error) -> 
     None
 }
 
+/// Returns the last partition that has had its turn.
+async fn write_if_allowed(
+    running: &Running,
+    source: PartitionId,
+    log: PartitionId,
+    dead: Vec<Dead>,
+) -> PartitionId {
+    // Records that are back from the dead letters are copied within that topic.
+    let copied = dead.first().filter(|it| it.letter.is_none());
+    let Some(topic) = copied
+        .map(|it| &it.topic)
+        .filter(|it| !running.may_copy(it))
+    else {
+        write_dead_letters(running, log, dead).await;
+        return source;
+    };
+    let failure = format!(
+        "no worker may consume the records of topic {topic} any more: grant that again, or take it out of the consumer group"
+    );
+    tell(running, |group| group.dead_letters_written(Err(failure)));
+    sleep(RETRY).await;
+    PartitionId::new(source.topic.0, i32::MAX)
+}
+
 async fn write_dead_letters(running: &Running, id: PartitionId, mut dead: Vec<Dead>) {
     // Otherwise the next coordinator could deliver a record that has a dead letter.
     running.commit().await;
@@ -322,19 +368,47 @@ async fn write_dead_letters(running: &Running, id: PartitionId, mut dead: Vec<De
                     "retention has made dead letters of waiting records: retry them, and raise the topic's retention"
                 );
             }
-            tell(running, |group| group.dead_letters_written(Ok(&dead)));
+            running.with_state(|state, _| {
+                state.dead_letters_refused_from = None;
+                state.group.dead_letters_written(Ok(&dead));
+            });
             running.commit().await;
             if dead.len() < count && !tell(running, |group| group.skips_damaged()) {
                 sleep(RETRY).await;
             }
         }
         Err(error) => {
-            if let Some(failure) = tell(running, |group| unless_deleted(group, id, &error)) {
-                tell(running, |group| group.dead_letters_written(Err(failure)));
+            if tell(running, |group| unless_deleted(group, id, &error)).is_some() {
+                running.with_state(|state, _| note_unwritten(state, &error));
                 sleep(RETRY).await;
             }
         }
     }
+}
+
+fn note_unwritten(state: &mut State, error: &Error) {
+    let reason = error.reason();
+    let is_outage = error.retryable()
+        && !matches!(
+            reason,
+            ErrorReason::BacklogFull | ErrorReason::TopicRestoring
+        );
+    let from = Instant::now()
+        + if is_outage {
+            OUTAGE_MAX
+        } else {
+            Duration::ZERO
+        };
+    let earlier = state.dead_letters_refused_from;
+    state.dead_letters_refused_from = Some(earlier.map_or(from, |it| it.min(from)));
+    // All who describe the consumer group see this text, and a violation tells what a record holds.
+    let failure = match reason {
+        ErrorReason::InvalidRecord => {
+            "the schema of the dead-letter topic refuses them: delete that schema".to_owned()
+        }
+        _ => error.to_string(),
+    };
+    state.group.dead_letters_written(Err(failure));
 }
 
 /// Takes damaged records out of `dead`, so that they do not hold up the dead letters of the others.

@@ -6,11 +6,13 @@
 
 mod backup;
 mod calls;
+mod consumers;
 pub(super) mod context;
 mod deletions;
 mod describe;
 pub(super) mod dispatch;
 mod driver;
+mod eviction;
 mod feed;
 mod filter;
 mod operations;

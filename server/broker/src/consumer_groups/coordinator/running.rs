@@ -20,7 +20,7 @@ use tokio::{
     time::{Duration, Instant, timeout},
 };
 
-use super::{ASK_AGAIN, context::CoordinatorContext, takers::Takers};
+use super::{ASK_AGAIN, consumers::Consumers, context::CoordinatorContext, takers::Takers};
 use crate::{Error, Reader, consumer_groups::dead_letters::topic_name};
 
 /// What a consumer group itself counts for.
@@ -60,6 +60,9 @@ pub(super) struct State {
     /// The last write that a caller waits for.
     pub(super) awaited: u64,
     pub(super) takers: Takers,
+    pub(super) consumers: Consumers,
+    /// While its dead letters fail: from when on retention takes that as final.
+    pub(super) dead_letters_refused_from: Option<Instant>,
     /// By member. A sender is dropped when its member has news, which wakes only the watches of that member.
     pub(super) watchers: HashMap<String, watch::Sender<()>>,
     /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.

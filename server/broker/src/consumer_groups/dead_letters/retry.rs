@@ -11,6 +11,7 @@ use kelda_proto::{
         RetryDeadLettersResponse,
     },
 };
+use kelda_types::access::{Operation, Resource};
 use prost::Message as _;
 
 use super::{format::Letter, redrive::Recipient, store::Store};
@@ -51,18 +52,29 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         store: &mut Store<'_, may::ManageGroup>,
         letters: &[Letter],
     ) -> Result<usize, Error> {
-        if letters.is_empty() {
+        let Some(first) = letters.first() else {
             return Ok(0);
-        }
+        };
+        // Whoever may produce to the dead-letter topic can write any name there.
+        let (operation, source) = needed_for(first);
+        self.proof.authorizer().require(operation, source).await?;
+        let is_allowed = |it: &&Letter| {
+            let (operation, source) = needed_for(it);
+            self.proof.authorizer().allows(operation, source)
+        };
         let catalog = self.gateway.catalog.view();
         let mut retry = GroupRetry {
             topic_id: store.topic.id.0,
             letters: letters
                 .iter()
+                .take_while(is_allowed)
                 .map_while(|it| retried(it, &catalog))
                 .collect(),
             log_start_offset: store.log.start,
         };
+        self.keep_own_offsets(letters, &mut retry.letters)
+            .boxed()
+            .await?;
         if retry.letters.is_empty() {
             return Err(self.refused(Refusal::SourceGone));
         }
@@ -98,6 +110,15 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         }
         Ok(())
     }
+}
+
+/// A retry moves the queue in the topic of a dead letter, as a reset does. If the filter has failed, it applies that again.
+fn needed_for(letter: &Letter) -> (Operation, Resource<'_>) {
+    let operation = match letter.message.reason() {
+        DeadLetterReason::FilterFailed => Operation::Consume,
+        _ => Operation::Describe,
+    };
+    (operation, Resource::Topic(&letter.message.source_topic))
 }
 
 /// `None` if its topic is gone. A topic that is younger than the dead letter has another record at its offset.

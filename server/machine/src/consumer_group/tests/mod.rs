@@ -1,6 +1,7 @@
 //! Properties against naive models, and examples for what those are too small to reach. All run on a [`Rig`], which checks at
 //! each commit that the rows say all that the next coordinator needs.
 
+mod audience;
 mod backup;
 mod budget;
 mod damage;

@@ -1,8 +1,15 @@
 //! Losses in the mode LOG, and the corners of retention and retried dead letters.
 
-use kelda_proto::v1::GroupLoss;
+use kelda_proto::{limits::DELAY_MS_MAX, v1::GroupLoss};
 
 use super::{queue_examples::queue_of, *};
+
+fn appended_now(rig: &Rig) -> Found {
+    Found {
+        append_time_ms: rig.now.wall_ms,
+        ..Found::default()
+    }
+}
 
 /// All its records have died, and are back.
 fn retried(records: i64) -> Rig {
@@ -99,6 +106,7 @@ fn a_record_that_has_waited_behind_a_retry_of_its_key_is_kept_as_long() {
     rig.feed(
         Found {
             key: Some(1),
+            append_time_ms: rig.now.wall_ms,
             ..Found::default()
         },
         2,
@@ -121,7 +129,7 @@ fn a_record_that_has_waited_behind_a_retry_of_its_key_is_kept_as_long() {
 #[test]
 fn a_retry_from_before_an_upgrade_is_kept() {
     let mut rig = Rig::speaking(protocol::FIRST, GroupMode::Queue, 1);
-    rig.feed(Found::default(), 1);
+    rig.feed(appended_now(&rig), 1);
     rig.work(1, SettleAction::Nack);
     rig.commit();
     rig.take_over(0);
@@ -234,4 +242,46 @@ fn a_dead_letter_that_is_back_ahead_of_the_queue_can_be_cancelled() {
         .unwrap();
     rig.feed(found, 1);
     assert_eq!(rig.state(0), RecordState::Cancelled);
+}
+
+#[test]
+fn overdue_records_go_in_spite_of_leases_and_unwritten_dead_letters() {
+    let mut rig = queue_of(4);
+    rig.work(2, SettleAction::Reject);
+    let lease = rig.receive(2);
+    for (overdue_end_offset, needed, lost) in [(0, 0, 0), (1, 1, 1), (3, 3, 2), (9, 4, 2)] {
+        let deletion = Deletion {
+            overdue_end_offset,
+            ..deletion(0, 4)
+        };
+        rig.group.lose_overdue_dead(&deletion);
+        rig.commit();
+        assert_eq!(rig.group.has_dead_in(&deletion), lost < 2);
+        assert_eq!(
+            (rig.group.needed_from(&deletion), rig.group.counts().skipped),
+            (needed, lost)
+        );
+    }
+    // The member has the leased records, so they are lost only if it gives them back.
+    rig.group.deleted(&deletion(0, 4));
+    assert_eq!(rig.group.counts().skipped, 2);
+    let release = settlement(lease.id, SettleAction::Release);
+    rig.submit(None, settle(vec![release])).unwrap();
+    rig.find_trimmed(1, 4);
+    assert_eq!(rig.group.counts().skipped, 4);
+}
+
+#[test]
+fn a_record_that_is_put_off_again_and_again_does_not_hold_its_log_for_ever() {
+    let mut rig = queue_of(0);
+    rig.feed(appended_now(&rig), 1);
+    let deletion = Deletion {
+        retention_ms: HOUR_MS,
+        ..deletion(0, 1)
+    };
+    for held_from in [0, 0, 0, 1] {
+        rig.work(1, SettleAction::Release);
+        assert_eq!(rig.group.held_from(&deletion), held_from);
+        rig.pass(DELAY_MS_MAX / 2);
+    }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use kelda_consensus::CatalogView;
 use kelda_machine::placement::Load;
-use kelda_proto::internal::v1::ReportRequest;
+use kelda_proto::{internal::v1::ReportRequest, v1::RetentionHold};
 use kelda_types::{COUNTER_MAX, LogIndex, NodeId, RaftGroupId, lock::Locked as _};
 use tokio::sync::watch;
 
@@ -49,6 +49,7 @@ pub(super) struct Known {
     pub(super) learners: BTreeSet<NodeId>,
     pub(super) load: Load,
     pub(super) lagging: Vec<Lagging>,
+    pub(super) retention_hold: Option<RetentionHold>,
     pub(super) epoch: ReportEpoch,
 }
 
@@ -208,11 +209,13 @@ impl Reports {
                     before.voters,
                     before.learners,
                     before.lagging,
+                    before.retention_hold,
                 ) != (
                     partition.leader,
                     partition.voters,
                     partition.learners,
                     partition.lagging,
+                    partition.retention_hold,
                 )
             });
         }
