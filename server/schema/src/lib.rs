@@ -12,7 +12,10 @@ mod reach;
 mod text;
 pub mod wire;
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
@@ -24,6 +27,8 @@ pub use error::SchemaError;
 pub struct Schema {
     message: MessageDescriptor,
     descriptor_set: Bytes,
+    /// Made when JSON first has a name that is no field.
+    reserved: Arc<OnceLock<reach::ReservedNames>>,
 }
 
 impl Schema {
@@ -58,6 +63,13 @@ impl Schema {
     /// The root, and then every message that it reaches through fields and extensions, map entries included.
     pub fn messages(&self) -> Vec<MessageDescriptor> {
         reach::Reach::of(&self.message).messages
+    }
+
+    /// Whether one of its messages has reserved a name, as `.proto` files or as JSON spell it.
+    pub(crate) fn reserves(&self, message: &MessageDescriptor, name: &str) -> bool {
+        let all = || reach::reserved_names(self.message.parent_pool());
+        let names = self.reserved.get_or_init(all).get(message.full_name());
+        names.is_some_and(|it| it.contains(name))
     }
 
     /// The types that the root reaches as `.proto` text, with their rules. Each file starts with its name in a comment.

@@ -1,10 +1,10 @@
 //! The types that a message reaches, and one view of fields and extensions.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use prost_reflect::{
-    Cardinality, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor,
-    OneofDescriptor, Value,
+    Cardinality, DescriptorPool, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind,
+    MessageDescriptor, OneofDescriptor, Value,
 };
 
 /// The types that can occur in a value, nearest to the root first.
@@ -127,6 +127,18 @@ pub(crate) fn join(scope: &str, name: &str) -> String {
     } else {
         [scope, name].join(".")
     }
+}
+
+/// The reserved names of each message that has some, also in their JSON form.
+pub(crate) type ReservedNames = HashMap<String, HashSet<String>>;
+
+pub(crate) fn reserved_names(pool: &DescriptorPool) -> ReservedNames {
+    let of_message = |message: MessageDescriptor| {
+        let both = |name: &str| [name.to_owned(), String::from_iter(camel_case(name))];
+        let names: HashSet<_> = message.reserved_names().flat_map(both).collect();
+        (!names.is_empty()).then(|| (message.full_name().to_owned(), names))
+    };
+    pool.all_messages().filter_map(of_message).collect()
 }
 
 /// The JSON name that a field has without the option `json_name`.

@@ -16,8 +16,8 @@ mod well_known;
 use std::fmt;
 
 pub use self::{
-    decode::{decode, decode_known, decode_within},
-    encode::encode,
+    decode::{decode, decode_counted, decode_known, decode_within},
+    encode::{encode, encode_counted},
     template::template,
 };
 use crate::wire;
@@ -93,8 +93,12 @@ impl Budget {
     fn new(input_bytes: usize) -> Self {
         Self {
             depth: 0,
-            steps: STEPS_MIN + input_bytes * STEPS_PER_BYTE,
+            steps: Self::steps_of(input_bytes),
         }
+    }
+
+    fn steps_of(input_bytes: usize) -> usize {
+        STEPS_MIN + input_bytes * STEPS_PER_BYTE
     }
 
     fn descend(&mut self) -> Result {
@@ -111,9 +115,9 @@ impl Budget {
 
     fn spend(&mut self, steps: usize, cause: &str) -> Result {
         let left = self.steps.checked_sub(steps);
-        self.steps =
-            left.ok_or_else(|| JsonError::new(format!("the message has too many {cause}")))?;
-        Ok(())
+        self.steps = left.unwrap_or(0);
+        let refusal = || JsonError::new(format!("the message has too many {cause}"));
+        left.map(drop).ok_or_else(refusal)
     }
 }
 

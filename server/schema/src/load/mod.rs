@@ -70,6 +70,7 @@ fn resolve(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
     let schema = Schema {
         descriptor_set: stored::encode(&message)?.into_boxed_slice().into(),
         message,
+        reserved: Default::default(),
     };
     for message in schema.messages() {
         let options = message.descriptor_proto().options.as_ref();

@@ -42,7 +42,7 @@ pub fn decode(schema: &Schema, value: &[u8]) -> Result<String> {
 /// # Errors
 /// Also if the text has more than `bytes_max`.
 pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
-    convert(schema, value, bytes_max, Unknown::Refused)
+    decode_counted(schema, value, bytes_max, false).0
 }
 
 /// As [`decode_within`], but leaves unknown fields out: for a topic that allows them.
@@ -50,13 +50,25 @@ pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<
 /// # Errors
 /// As [`decode_within`], apart from unknown fields.
 pub fn decode_known(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
-    convert(schema, value, bytes_max, Unknown::LeftOut)
+    decode_counted(schema, value, bytes_max, true).0
 }
 
-fn convert(schema: &Schema, value: &[u8], bytes_max: usize, unknown: Unknown) -> Result<String> {
+/// As [`decode_known`] if it `allows_unknown`, otherwise as [`decode_within`]. Also returns the steps of its searches. All other
+/// work is linear in the bytes of the value and of the text.
+pub fn decode_counted(
+    schema: &Schema,
+    value: &[u8],
+    bytes_max: usize,
+    allows_unknown: bool,
+) -> (Result<String>, usize) {
     if value.len() > VALUE_BYTES_MAX {
-        return Err(JsonError::too_large());
+        return (Err(JsonError::too_large()), 0);
     }
+    let unknown = if allows_unknown {
+        Unknown::LeftOut
+    } else {
+        Unknown::Refused
+    };
     let mut decoder = Decoder {
         pool: schema.message().parent_pool(),
         budget: Budget::new(value.len()),
@@ -65,8 +77,10 @@ fn convert(schema: &Schema, value: &[u8], bytes_max: usize, unknown: Unknown) ->
         unknown,
         out: Vec::with_capacity(2 * value.len()),
     };
-    decoder.message(schema.message(), &[Value::Bytes(value)])?;
-    Ok(String::from_utf8(decoder.out).expect("only text is written"))
+    let outcome = decoder.message(schema.message(), &[Value::Bytes(value)]);
+    let left = decoder.budget.steps + decoder.alias_budget.steps;
+    let text = outcome.map(|()| String::from_utf8(decoder.out).expect("only text is written"));
+    (text, 2 * Budget::steps_of(value.len()) - left)
 }
 
 impl Decoder<'_> {

@@ -53,7 +53,7 @@ impl<'a> Encoder<'a> {
             self.json.skip_value();
             return Ok(());
         };
-        let message = resolve(self.pool, &url)?;
+        let message = resolve(self.schema.message().parent_pool(), &url)?;
         self.put(1, Value::Bytes(url.as_bytes()))?;
         let start = self.out.len();
         // Libraries disagree on whether `Empty` stands in "value".

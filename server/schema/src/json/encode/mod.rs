@@ -8,7 +8,7 @@ use std::{
     ops::Range,
 };
 
-use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
+use prost_reflect::{Kind, MessageDescriptor};
 
 use super::{
     Budget, JsonError, Result, VALUE_BYTES_MAX, cursor::Cursor, member::Member, scalar,
@@ -16,12 +16,11 @@ use super::{
 };
 use crate::{
     Schema,
-    reach::camel_case,
     wire::{self, Value, WireType},
 };
 
 struct Encoder<'a> {
-    pool: &'a DescriptorPool,
+    schema: &'a Schema,
     json: Cursor<'a>,
     budget: Budget,
     out: Vec<u8>,
@@ -34,14 +33,25 @@ struct Encoder<'a> {
 /// # Errors
 /// If the text is not ProtoJSON of the type, has an unknown field, or is too large or too deep.
 pub fn encode(schema: &Schema, json: &[u8]) -> Result<Vec<u8>> {
+    let mut steps_left = usize::MAX;
+    encode_counted(schema, json, &mut steps_left)
+}
+
+/// As [`encode()`], for values that share a limit on the steps of their searches. All other work is linear in their bytes.
+///
+/// # Errors
+/// Also if it has used up `steps_left`. The value may be valid then.
+pub fn encode_counted(schema: &Schema, json: &[u8], steps_left: &mut usize) -> Result<Vec<u8>> {
+    let steps = Budget::steps_of(json.len()).min(*steps_left);
     let mut encoder = Encoder {
-        pool: schema.message().parent_pool(),
+        schema,
         json: Cursor::new(json)?,
-        budget: Budget::new(json.len()),
+        budget: Budget { depth: 0, steps },
         out: Vec::new(),
     };
-    encoder.message(schema.message())?;
-    Ok(encoder.out)
+    let outcome = encoder.message(schema.message());
+    *steps_left -= steps - encoder.budget.steps;
+    outcome.map(|()| encoder.out)
 }
 
 impl Encoder<'_> {
@@ -84,13 +94,9 @@ impl Encoder<'_> {
     }
 
     /// A producer with an earlier version of the schema may still send a field that was removed.
-    fn require_reserved(&mut self, message: &MessageDescriptor, name: &str) -> Result {
-        for reserved in message.reserved_names() {
-            self.budget
-                .spend(1 + reserved.len() / 4, "reserved fields")?;
-            if reserved == name || camel_case(reserved).eq(name.chars()) {
-                return Ok(());
-            }
+    fn require_reserved(&self, message: &MessageDescriptor, name: &str) -> Result {
+        if self.schema.reserves(message, name) {
+            return Ok(());
         }
         Err(JsonError::new(format!("{} has no such field", message.full_name())).within(name))
     }

@@ -1,6 +1,6 @@
 use super::{ALL, again, compile, shown};
 use crate::{
-    json::{VALUE_BYTES_MAX, decode_within, encode, template},
+    json::{VALUE_BYTES_MAX, decode_counted, decode_within, encode, encode_counted, template},
     wire::{Value, put},
 };
 
@@ -63,9 +63,23 @@ fn searches_that_would_take_quadratic_time_are_refused() {
     let schema = compile(&format!("message M {{ {reserved} }}"), "M");
     assert_eq!(shown(&schema, &[0x10, 0].repeat(10)), "{}");
     assert!(shown(&schema, &[0x10, 0].repeat(1000)).contains("too many"));
-    assert!(
-        again(&schema, &format!("{{{}}}", [r#""a499":0"#; 1000].join(","))).contains("too many")
-    );
+    let (text, steps) = decode_counted(&schema, &[0x10, 0].repeat(10), 100, false);
+    assert_eq!((text.unwrap().as_str(), steps), ("{}", 4990));
+
+    // Reserved names need no search.
+    let (json, mut steps_left) = (format!("{{{}}}", [r#""a499":0"#; 1000].join(",")), 1);
+    let encoded = encode_counted(&schema, json.as_bytes(), &mut steps_left);
+    assert_eq!((encoded, steps_left), (Ok(Vec::new()), 1));
+}
+
+#[test]
+fn values_share_a_limit_on_their_steps() {
+    let text = "x".repeat(1000);
+    let json = format!(r#"{{"any":{{"text":"{text}","@type":"x/test.All"}}}}"#);
+    let mut steps_left = 2500;
+    let mut is_encoded = || encode_counted(&ALL, json.as_bytes(), &mut steps_left).is_ok();
+    assert_eq!([(); 3].map(|()| is_encoded()), [true, true, false]);
+    assert_eq!(steps_left, 0);
 }
 
 #[test]
