@@ -1,8 +1,8 @@
 //! The contract of Kelda: what clients, nodes and the disk say, and the code that both ends must agree on.
 //!
 //! [`v1`] is generated from `proto/kelda/v1` (clients), [`internal`] from `proto/kelda/internal/v1` (nodes and
-//! disk). Beside them: [`batch`] packs and checks record batches, [`codec`] guards decoding, [`errors`] says what an error
-//! means, [`partitioner`] assigns keys to partitions, [`limits`] has the numbers that both sides know.
+//! disk). Beside them: [`batch`] packs and checks record batches, [`codec`] guards decoding, [`shape`] measures a request,
+//! [`errors`] says what an error means, [`partitioner`] assigns keys to partitions, [`limits`] has the numbers that both sides know.
 
 pub mod batch;
 pub mod codec;
@@ -12,6 +12,7 @@ pub mod limits;
 pub mod partitioner;
 pub mod payload;
 pub mod position;
+pub mod shape;
 pub mod v1;
 
 /// Messages of package `kelda.internal.v1`.
@@ -27,6 +28,17 @@ pub mod internal {
     pub mod v1 {
         tonic::include_proto!("kelda.internal.v1");
     }
+}
+
+/// The traits of the services with native `async fn`, which the broker implements in place of tonic's.
+///
+/// `#[async_trait]` adds bounds on lifetimes to each method, and under those rustc caches no proof of `Send`
+/// (rust-lang/rust#87012). It would walk all types of the broker again for every handler.
+#[doc(hidden)]
+pub mod handlers {
+    use tonic::codegen::tokio_stream::Stream;
+
+    include!(concat!(env!("OUT_DIR"), "/handlers.rs"));
 }
 
 /// Messages of package `google.rpc`, as errors inside streams have them.
@@ -47,6 +59,9 @@ pub const ERROR_DOMAIN: &str = "kelda";
 
 /// The topic whose partitions store consumer groups.
 pub const GROUPS_TOPIC: &str = "__groups";
+
+/// The topic that takes the claims of idempotency keys for partitions with few records. It has no records itself.
+pub const CLAIMS_TOPIC: &str = "__idempotency_claims";
 
 /// The dead-letter topic of a consumer group has its name and this.
 pub const DEAD_LETTER_SUFFIX: &str = ".dlq";

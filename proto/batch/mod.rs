@@ -7,7 +7,7 @@
 
 mod codec;
 mod records;
-mod wire;
+pub(crate) mod wire;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;

@@ -14,9 +14,9 @@ pub(super) const VARINT_BYTES_MAX: usize = 10;
 
 const VARINT: u8 = 0;
 const FIXED64: u8 = 1;
-const BYTES: u8 = 2;
-const GROUP_START: u8 = 3;
-const GROUP_END: u8 = 4;
+pub(crate) const BYTES: u8 = 2;
+pub(crate) const GROUP_START: u8 = 3;
+pub(crate) const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
 /// Field `LogRecord.deliver_at_ms`.
@@ -181,7 +181,7 @@ fn scan_header(header: &[u8], index: usize, rules: &Rules) -> Result<(), Error> 
 }
 
 /// Reads a message field by field, wherever its bytes come from.
-pub(super) trait Walk {
+pub(crate) trait Walk {
     fn varint(&mut self) -> Result<u64, Error>;
 
     /// Passes over `size` bytes.
@@ -233,7 +233,7 @@ pub(super) trait Walk {
 }
 
 /// The bytes of a message that are not read yet.
-pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl Walk for Fields<'_> {
     #[inline]
@@ -259,7 +259,7 @@ impl Walk for Fields<'_> {
 }
 
 impl<'a> Fields<'a> {
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -281,7 +281,7 @@ impl<'a> Fields<'a> {
 
     /// Content of a field that must be length-delimited.
     #[inline]
-    fn bytes(&mut self, wire_type: u8) -> Result<&'a [u8], Error> {
+    pub(crate) fn bytes(&mut self, wire_type: u8) -> Result<&'a [u8], Error> {
         let size = self.size(wire_type)?;
         self.take(size)
     }

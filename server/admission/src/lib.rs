@@ -35,5 +35,5 @@ pub use peer_identity::{
 };
 pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
 pub use quota::{Exceeded, FromRoute, Limiter, Usage};
-pub use receive::{ReceiveBody, Received};
+pub use receive::{PUBLIC_BYTES_MAX, ReceiveBody, Received};
 pub use shed::ShedConfig;

@@ -47,6 +47,8 @@ pub enum Kind {
     Partitions,
     /// Bytes of requests.
     Received,
+    /// Bytes of requests that their calls have not read yet.
+    Unread,
     /// Bytes of answers.
     Answered,
 }
@@ -59,6 +61,7 @@ pub struct Held {
     amounts: [AtomicUsize; KINDS],
     turns: Arc<Semaphore>,
     scan_turns: Arc<Semaphore>,
+    schema_turns: Arc<Semaphore>,
 }
 
 impl Default for Held {
@@ -67,6 +70,7 @@ impl Default for Held {
             amounts: Default::default(),
             turns: Arc::new(Semaphore::new(TURNS_MAX)),
             scan_turns: Arc::new(Semaphore::new(TURNS_MAX)),
+            schema_turns: Arc::new(Semaphore::new(1)),
         }
     }
 }
@@ -151,6 +155,14 @@ impl Client {
         }
     }
 
+    /// Waits for its only turn to compile or compare schemas. That can take seconds, so other work must not wait for it.
+    pub async fn schema_turn(&self) -> Turn {
+        Turn {
+            _connection: acquire(&self.connection.schema_turns).await,
+            _address: acquire(&self.address.schema_turns).await,
+        }
+    }
+
     /// Whether a request of it is being answered. Its first health watch does not count: idle clients keep one open too.
     pub fn is_busy(&self) -> bool {
         [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
@@ -200,7 +212,7 @@ impl Pool {
     }
 
     /// Shows a pool of bytes in the metrics.
-    pub(super) fn observed(self: Arc<Self>, budget: Budget, metrics: &Metrics) -> Arc<Self> {
+    pub fn observed(self: Arc<Self>, budget: Budget, metrics: &Metrics) -> Arc<Self> {
         let pool = Arc::clone(&self);
         budget.observe(metrics.instruments(), self.size, move || pool.taken());
         self
@@ -209,6 +221,11 @@ impl Pool {
     /// How many are taken.
     pub(super) fn taken(&self) -> usize {
         self.taken.load(Relaxed)
+    }
+
+    /// Its size without the part that is reserved.
+    pub(super) fn unreserved(&self) -> usize {
+        self.size - self.size / RESERVED_PART
     }
 
     fn admits(&self, client: &Client, taken: usize, amount: usize) -> Result<(), Full> {
@@ -257,6 +274,10 @@ impl Taken {
         &self.client
     }
 
+    pub(super) fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
     /// How much it is.
     pub fn amount(&self) -> usize {
         self.amount.load(Relaxed)
@@ -272,6 +293,18 @@ impl Taken {
         self.held(|held| held.fetch_add(amount, Relaxed));
         self.amount.fetch_add(amount, Relaxed);
         Ok(())
+    }
+
+    /// As [`Taken::add`], for an amount that may be a large part of the pool. Such a one gets nothing of the reserved part.
+    pub(super) fn add_at_once(&self, amount: usize) -> Result<(), Full> {
+        let is_large = amount > self.pool.size / RESERVED_PART / 4;
+        if is_large && self.pool.taken() + amount > self.pool.unreserved() {
+            return Err(Full {
+                whose: "node",
+                limit: self.pool.size,
+            });
+        }
+        self.add(amount)
     }
 
     /// Takes more, also beyond the size of the pool: for memory that is in use already.

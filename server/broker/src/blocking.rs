@@ -1,6 +1,9 @@
 //! Work of more than about a millisecond: the threads that serve connections have others to serve meanwhile.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use kelda_admission::{Client, TURNS_MAX};
 use kelda_proto::limits::DECOMPRESSED_BYTES_MAX;
@@ -18,6 +21,9 @@ const DECOMPRESSED_AT_ONCE: usize = 5;
 
 /// Most slices of filtered reads at a time. Each may decompress a whole batch.
 const SCANS_AT_ONCE_MAX: usize = 4;
+
+/// Schemas that are compiled or compared for clients at a time. An address has only one turn for that.
+const SCHEMAS_AT_ONCE: usize = 2;
 
 /// A scan then gets about a sixth of a core that another thread keeps busy.
 const SCAN_NICENESS: i32 = 7;
@@ -61,18 +67,58 @@ fn lower_priority() {
     }
 }
 
+/// Tells work on the blocking pool that nobody waits for it any more: its deadline has passed, or its client has gone.
+#[derive(Clone, Default)]
+pub(crate) struct Abandoned(Arc<AtomicBool>);
+
+/// Abandons its work when it is dropped.
+pub(crate) struct Waiter(Abandoned);
+
+impl Abandoned {
+    /// The caller keeps this while it waits for the work.
+    pub(crate) fn waiter(&self) -> Waiter {
+        Waiter(self.clone())
+    }
+
+    /// Fails if the work should end.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        if self.is_set() {
+            return Err(Error::DeadlineExceeded);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.0.0.store(true, Relaxed);
+    }
+}
+
+/// Each kind of work has its own turns, so a client's slow work does not hold up its quick work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Records,
+    Scans,
+    Schemas,
+}
+
 /// Limits how many batches a node decompresses at a time. Clones share the limit.
 #[derive(Clone)]
 pub(super) struct Decompression {
     permits: Arc<Semaphore>,
-    is_for_scans: bool,
+    purpose: Purpose,
 }
 
 impl Default for Decompression {
     fn default() -> Self {
         Self {
             permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
-            is_for_scans: false,
+            purpose: Purpose::Records,
         }
     }
 }
@@ -83,8 +129,27 @@ impl Decompression {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
-            is_for_scans: true,
+            purpose: Purpose::Scans,
         }
+    }
+
+    /// A separate limit for compiling and comparing schemas, which can take seconds.
+    pub(super) fn for_schemas() -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(SCHEMAS_AT_ONCE)),
+            purpose: Purpose::Schemas,
+        }
+    }
+
+    /// As [`Decompression::run`], for work that looks between its steps whether it is abandoned.
+    pub(super) async fn run_in_steps<T: Send + 'static>(
+        &self,
+        client: &Client,
+        work: impl FnOnce(&Abandoned) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let abandoned = Abandoned::default();
+        let _waiter = abandoned.waiter();
+        self.run(client, move || work(&abandoned)).await?
     }
 
     /// As [`run_blocking`], once `client` has its turn and a permit is free. `work` gives back nothing of what it has decompressed.
@@ -93,10 +158,10 @@ impl Decompression {
         client: &Client,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let turn = if self.is_for_scans {
-            client.scan_turn().await
-        } else {
-            client.turn().await
+        let turn = match self.purpose {
+            Purpose::Records => client.turn().await,
+            Purpose::Scans => client.scan_turn().await,
+            Purpose::Schemas => client.schema_turn().await,
         };
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::NotReady)?;
@@ -105,7 +170,7 @@ impl Decompression {
             let _taken = (turn, permit);
             work()
         };
-        if !self.is_for_scans {
+        if self.purpose != Purpose::Scans {
             return run_blocking(work).await;
         }
         let done = SCAN_POOL.spawn_blocking(work).await;
@@ -166,17 +231,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_scans_of_a_client_do_not_hold_up_its_other_work() {
-        let (scans, others) = (Decompression::for_scans(), Decompression::default());
-        let client = Client::default();
+    async fn work_ends_when_its_caller_stops_waiting() {
+        let ((begin, begun), (end, ended)) = (oneshot::channel(), oneshot::channel());
+        let endless = move |abandoned: &Abandoned| {
+            begin.send(()).unwrap();
+            while abandoned.check().is_ok() {
+                std::thread::yield_now();
+            }
+            end.send(()).map_err(|()| Error::NotReady)
+        };
+        let (work, client) = (Decompression::default(), Client::default());
+        tokio::select! {
+            _ = work.run_in_steps(&client, endless) => panic!("it goes on"),
+            begun = begun => begun.unwrap(),
+        }
+        timeout(TIMEOUT, ended).await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_scans_and_schemas_of_a_client_do_not_hold_up_its_other_work() {
+        other_work_goes_on_beside(Decompression::for_scans()).await;
+        other_work_goes_on_beside(Decompression::for_schemas()).await;
+    }
+
+    async fn other_work_goes_on_beside(slow: Decompression) {
+        let (client, others) = (Client::default(), Decompression::default());
         let (_kept, gates): (Vec<_>, Vec<_>) =
             (0..TURNS_MAX).map(|_| oneshot::channel::<()>()).unzip();
         let endless = gates
             .into_iter()
-            .map(|gate| scans.run(&client, move || gate.blocking_recv()));
+            .map(|gate| slow.run(&client, move || gate.blocking_recv()));
         tokio::select! {
             biased;
-            _ = join_all(endless) => panic!("its scans go on"),
+            _ = join_all(endless) => panic!("its slow work goes on"),
             done = timeout(TIMEOUT, others.run(&client, || ())) => {
                 done.expect("it has a turn").expect("the work ends");
             }

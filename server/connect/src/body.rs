@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use kelda_proto::v1::ErrorReason;
@@ -32,12 +33,14 @@ thread_local! {
 }
 
 type Resize = dyn Fn(usize) -> Result<(), Status> + Send + Sync;
+type Turns = dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
 
 /// One request's share of a memory budget, until it is dropped. The default has no limit.
 #[derive(Default)]
 pub struct Room {
     bytes: usize,
     resize: Option<Box<Resize>>,
+    turns: Option<Box<Turns>>,
 }
 
 impl Room {
@@ -46,7 +49,38 @@ impl Room {
         Self {
             bytes: 0,
             resize: Some(Box::new(resize)),
+            turns: None,
         }
+    }
+
+    /// `turns` waits until the client may use the blocking pool, so that the line is never full of one client.
+    #[must_use]
+    pub fn with_turns(
+        mut self,
+        turns: impl Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync + 'static,
+    ) -> Self {
+        self.turns = Some(Box::new(turns));
+        self
+    }
+
+    /// As [`offload`], in the turn of the client.
+    ///
+    /// # Errors
+    /// Those of the work.
+    pub async fn offload<T: Send + 'static>(
+        self,
+        bytes: usize,
+        work: impl FnOnce(Self) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let turn = match &self.turns {
+            Some(turns) if bytes > INLINE_BYTES_MAX => Some(turns().await),
+            _ => None,
+        };
+        offload(bytes, move || {
+            let _turn = turn;
+            work(self)
+        })
+        .await
     }
 
     /// Takes so many bytes more.

@@ -12,7 +12,9 @@ use crate::{
     Encoding, JSON_BYTES_MAX, Room,
     backend::{PREFIX_BYTES, announced},
     error::{internal, malformed, refusal},
-    from_json, offload, read_body,
+    from_json,
+    precheck::{Precheck, topic_in},
+    read_body,
 };
 
 pub(crate) static STREAM_ENCODING: HeaderName = HeaderName::from_static("connect-content-encoding");
@@ -154,6 +156,7 @@ impl Unread {
         codec: Codec,
         descriptor: MessageDescriptor,
         room: Room,
+        precheck: Option<Precheck>,
     ) -> Result<Bytes, Status> {
         let bytes_max = match codec {
             _ if descriptor.package_name() == "grpc.health.v1" => HEALTH_BYTES_MAX,
@@ -176,15 +179,20 @@ impl Unread {
                     .await?
             }
         };
-        match codec {
-            Codec::Proto => Ok(message),
-            Codec::Json => {
-                offload(message.len(), move || {
-                    from_json(&descriptor, &message, &mut room)
-                })
-                .await
-            }
+        if codec == Codec::Proto {
+            return Ok(message);
         }
+        if let Some(precheck) = precheck.filter(Precheck::is_set) {
+            let json = message.clone();
+            let topic;
+            let find = move |room| Ok((topic_in(&json)?, room));
+            (topic, room) = room.offload(message.len(), find).await?;
+            precheck.run(&topic).await?;
+        }
+        room.offload(message.len(), move |mut room| {
+            from_json(&descriptor, &message, &mut room)
+        })
+        .await
     }
 }
 

@@ -10,7 +10,9 @@ use prost_types::method_options::IdempotencyLevel;
 use tonic::{Status, body::Body};
 
 use crate::{
-    Backend, Messages, refusal,
+    Backend, Messages,
+    precheck::{PRODUCE_REQUEST, Precheck},
+    refusal,
     request::{Codec, Form, Unread, form_of, translate_head},
     response::Responder,
 };
@@ -133,8 +135,11 @@ impl Connect {
             return Err(refusal(ErrorReason::Unimplemented, &message, &[]));
         }
         let room = self.backend.room(&head.extensions);
-        let message =
-            Unread::new(call.form, &head, body)?.read(call.codec, call.method.input(), room);
+        let input = call.method.input();
+        // The service itself finds the topic in protobuf.
+        let precheck = (call.codec == Codec::Json && input.full_name() == PRODUCE_REQUEST)
+            .then(|| Precheck::offer(&mut head.extensions));
+        let message = Unread::new(call.form, &head, body)?.read(call.codec, input, room, precheck);
         self.backend.call(head, call.path, Box::pin(message)).await
     }
 }

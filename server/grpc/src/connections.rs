@@ -16,6 +16,8 @@ use kelda_admission::{Client, Full, Held, Kind, Pool, Taken};
 use kelda_types::quota::site;
 use tokio::{sync::Notify, time::Instant};
 
+use super::unread::Unread;
+
 /// Of this many connections one is closed at a time, at least: to look for them costs as much as there are.
 const CLOSED_PART: usize = 64;
 /// How long a connection that comes waits for the permit of another.
@@ -29,6 +31,8 @@ const ADDRESSES_GONE_MAX: usize = 1024;
 pub(super) struct Connection {
     /// What its requests have taken.
     pub(super) client: Arc<Client>,
+    /// Its bytes that no call has read yet, if they have a budget.
+    pub(super) unread: Option<Arc<Unread>>,
     /// Told when it is to go.
     pub(super) leave: Notify,
     began: Instant,
@@ -57,6 +61,7 @@ pub(super) struct Connections {
     permits: Arc<Pool>,
     size: usize,
     closes_idle: bool,
+    unread: Option<Arc<Pool>>,
     open: Vec<Weak<Connection>>,
     addresses: HashMap<IpAddr, Weak<Held>>,
 }
@@ -68,9 +73,15 @@ impl Connections {
             permits: Pool::new(Kind::Connections, size),
             size,
             closes_idle,
+            unread: None,
             open: Vec::new(),
             addresses: HashMap::new(),
         }
+    }
+
+    /// Makes the unread bytes of all connections share this pool.
+    pub(super) fn count_unread(&mut self, pool: Arc<Pool>) {
+        self.unread = Some(pool);
     }
 
     /// Takes one in, if need be for others that are idle.
@@ -89,7 +100,9 @@ impl Connections {
                 permit = self.permits.take(&client, 1);
             }
         }
+        let unread = self.unread.as_ref().map(|pool| Taken::new(pool, &client));
         let connection = Arc::new(Connection {
+            unread: unread.map(|taken| Arc::new(Unread::new(taken))),
             client,
             leave: Notify::new(),
             began: Instant::now(),

@@ -13,7 +13,8 @@ use kelda_broker::{
 };
 use kelda_legacy::old_form;
 use kelda_proto::{
-    limits::TOPIC_NAME_BYTES_MAX,
+    limits::{REQUEST_BYTES_MAX, TOPIC_NAME_BYTES_MAX},
+    shape::Shape,
     v1::{
         ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
         GetRecordResponse, SubscribeRequest, SubscribeResponse,
@@ -37,8 +38,9 @@ use super::{
     consume_stream::{self, Share},
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
-    framing::{Requests, Single, grpc, responses},
+    framing::{Requests, grpc, responses},
     legacy::is_legacy,
+    measured::measured,
     proofs::on_name,
     records::{Outgoing, Wanted, of_matches, outgoing},
     status::{status, unimplemented},
@@ -91,7 +93,7 @@ impl Consume {
         if request.uri().path() == "/kelda.v1.ConsumeService/Subscribe" {
             return service.subscribe(request).map(Ok).boxed();
         }
-        let request = request.map(Single::new);
+        let request = measured(request, REQUEST_BYTES_MAX);
         match request.uri().path() {
             "/kelda.v1.ConsumeService/Fetch" => async move {
                 let codec = EncodedCodec::<FetchResponse, FetchRequest>::default();
@@ -204,6 +206,7 @@ impl ClientConsume {
         request: ::http::Request<ReceiveBody<Body>>,
     ) -> ::http::Response<Body> {
         let (head, body) = request.into_parts();
+        let (room, shape) = (body.received(), Shape::of_method(head.uri.path()));
         let mut accepted = None;
         let service = service_fn(|request: Request<_>| {
             accepted = Some((room_of(&request), Client::of(request.extensions())));
@@ -217,7 +220,7 @@ impl ClientConsume {
             return response;
         };
         let (requests, share) = (
-            Requests::new(Body::new(body)),
+            Requests::new(Body::new(body)).counted(room, shape),
             Share::new(&self.partitions, &client),
         );
         response.map(|_| {

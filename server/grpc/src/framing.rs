@@ -6,6 +6,7 @@
 use std::{
     mem,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -17,11 +18,11 @@ use futures::{
 use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
-use kelda_admission::{reply::Reply, too_large, undecodable};
-use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX, v1::ErrorReason};
+use kelda_admission::{Received, reply::Reply, too_large, undecodable};
+use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX, shape::Shape, v1::ErrorReason};
 use tonic::{Status, body::Body, codec::Codec, server::Grpc};
 
-use super::{checked::Check, status::trailers};
+use super::{measured::refusal, status::trailers};
 
 /// Bytes before each message: a flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -32,7 +33,7 @@ pub(super) fn grpc<C: Codec>(codec: C) -> Grpc<C> {
 }
 
 /// The length that a message announces, after its prefix has come.
-fn length(begun: &[u8]) -> Option<usize> {
+pub(super) fn length(begun: &[u8]) -> Option<usize> {
     Some(begun.get(1..PREFIX_BYTES)?.get_u32() as usize)
 }
 
@@ -43,6 +44,8 @@ pub(super) struct Requests {
     rest: Bytes,
     /// The next message with its prefix, as far as it has come.
     begun: BytesMut,
+    /// The room that a decoded message takes until the next one is asked for.
+    counted: Option<(Arc<Received>, Shape)>,
 }
 
 impl Requests {
@@ -51,26 +54,37 @@ impl Requests {
             body,
             rest: Bytes::new(),
             begun: BytesMut::new(),
+            counted: None,
         }
+    }
+
+    /// Makes [`Requests::message`] take room for messages of this shape. Their guard must keep them small.
+    pub(super) fn counted(mut self, room: Arc<Received>, shape: Option<Shape>) -> Self {
+        self.counted = shape.map(|shape| (room, shape));
+        self
     }
 
     /// The next message, or `None` after the last. Safe to cancel.
     pub(super) async fn message<M: Guard>(&mut self) -> Result<Option<M>, Status> {
-        self.checked_message(|_| Ok(())).await
+        if let Some((room, _)) = &self.counted {
+            room.release_decoded();
+        }
+        let Some(encoded) = self.encoded().await? else {
+            return Ok(None);
+        };
+        M::guard(&encoded).map_err(|detail| undecodable(detail).into_status())?;
+        if let Some((room, shape)) = &self.counted {
+            let size = shape.measure(&encoded, usize::MAX).map_err(refusal)?;
+            room.fit_decoded(size.bytes)?;
+        }
+        let decoded = M::decode(encoded).map(Some);
+        decoded.map_err(|error| undecodable(&error.to_string()).into_status())
     }
 
-    /// As [`Requests::message`], for one that must pass a check first.
-    pub(super) async fn checked_message<M: Guard>(
-        &mut self,
-        check: Check,
-    ) -> Result<Option<M>, Status> {
-        if !self.read_up_to(usize::MAX).await? {
-            return Ok(None);
-        }
-        let encoded = mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..);
-        check(&encoded).map_err(|detail| undecodable(detail).into_status())?;
-        let decoded = M::decode_guarded(encoded).map(Some);
-        decoded.map_err(|detail| undecodable(&detail).into_status())
+    /// As [`Requests::message`], without decoding it.
+    pub(super) async fn encoded(&mut self) -> Result<Option<Bytes>, Status> {
+        let is_there = self.read_up_to(usize::MAX).await?;
+        Ok(is_there.then(|| mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..)))
     }
 
     /// The length of the next message, which stays unread; `None` after the last. Safe to cancel.

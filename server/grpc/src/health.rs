@@ -6,6 +6,7 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt as _, stream};
+use kelda_admission::PUBLIC_BYTES_MAX;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -35,6 +36,7 @@ impl HealthService {
             readiness,
             stopping,
         })
+        .max_decoding_message_size(PUBLIC_BYTES_MAX)
     }
 
     fn knows(&self, service: &str) -> bool {

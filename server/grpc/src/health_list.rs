@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, convert::Infallible, future};
 
 use futures::{FutureExt as _, future::BoxFuture};
-use kelda_admission::ReceiveBody;
+use kelda_admission::{PUBLIC_BYTES_MAX, ReceiveBody};
 use prost::Message;
 use prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorSet, MessageOptions,
@@ -45,7 +45,8 @@ impl HealthList {
         let service = service_fn(move |_: Request<()>| {
             future::ready(Ok::<_, Status>(Response::new(list.clone())))
         });
-        let mut grpc = Grpc::new(ProstCodec::<HealthListResponse, ()>::default());
+        let mut grpc = Grpc::new(ProstCodec::<HealthListResponse, ()>::default())
+            .max_decoding_message_size(PUBLIC_BYTES_MAX);
         async move { Ok(grpc.unary(service, request).await) }.boxed()
     }
 }

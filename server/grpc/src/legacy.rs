@@ -24,7 +24,11 @@ use kelda_admission::{ReceiveBody, auth::Authorizer, stacks::ClientStack};
 use kelda_broker::{Broker, NodeStatus, TopicAdmin, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_legacy::{Call, Cluster, Topic, Translator};
-use kelda_proto::v1;
+use kelda_proto::{
+    limits::REQUEST_BYTES_MAX,
+    shape::Shape,
+    v1::{self, produce_service_server},
+};
 use tonic::body::Body;
 use tonic_health::pb::health_server;
 use tower::{Service, service_fn, util::BoxCloneSyncService};
@@ -32,6 +36,7 @@ use tower::{Service, service_fn, util::BoxCloneSyncService};
 use super::{
     convert::most,
     dispatch::Dispatch,
+    measured::Measured,
     reflection::{self, Boxed},
     routes::{REFLECTION_V1, REFLECTION_V1ALPHA, Routes, service_name},
     topics,
@@ -101,7 +106,7 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<ReceiveBody<Body>>) -> Self::Future {
+    fn call(&mut self, mut request: Request<ReceiveBody<Body>>) -> Self::Future {
         match service_name(request.uri().path()) {
             health_server::SERVICE_NAME => return self.routes.call(request),
             REFLECTION_V1 => return self.reflection_v1.call(request),
@@ -112,7 +117,13 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
         if let Some(refusal) = call.refusal() {
             return future::ready(Ok(refusal.into_http())).boxed();
         }
-        let mut request = request.map(|body| body.through(|body| call.requests(body)));
+        if service_name(request.uri().path()) == produce_service_server::SERVICE_NAME {
+            // Its handlers translate records themselves, after they have checked the permission.
+            request.extensions_mut().insert(call.clone());
+        } else {
+            let measured = |body| Measured::new(body, Some(Shape::FLAT), REQUEST_BYTES_MAX);
+            request = request.map(|it| it.through(|it| call.requests(Body::new(measured(it)))));
+        }
         request.extensions_mut().insert(Legacy);
         let translate = move |response: Response<Body>| response.map(|body| call.responses(body));
         self.routes.call(request).map_ok(translate).boxed()

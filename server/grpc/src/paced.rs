@@ -1,22 +1,23 @@
 //! Reads the appends of a produce stream as fast as its quotas allow. A stream waits before it reads an append, so meanwhile it
-//! has no room among the requests of the node.
+//! has no room among the requests of the node: its bytes count as unread.
 
 use std::sync::Arc;
 
-use futures::{FutureExt as _, future::BoxFuture};
-use kelda_admission::Received;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Either},
+};
 use kelda_broker::{Throttle, Throttled};
-use kelda_legacy::old_form;
 use kelda_proto::v1::ProduceStreamRequest;
 use kelda_types::Amount;
 use tonic::Status;
 
-use super::framing::Requests;
+use super::{framing::Requests, produce_decoder::Decoder};
 
 /// See the module.
 pub(super) struct Paced {
     requests: Requests,
-    room: Arc<Received>,
+    decoder: Decoder,
     throttled: Arc<Throttled>,
     state: State,
 }
@@ -36,13 +37,17 @@ enum State {
     New,
     Waiting(BoxFuture<'static, ()>),
     Admitted(Amount),
+    Decoding(
+        BoxFuture<'static, Result<ProduceStreamRequest, Status>>,
+        Amount,
+    ),
 }
 
 impl Paced {
-    pub(super) fn new(requests: Requests, room: Arc<Received>) -> Self {
+    pub(super) fn new(requests: Requests, decoder: Decoder) -> Self {
         Self {
             requests,
-            room,
+            decoder,
             throttled: Arc::default(),
             state: State::New,
         }
@@ -53,38 +58,58 @@ impl Paced {
         self.throttled.take_ms()
     }
 
-    /// Safe to cancel.
+    /// Safe to cancel. The caller must be done with the records of the message before.
     pub(super) async fn next(&mut self, throttle: &Throttle, topic: &str) -> Result<Next, Status> {
-        let Some(length) = self.requests.announced().await? else {
-            return Ok(Next::End);
-        };
-        let estimate = loop {
-            let has_waited = match &mut self.state {
-                State::New => false,
-                State::Waiting(pause) => {
-                    pause.await;
-                    true
-                }
-                State::Admitted(estimate) => break *estimate,
-            };
-            match throttle.admit_append(topic, length, has_waited) {
-                Ok(estimate) => self.state = State::Admitted(estimate),
-                Err(exceeded) => {
-                    self.room.pause();
-                    let (throttle, throttled) = (throttle.clone(), Arc::clone(&self.throttled));
-                    let pause = async move { throttle.pause(exceeded, &throttled).await };
-                    self.state = State::Waiting(pause.boxed());
-                    if has_waited {
-                        return Ok(Next::Throttled);
+        loop {
+            match &mut self.state {
+                State::New | State::Waiting(_) => {
+                    self.decoder.room.release_decoded();
+                    if let Some(news) = self.admit(throttle, topic).await? {
+                        return Ok(news);
                     }
                 }
+                &mut State::Admitted(estimate) => {
+                    let Some(encoded) = self.requests.encoded().await? else {
+                        return Ok(Next::End);
+                    };
+                    self.state = State::New;
+                    match self.decoder.decode(encoded) {
+                        Either::Left(done) => {
+                            return Ok(Next::Message(done.into_inner()?, estimate));
+                        }
+                        Either::Right(later) => self.state = State::Decoding(later, estimate),
+                    }
+                }
+                State::Decoding(decoding, estimate) => {
+                    let (decoded, estimate) = (decoding.await, *estimate);
+                    self.state = State::New;
+                    return Ok(Next::Message(decoded?, estimate));
+                }
             }
+        }
+    }
+
+    /// Asks the quotas about the next message, after its pause if it has one. Returns the news for the caller, if there are any.
+    async fn admit(&mut self, throttle: &Throttle, topic: &str) -> Result<Option<Next>, Status> {
+        let Some(length) = self.requests.announced().await? else {
+            return Ok(Some(Next::End));
         };
-        let message = self
-            .requests
-            .checked_message(old_form::produce_stream)
-            .await?;
-        self.state = State::New;
-        Ok(message.map_or(Next::End, |it| Next::Message(it, estimate)))
+        let has_waited = matches!(self.state, State::Waiting(_));
+        if let State::Waiting(pause) = &mut self.state {
+            pause.await;
+        }
+        match throttle.admit_append(topic, length, has_waited) {
+            Ok(estimate) => {
+                self.state = State::Admitted(estimate);
+                Ok(None)
+            }
+            Err(exceeded) => {
+                self.decoder.room.pause();
+                let (throttle, throttled) = (throttle.clone(), Arc::clone(&self.throttled));
+                let pause = async move { throttle.pause(exceeded, &throttled).await };
+                self.state = State::Waiting(pause.boxed());
+                Ok(has_waited.then_some(Next::Throttled))
+            }
+        }
     }
 }

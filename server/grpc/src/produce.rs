@@ -2,15 +2,17 @@
 
 use std::{convert::Infallible, future, sync::Arc};
 
+use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
-use kelda_admission::{Client, ReceiveBody, Received, auth::Authorizer, undecodable};
-use kelda_broker::{Cost, Producer, Proof, Quotas, Throttle};
-use kelda_connect::Translated;
-use kelda_legacy::old_form;
+use kelda_admission::{Client, ReceiveBody, auth::Authorizer};
+use kelda_broker::{Content, Cost, Producer, Proof, Quotas, Throttle, may};
+use kelda_connect::{Precheck, Translated};
 use kelda_proto::{
     codec::GuardedCodec,
+    limits::REQUEST_BYTES_MAX,
     v1::{Acks, ProduceRequest, ProduceStreamRequest, ProduceStreamResponse},
 };
+use kelda_types::access::{Operation, Resource};
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status, body::Body};
 use tower::service_fn;
@@ -18,10 +20,16 @@ use tower::service_fn;
 use super::{
     framing::{Requests, Single, grpc, refuse_compression, single_response},
     legacy::is_legacy,
+    produce_decoder::{Decoder, malformed},
     produce_messages,
     produce_stream::{self, Context},
     status::{status, unimplemented},
 };
+
+/// Field of `ProduceRequest`, also in the first release.
+const TOPIC: u32 = 1;
+/// The binary form of a value has at most so many times the bytes of its JSON.
+const JSON_GROWTH_MAX: usize = 6;
 
 /// Appends records.
 ///
@@ -35,10 +43,12 @@ pub(super) struct Produce {
 type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 impl Produce {
-    pub(super) fn call(&self, request: http::Request<ReceiveBody<Body>>) -> Answering {
+    pub(super) fn call(&self, mut request: http::Request<ReceiveBody<Body>>) -> Answering {
         let client = Client::of(request.extensions());
         let authorizer = Authorizer::of(request.extensions());
+        let decoder = Decoder::new(request.body().received(), request.extensions_mut().remove());
         let context = Context {
+            decoder,
             is_legacy: is_legacy(request.extensions()),
             producer: Arc::clone(&self.producer),
             throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
@@ -54,14 +64,12 @@ impl Produce {
 
     fn stream(&self, context: Context, request: http::Request<ReceiveBody<Body>>) -> Answering {
         let (head, body) = request.into_parts();
-        let room = body.received();
         let requests = Requests::new(Body::new(body));
         // The hello is awaited in the stream: a client may wait for the response's headers before it says anything.
         let mut responses = Some(produce_stream::responses(
             context,
             self.stopping.clone(),
             requests,
-            room,
         ));
         // tonic checks the headers and encodes the responses.
         let service = service_fn(move |_| {
@@ -80,29 +88,59 @@ fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answeri
     if let Some(refusal) = refuse_compression(&head.headers) {
         return future::ready(Ok(refusal)).boxed();
     }
+    if context.authorizer.is_restricted()
+        && let Some(precheck) = head.extensions.get::<Precheck>()
+    {
+        let authorizer = context.authorizer.clone();
+        precheck.set(move |topic| refuse_early(authorizer.clone(), topic.to_owned()).boxed());
+    }
     let http = head.extensions.get::<Translated>().map(|_| head.headers);
-    // Not that of the body, which the legacy port replaces.
-    let received = head.extensions.get::<Arc<Received>>().cloned();
     let body = Body::new(Single::new(body));
     Box::pin(async move {
-        let response = produce(&context, body, received, http.as_ref()).await;
+        let response = produce(&context, body, http.as_ref()).await;
         Ok(response.unwrap_or_else(Status::into_http))
     })
+}
+
+/// Refuses a caller over plain HTTP before its records are translated.
+async fn refuse_early(authorizer: Authorizer, topic: String) -> Result<(), Status> {
+    // Otherwise the handler's own check would be the second one in the audit log.
+    if authorizer.allows(Operation::Produce, Resource::Topic(&topic)) {
+        return Ok(());
+    }
+    let proof = Proof::<may::Produce>::for_name(&authorizer, &topic).await;
+    proof.map(drop).map_err(|error| status(&error))
+}
+
+/// Decodes a request only if the caller may produce to its topic.
+async fn permitted(
+    context: &Context,
+    encoded: Bytes,
+) -> Result<(Proof<may::Produce>, ProduceRequest), Status> {
+    let decoder = &context.decoder;
+    let topic = decoder.field(&encoded, TOPIC).await?.unwrap_or_default();
+    let topic = str::from_utf8(&topic).map_err(|_| malformed("its topic is not UTF-8"))?;
+    let proof = Proof::for_name(&context.authorizer, topic).await;
+    let proof = proof.map_err(|error| status(&error))?;
+    let length = encoded.len();
+    let request: ProduceRequest = decoder.decode(encoded).await?;
+    if request.json_values && context.producer.has_schema(&proof) {
+        let converted = REQUEST_BYTES_MAX.min(JSON_GROWTH_MAX * length);
+        decoder.room.add_copies(converted)?;
+    }
+    Ok((proof, request))
 }
 
 /// `http` has the headers of a caller over plain HTTP.
 async fn produce(
     context: &Context,
     body: Body,
-    received: Option<Arc<Received>>,
     http: Option<&http::HeaderMap>,
 ) -> Result<http::Response<Body>, Status> {
-    let request = Requests::new(body)
-        .checked_message::<ProduceRequest>(old_form::produce)
-        .await?;
-    let mut request = request.ok_or_else(|| undecodable("it has no message").into_status())?;
-    let proof = Proof::for_name(&context.authorizer, &request.topic).await;
-    let proof = proof.map_err(|error| status(&error))?;
+    let encoded = Requests::new(body).encoded().await?;
+    let encoded = encoded.ok_or_else(|| malformed("it has no message"))?;
+    let length = encoded.len();
+    let (proof, mut request) = permitted(context, encoded).await?;
     // Callers over plain HTTP take 2xx for stored.
     if request.acks() == Acks::None && http.is_some() {
         request.set_acks(Acks::Quorum);
@@ -115,7 +153,10 @@ async fn produce(
     admitted.map_err(|error| status(&error))?;
     let failed = |error| status(&proof.visibility().redact(error));
     if let Some(key) = key {
-        // It keeps the request for a second attempt, so `received` stays until the end.
+        // It keeps the request beside its packed form for a second attempt, so the room stays taken until the end.
+        if matches!(call.content, Content::Records(_)) {
+            context.decoder.room.add_copies(length)?;
+        }
         // Boxed, so that it does not make every call larger.
         let producing = Box::pin(context.producer.produce_once(
             &proof,
@@ -131,7 +172,7 @@ async fn produce(
         .begin_produce(&proof, call, &context.client)
         .await;
     // From here on the broker's own limit bounds the records.
-    drop(received);
+    context.decoder.room.release();
     let produced = pending.map_err(failed)?.wait().await.map_err(failed)?;
     Ok(single_response(&produce_messages::produced(produced)))
 }

@@ -5,12 +5,13 @@
 
 use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 
+use bytes::Bytes;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::BoxFuture,
     stream::{self, BoxStream, FuturesUnordered},
 };
-use kelda_admission::{Client, Received, auth::Authorizer};
+use kelda_admission::{Client, auth::Authorizer};
 use kelda_broker::{
     Error, OpenStream, PendingProduce, Produced, Producer, Proof, Throttle, Violation, may,
 };
@@ -32,6 +33,7 @@ use super::{
     convert,
     framing::Requests,
     paced::{Next, Paced},
+    produce_decoder::Decoder,
     produce_messages,
     status::{item, received, status},
 };
@@ -39,12 +41,16 @@ use super::{
 /// How long a client may take to say hello.
 pub(super) const HELLO_WAIT: Duration = Duration::from_secs(10);
 
+/// Field of `ProduceStreamRequest`, also in the first release.
+const APPEND: u32 = 2;
+
 /// The parts of the broker that one client's produces use.
 pub(super) struct Context {
     pub(super) producer: Arc<Producer>,
     pub(super) throttle: Throttle,
     pub(super) client: Arc<Client>,
     pub(super) authorizer: Authorizer,
+    pub(super) decoder: Decoder,
     /// A stream of release 0.1 has no deadline for its hello, and writes to whichever topic has the name.
     pub(super) is_legacy: bool,
 }
@@ -54,12 +60,10 @@ pub(super) fn responses(
     context: Context,
     stopping: CancellationToken,
     requests: Requests,
-    room: Arc<Received>,
 ) -> BoxStream<'static, Result<ProduceStreamResponse, Status>> {
     let opening = Phase::Opening(Box::new(Opening {
         context,
         requests,
-        room,
         stopping: Box::pin(stopping.cancelled_owned()),
     }));
     stream::unfold(opening, |phase| async move {
@@ -89,7 +93,6 @@ enum Phase {
 struct Opening {
     context: Context,
     requests: Requests,
-    room: Arc<Received>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
@@ -124,14 +127,15 @@ impl Opening {
     async fn welcome(mut self) -> Result<(ProduceStreamResponse, Open), Status> {
         // Nothing is lost whichever branch is dropped: the stream ends if it is not the first.
         let first = tokio::select! {
-            first = self.requests.message::<ProduceStreamRequest>() => first.map_err(received)?,
+            first = self.requests.encoded() => first.map_err(received)?,
             () = tokio::time::sleep(HELLO_WAIT), if !self.context.is_legacy => {
                 let rule = format!("must come within {} seconds", HELLO_WAIT.as_secs());
                 return Err(status(&Error::invalid("hello", rule)));
             }
             () = &mut self.stopping => return Err(status(&Error::NotReady)),
         };
-        let Some(Message::Hello(hello)) = first.and_then(|first| first.message) else {
+        let first = hello(&self.context.decoder, first.unwrap_or_default()).await;
+        let Some(hello) = first.map_err(received)? else {
             return Err(status(&Error::invalid(
                 "hello",
                 "must be the first message",
@@ -175,8 +179,8 @@ impl Opening {
         };
         let open = Open {
             proof,
+            requests: Paced::new(self.requests, self.context.decoder.clone()),
             context: self.context,
-            requests: Paced::new(self.requests, self.room),
             stopping: self.stopping,
             call: OpenStream {
                 topic_id: (!is_legacy).then_some(terms.topic_id),
@@ -192,6 +196,18 @@ impl Opening {
         };
         Ok((welcome, open))
     }
+}
+
+/// The hello in a first message. Records are not decoded before the permission is checked.
+async fn hello(decoder: &Decoder, first: Bytes) -> Result<Option<ProduceHello>, Status> {
+    if decoder.field(&first, APPEND).await?.is_some() {
+        return Ok(None);
+    }
+    let first: ProduceStreamRequest = decoder.decode(first).await?;
+    Ok(match first.message {
+        Some(Message::Hello(hello)) => Some(hello),
+        _ => None,
+    })
 }
 
 impl Open {

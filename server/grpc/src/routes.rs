@@ -39,10 +39,10 @@ use super::{
     backup::Backup,
     cluster::Cluster,
     consume::Consume,
-    framing::Single,
     groups::ConsumerGroupService,
     health::HealthService,
     health_list::{self, HealthList},
+    measured::measured,
     produce::Produce,
     reflection::{self, Boxed},
     schemas::Schemas,
@@ -181,28 +181,18 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
 
     fn call(&mut self, request: Request<ReceiveBody<Body>>) -> Self::Future {
         let services = &self.services;
+        let small = |request| measured(request, GROUP_REQUEST_BYTES_MAX);
+        let large = |request| measured(request, REQUEST_BYTES_MAX);
         match service_name(request.uri().path()) {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.serve(request),
-            group_service_server::SERVICE_NAME => {
-                services.groups.clone().call(request.map(Single::new))
-            }
-            topic_service_server::SERVICE_NAME => {
-                services.topics.clone().call(request.map(Single::new))
-            }
-            auth_service_server::SERVICE_NAME => {
-                services.auth.clone().call(request.map(Single::new))
-            }
-            backup_service_server::SERVICE_NAME => {
-                services.backup.clone().call(request.map(Single::new))
-            }
-            stats_service_server::SERVICE_NAME => {
-                services.stats.clone().call(request.map(Single::new))
-            }
-            schema_service_server::SERVICE_NAME => {
-                services.schemas.clone().call(request.map(Single::new))
-            }
-            cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
+            group_service_server::SERVICE_NAME => services.groups.clone().call(small(request)),
+            topic_service_server::SERVICE_NAME => services.topics.clone().call(large(request)),
+            auth_service_server::SERVICE_NAME => services.auth.clone().call(large(request)),
+            backup_service_server::SERVICE_NAME => services.backup.clone().call(large(request)),
+            stats_service_server::SERVICE_NAME => services.stats.clone().call(small(request)),
+            schema_service_server::SERVICE_NAME => services.schemas.clone().call(large(request)),
+            cluster_service_server::SERVICE_NAME => services.cluster.clone().call(large(request)),
             _ if request.uri().path() == health_list::PATH => services.health_list.call(request),
             health_server::SERVICE_NAME => services.health.clone().call(request),
             REFLECTION_V1 => services.reflection_v1.clone().call(request),

@@ -32,6 +32,7 @@ use super::{
     relay::Relay,
     socket::Socket,
     tls::{Stream, Transport, Turns},
+    unread::{CountedBody, CountedStream, STREAM_WINDOW},
 };
 
 /// How long a client may let an answer wait that it does not read. The streams of Kelda end earlier, and say why; this is
@@ -123,15 +124,17 @@ async fn serve_one<S>(
     };
     let answer = service_fn(|request: Request<Incoming>| {
         connection.used();
-        let mut request = request.map(Body::new);
+        let counted = |body| Body::new(CountedBody::new(body, connection.unread.as_ref()));
+        let mut request = request.map(counted);
         request
             .extensions_mut()
             .insert(Arc::clone(&connection.client));
         transport.mark(&mut request, &connection);
         service.clone().call(request)
     });
-    let io = TokioIo::new(Greeting::new(stream));
-    let mut serving = pin!(protocol.serve_connection(io, answer));
+    let stream = CountedStream::new(Greeting::new(stream), connection.unread.clone());
+    let mut serving = pin!(protocol.serve_connection(TokioIo::new(stream), answer));
+    let mut revoked = pin!(transport.revoked(&connection));
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
         served = tcp.during(serving.as_mut()) => {
@@ -143,10 +146,17 @@ async fn serve_one<S>(
         // Whoever stops the server decides how long it waits.
         () = stopping.cancelled() => Duration::MAX,
         () = connection.leave.notified() => LEAVE_MAX,
+        () = &mut revoked => return,
     };
     serving.as_mut().graceful_shutdown();
     // A call may have come at the same moment.
-    while timeout(leave_max, serving.as_mut()).await.is_err() && connection.client.is_busy() {}
+    let leaving = async {
+        while timeout(leave_max, serving.as_mut()).await.is_err() && connection.client.is_busy() {}
+    };
+    tokio::select! {
+        () = leaving => {}
+        () = revoked => {}
+    }
 }
 
 /// HTTP/1.1 and HTTP/2 as measured: large windows and frames together make packed batches two to three times as
@@ -160,7 +170,7 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
     protocol
         .http2()
         .timer(TokioTimer::new())
-        .initial_stream_window_size(4 << 20)
+        .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(16 << 20)
         .max_frame_size(128 << 10)
         .max_concurrent_streams(streams_max)

@@ -117,6 +117,15 @@ impl Call {
         self.translated(body, Side::Requests, translate)
     }
 
+    /// One message of the client in today's form, for a caller that reads the body itself.
+    ///
+    /// # Errors
+    /// If it is malformed, or has today's form already.
+    pub fn request(&mut self, message: &Bytes) -> Result<Bytes, Status> {
+        let (translate, _) = self.method.unwrap_or((same, same));
+        Ok(translate(self, message)?.unwrap_or_default().into())
+    }
+
     /// The service's messages and trailers in the old form.
     pub fn responses(&self, body: Body) -> Body {
         let (_, translate) = self.method.unwrap_or((same, same));

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use kelda_connect::{Encoding, Messages, offload, read_body};
+use kelda_connect::{Encoding, Messages, Precheck, read_body};
 use kelda_proto::{
     limits::{RECORD_BYTES_MAX, RECORD_HEADERS_MAX},
     payload,
@@ -122,11 +122,13 @@ impl Produce {
     }
 
     async fn send_value(self, caller: Caller, body: Body) -> Result<Messages, Status> {
-        let Caller { backend, head, .. } = caller;
+        let (backend, mut head) = (caller.backend, caller.head);
         let encoding = Encoding::of(&head.headers)?;
         let room = backend.room(&head.extensions);
+        let precheck = Precheck::offer(&mut head.extensions);
         // The stack polls this after it has admitted the call, so a stranger's body is never buffered.
         let request = async move {
+            precheck.run(&self.request.topic).await?;
             let (value, _room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
             self.encode(value)
         };
@@ -144,9 +146,10 @@ impl Produce {
             mut record,
             ..
         } = self;
-        let Caller { backend, head, .. } = caller;
+        let (backend, mut head) = (caller.backend, caller.head);
         let encoding = Encoding::of(&head.headers)?;
         let room = backend.room(&head.extensions);
+        let precheck = Precheck::offer(&mut head.extensions);
         // The content type of the body is not that of the stored value.
         if let Some(sent) = head.headers.get(header::CONTENT_TYPE) {
             record
@@ -156,8 +159,9 @@ impl Produce {
         let refusal = Arc::new(OnceLock::new());
         let noted = Arc::clone(&refusal);
         let request = async move {
-            let (body, mut room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
-            offload(body.len(), move || {
+            precheck.run(&request.topic).await?;
+            let (body, room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
+            room.offload(body.len(), move |mut room| {
                 match lines::records(&record, body, &message_name, &mut room) {
                     Ok(records) => request.payload = payload::records(records),
                     // This refusal reveals the topic. So the call goes on without records, and the broker checks the permission.

@@ -16,6 +16,8 @@ pub enum Budget {
     Forwarded,
     /// `--receive-bytes`. Nobody waits for it: requests are refused.
     Receive,
+    /// A quarter as much again, for bytes that HTTP holds for calls that wait.
+    Unread,
     /// `--answer-bytes`.
     Answer,
 }
@@ -41,6 +43,7 @@ impl Budget {
             Self::InFlight => "in_flight",
             Self::Forwarded => "forwarded",
             Self::Receive => "receive",
+            Self::Unread => "unread",
             Self::Answer => "answer",
         }
     }

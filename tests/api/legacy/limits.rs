@@ -6,7 +6,7 @@ use support::wait::eventually;
 
 use super::*;
 
-const RECEIVED: &str = r#"kelda_budget_used_bytes{budget="receive"}"#;
+const UNREAD: &str = r#"kelda_budget_used_bytes{budget="unread"}"#;
 const WAITED: &str = r#"kelda_throttled_seconds_total{kind="bytes-in",scope="topic"}"#;
 
 async fn set_quota(node: &TestNode, subject: &str, kind: &str, per_second: i64) {
@@ -68,12 +68,15 @@ async fn an_append_that_waits_for_a_quota_keeps_its_room() {
         (node.metric(WAITED).await > Some(0.0)).then_some(())
     })
     .await;
-    assert!(node.metric(RECEIVED).await > Some(400_000.0));
+    eventually("its bytes count", async || {
+        (node.metric(UNREAD).await > Some(400_000.0)).then_some(())
+    })
+    .await;
     set_quota(&node, "topic", "bytes-in", 1 << 30).await;
     // The notes that the stream is throttled do not come before it.
     assert!(matches!(stream.ack().await, Ok(ack::Result::Ok(_))));
     eventually("the room is free", async || {
-        (node.metric(RECEIVED).await == Some(0.0)).then_some(())
+        (node.metric(UNREAD).await == Some(0.0)).then_some(())
     })
     .await;
 }

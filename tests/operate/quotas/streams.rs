@@ -62,7 +62,7 @@ async fn a_stream_that_waits_does_not_hold_up_a_stop() {
 }
 
 #[tokio::test]
-async fn of_streams_that_send_together_one_passes_and_the_others_wait_without_room() {
+async fn of_streams_that_send_together_one_passes_and_the_others_wait_unread() {
     let node = node().await;
     set(&node.channel, "topic:bytes-in", 1).await;
     let large = v1::ProduceAppend {
@@ -86,9 +86,15 @@ async fn of_streams_that_send_together_one_passes_and_the_others_wait_without_ro
         }
     }
     assert_eq!(waiting.len(), 7);
-    eventually("they hold no room", async || {
+    eventually("they hold no room of other requests", async || {
         let used = node.metric(r#"kelda_budget_used_bytes{budget="receive"}"#);
         (used.await == Some(0.0)).then_some(())
+    })
+    .await;
+    // Apart from a frame or two, which HTTP/2 had begun to read while all streams were empty.
+    eventually("their appends count as unread", async || {
+        let used = node.metric(r#"kelda_budget_used_bytes{budget="unread"}"#);
+        (used.await > Some(6.5e6)).then_some(())
     })
     .await;
     soon("a call", delete(&node.channel, "topic:bytes-in")).await;

@@ -128,6 +128,24 @@ async fn json_costs_no_more_than_its_size() {
 }
 
 #[tokio::test]
+async fn json_values_are_counted_first_and_reserved_names_cost_little() {
+    let node = Capped::start().await;
+    let names = numbered(3000, |it| format!("reserved 'removed_field_{it}';"));
+    node.create("t", &names).await;
+    let send = |json: &'static str, count| {
+        let request = v1::ProduceRequest {
+            json_values: true,
+            ..request("t", vec![raw(json); count])
+        };
+        produce(&node.channel, request)
+    };
+    send(r#"{"removedField3000":1}"#, 10_000).await.unwrap();
+    let result = send("no JSON", BATCH_RECORDS_MAX + 1).await;
+    node.assert_refused("too many", result, ErrorReason::TooManyRecords)
+        .await;
+}
+
+#[tokio::test]
 async fn values_that_explode_as_json_are_not_decoded() {
     let node = Capped::start().await;
     node.create(

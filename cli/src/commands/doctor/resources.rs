@@ -56,6 +56,8 @@ fn memory_needed(config: &Config) -> u64 {
         config.in_flight_bytes,
         forwarded_bytes,
         config.receive_bytes,
+        // Requests that their calls have not read yet.
+        config.receive_bytes / 4,
         config.answer_bytes,
     ];
     let budgets = budgets.into_iter().map(|it| it as u64);
@@ -115,7 +117,7 @@ mod tests {
 
     #[test]
     fn all_budgets_count_and_forwarded_records_only_in_a_cluster() {
-        assert_eq!(memory_needed(&Config::default()), 1088 << 20);
-        assert_eq!(memory_needed(&Config::of_cluster()), 1344 << 20);
+        assert_eq!(memory_needed(&Config::default()), 1152 << 20);
+        assert_eq!(memory_needed(&Config::of_cluster()), 1408 << 20);
     }
 }

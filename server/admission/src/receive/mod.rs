@@ -3,13 +3,16 @@
 //! Room is taken by what has come, not by what a message announces, or a few announcements that nothing follows would
 //! keep everybody else out. Nothing waits for room: requests that are half here could wait for each other for ever.
 //!
-//! A single request keeps its room until its [`Received`] is dropped, which is among its extensions: a handler may hold
-//! on to it until something else bounds the bytes. A stream gives back the room of its messages when it is read
-//! further, for its handler is done with them then. A client that stops half-way loses the room after a minute.
+//! A single request keeps its room until its handler responds, or calls [`Received::release`] because something else
+//! bounds the bytes. A stream gives back the room of its messages when it is read further, for its handler is done with
+//! them then. A client that stops half-way loses the room after a minute. A request takes more room before it is decoded.
 
 use std::{
     pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -27,7 +30,9 @@ use tower_layer::Layer;
 
 use super::{
     Methods,
-    pool::{Client, Kind, Pool, Taken},
+    auth::Rule,
+    foreign_errors::too_large,
+    pool::{Client, Full, Kind, Pool, Taken, Turn},
     reply::Reply,
     shed::overloaded,
 };
@@ -36,10 +41,16 @@ use super::{
 /// them. Small requests touch no number that others share, and health and other small calls are answered while large
 /// ones have taken all there is.
 const FREE_BYTES: usize = 4 << 10;
+/// The same for the memory of a decoded request: enough for some dozen records.
+const FREE_DECODED_BYTES: usize = 16 << 10;
+/// Largest request that needs no credentials. It needs no room either, so strangers cannot take any.
+pub const PUBLIC_BYTES_MAX: usize = FREE_BYTES;
 /// A message that has begun must end, or so much more of it must come, within this time. Less would let a client keep its
 /// room for next to nothing.
 const PROGRESS_BYTES: usize = 1 << 20;
 const PROGRESS_WAIT: Duration = Duration::from_secs(60);
+/// How many of these waits a request gets while a quota may hold up its connection.
+const PROGRESS_WAITS_MAX: usize = 10;
 /// Bytes before each gRPC message: a flag and the length.
 const PREFIX_BYTES: usize = 5;
 
@@ -48,6 +59,8 @@ const PREFIX_BYTES: usize = 5;
 pub struct Received {
     /// Only the request's body and its reader change it.
     taken: Taken,
+    /// The part of `taken` that is for the decoded request.
+    decoded: AtomicUsize,
     metrics: Arc<Metrics>,
 }
 
@@ -90,33 +103,106 @@ impl ReceiveLayer {
     pub(super) fn received(&self, request: &Extensions) -> Received {
         Received {
             taken: Taken::new(&self.room, &Client::of(request)),
+            decoded: AtomicUsize::new(0),
             metrics: Arc::clone(&self.metrics),
         }
     }
 }
 
 impl Received {
-    /// The stream is left unread for a quota, at the start of a message. The one frame that it keeps takes no room until it is
+    /// The stream is left unread for a quota, at the start of a message. The one frame that it keeps counts as unread until it is
     /// read further.
     pub fn pause(&self) {
-        self.taken.give_back(self.taken.amount());
+        self.release();
         self.taken.client().pauses.fetch_add(1, Relaxed);
+    }
+
+    /// Gives back all room.
+    pub fn release(&self) {
+        self.decoded.store(0, Relaxed);
+        self.taken.give_back(self.taken.amount());
     }
 
     /// Takes or gives back room until there is as much as `held` bytes need.
     pub fn fit(&self, held: usize) -> Result<(), Status> {
-        let has = self.taken.amount();
+        let has = self.encoded();
         let needs = held.saturating_sub(FREE_BYTES);
         if needs < has {
             self.taken.give_back(has - needs);
         } else if needs > has {
-            self.taken.add(needs - has).map_err(|full| {
-                self.metrics.rpc().shed(Shed::Request);
-                overloaded(full, "bytes of requests").into_status()
-            })?;
+            let added = self.taken.add(needs - has);
+            added.map_err(|full| self.refusal(full))?;
         }
         Ok(())
     }
+
+    /// The same for the `bytes` that the request takes beside these once it is decoded.
+    ///
+    /// # Errors
+    /// OVERLOADED, or BATCH_TOO_LARGE if it would not even fit into an idle node.
+    pub fn fit_decoded(&self, bytes: usize) -> Result<(), Status> {
+        let needs = bytes.saturating_sub(FREE_DECODED_BYTES);
+        if needs > 0 && needs > self.decoded_max() {
+            let (size, limit) = (self.encoded() + needs, self.taken.pool().unreserved());
+            return Err(too_large_decoded(size, limit).into_status());
+        }
+        self.set_decoded(needs)
+    }
+
+    /// Adds room for copies that may have up to so many bytes. That is only a bound, so it is cut to the size of the budget.
+    pub fn add_copies(&self, bytes: usize) -> Result<(), Status> {
+        let has = self.decoded.load(Relaxed);
+        let needs = has + bytes.saturating_sub(FREE_DECODED_BYTES);
+        self.set_decoded(needs.min(self.decoded_max()))
+    }
+
+    /// Gives back the room of the decoded request.
+    pub fn release_decoded(&self) {
+        if self.decoded.load(Relaxed) > 0 {
+            self.taken.give_back(self.decoded.swap(0, Relaxed));
+        }
+    }
+
+    /// Waits for a turn of the request's client.
+    pub async fn turn(&self) -> Turn {
+        self.taken.client().turn().await
+    }
+
+    fn set_decoded(&self, needs: usize) -> Result<(), Status> {
+        let has = self.decoded.load(Relaxed);
+        if needs < has {
+            self.taken.give_back(has - needs);
+        } else if needs > has {
+            let added = self.taken.add_at_once(needs - has);
+            added.map_err(|full| self.refusal(full))?;
+        }
+        self.decoded.store(needs, Relaxed);
+        Ok(())
+    }
+
+    fn encoded(&self) -> usize {
+        let decoded = self.decoded.load(Relaxed);
+        self.taken.amount().saturating_sub(decoded)
+    }
+
+    fn decoded_max(&self) -> usize {
+        let unreserved = self.taken.pool().unreserved();
+        unreserved.saturating_sub(self.encoded())
+    }
+
+    fn refusal(&self, full: Full) -> Status {
+        self.metrics.rpc().shed(Shed::Request);
+        overloaded(full, "bytes of requests").into_status()
+    }
+}
+
+fn too_large_decoded(size_bytes: usize, limit_bytes: usize) -> Reply {
+    let message = format!(
+        "the decoded request would take {size_bytes} bytes, but --receive-bytes allows {limit_bytes}: send fewer records at once, or pack them"
+    );
+    Reply::new(ErrorReason::BatchTooLarge, message)
+        .with("size_bytes", &size_bytes)
+        .with("limit_bytes", &limit_bytes)
 }
 
 /// What a client is told that has stopped in the middle of a request.
@@ -169,7 +255,7 @@ where
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = S::Future;
+    type Future = ReceiveFuture<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(cx)
@@ -179,16 +265,36 @@ where
         let method = self.layer.methods.get(request.uri().path());
         let received = Arc::new(self.layer.received(request.extensions()));
         request.extensions_mut().insert(Arc::clone(&received));
-        self.inner.call(request.map(|inner| ReceiveBody {
-            inner,
-            received,
-            held: 0,
-            came: 0,
-            patience: None,
+        let request = request.map(|inner| ReceiveBody {
             messages: method.client_streaming.then(Messages::default),
             keeps_buffer: method.probe,
-            is_counted: false,
-        }))
+            is_public: method.rule == Rule::Public,
+            ..ReceiveBody::new(inner, Arc::clone(&received))
+        });
+        ReceiveFuture {
+            inner: self.inner.call(request),
+            received: Some(received),
+        }
+    }
+}
+
+pin_project! {
+    /// Response of [`LimitReceived`]. It keeps the room, because a handler that waits keeps its request without the extensions.
+    pub struct ReceiveFuture<F> {
+        #[pin]
+        inner: F,
+        received: Option<Arc<Received>>,
+    }
+}
+
+impl<F: Future> Future for ReceiveFuture<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let response = ready!(this.inner.poll(cx));
+        *this.received = None;
+        Poll::Ready(response)
     }
 }
 
@@ -204,16 +310,35 @@ pin_project! {
         came: usize,
         // How long the client may go on to make none, while it is waited for; and the pauses of its connection before.
         patience: Option<(Pin<Box<Sleep>>, usize)>,
+        // How many times it has waited since the last progress.
+        waits: usize,
         // Of streams only.
         messages: Option<Messages>,
         // Whether its handler keeps the memory of a large message, as reflection does.
         keeps_buffer: bool,
+        // Whether strangers may send it.
+        is_public: bool,
         // Whether a body inside `inner` takes the room for it.
         is_counted: bool,
     }
 }
 
 impl<Q> ReceiveBody<Q> {
+    fn new(inner: Q, received: Arc<Received>) -> Self {
+        Self {
+            inner,
+            received,
+            held: 0,
+            came: 0,
+            patience: None,
+            waits: 0,
+            messages: None,
+            keeps_buffer: false,
+            is_public: false,
+            is_counted: false,
+        }
+    }
+
     /// Its room.
     pub fn received(&self) -> Arc<Received> {
         Arc::clone(&self.received)
@@ -221,22 +346,12 @@ impl<Q> ReceiveBody<Q> {
 }
 
 impl ReceiveBody<tonic::body::Body> {
-    /// The body that `change` makes of this one. Bytes take room as they come, before the change. They keep it during a
-    /// [`Received::pause`], because `change` may hold a whole message then.
-    pub fn through(self, change: impl FnOnce(tonic::body::Body) -> tonic::body::Body) -> Self {
-        let received = Arc::new(Received {
-            taken: self.received.taken.split(0),
-            metrics: Arc::clone(&self.received.metrics),
-        });
+    /// The body that `change` makes of this one. Bytes take room as they come, before the change.
+    pub fn through(self, change: impl FnOnce(Self) -> tonic::body::Body) -> Self {
+        let received = self.received();
         Self {
-            inner: change(tonic::body::Body::new(self)),
-            received,
-            held: 0,
-            came: 0,
-            patience: None,
-            messages: None,
-            keeps_buffer: false,
             is_counted: true,
+            ..Self::new(change(self), received)
         }
     }
 }
@@ -270,7 +385,8 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
                 let begin = || (Box::pin(sleep(PROGRESS_WAIT)), pauses);
                 let (wait, pauses_before) = this.patience.get_or_insert_with(begin);
                 ready!(wait.as_mut().poll(cx));
-                if pauses == *pauses_before {
+                *this.waits += 1;
+                if pauses == *pauses_before || *this.waits >= PROGRESS_WAITS_MAX {
                     return Poll::Ready(Some(Err(stopped().into_status())));
                 }
                 // Streams that wait for a quota may have filled the connection's window: then the client could not send.
@@ -280,13 +396,21 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
         if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
             *this.held += data.len();
             *this.came += data.len();
+            if *this.is_public {
+                // tonic limits each message, but reads any number of them.
+                if *this.held > PREFIX_BYTES + PUBLIC_BYTES_MAX {
+                    let refusal = too_large(Some(*this.held), PUBLIC_BYTES_MAX);
+                    return Poll::Ready(Some(Err(refusal.into_status())));
+                }
+                return Poll::Ready(frame.map(Ok));
+            }
             let mut has_ended = false;
             if let Some(messages) = this.messages {
                 messages.see(data);
                 has_ended = messages.begun < *this.held;
             }
             if has_ended || *this.came >= PROGRESS_BYTES {
-                *this.came = 0;
+                (*this.came, *this.waits) = (0, 0);
                 *this.patience = None;
             }
             this.received.fit(*this.held)?;

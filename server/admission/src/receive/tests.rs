@@ -45,19 +45,26 @@ impl Fixture {
         }
     }
 
+    /// A call whose handler has responded.
     async fn call(&mut self, path: &str, caller: &Arc<Client>) -> Call {
+        self.begin(path, caller).await.0
+    }
+
+    /// A call, and its response to come.
+    async fn begin(&mut self, path: &str, caller: &Arc<Client>) -> (Call, impl Sized + use<>) {
         let (client, frames) = mpsc::channel(100);
         let body = StreamBody::new(ReceiverStream::new(frames));
         let mut request = Request::builder().uri(path).body(body).unwrap();
         request.extensions_mut().insert(Arc::clone(caller));
         assert!(self.service.poll_ready().is_ready());
-        let _answer = self.service.call(request);
+        let response = self.service.call(request);
         let (mut request, _send) = self.handle.next_request().await.unwrap();
-        Call {
+        let call = Call {
             client,
             received: request.extensions_mut().remove().unwrap(),
             body: request.into_body(),
-        }
+        };
+        (call, response)
     }
 
     fn taken(&self) -> usize {
@@ -247,6 +254,67 @@ async fn a_request_is_not_given_up_while_a_quota_may_hold_up_its_connection() {
         assert!(timeout(PROGRESS_WAIT / 4, call.body.frame()).await.is_err());
     }
     assert!(trickled(&mut call).await.is_some(), "after the last pause");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quota_on_its_connection_does_not_keep_an_unfinished_request_for_ever() {
+    let (mut fixture, connection) = (Fixture::new(), Arc::default());
+    let throttled = fixture.call(PRODUCE_STREAM, &connection).await;
+    let mut call = fixture.call(PRODUCE_STREAM, &connection).await;
+    let half = message(60 * KIB)[..30 * KIB].to_vec();
+    call.receive(half).await.unwrap();
+    for _ in 0..=4 * PROGRESS_WAITS_MAX {
+        throttled.received.pause();
+        if let Ok(frame) = timeout(PROGRESS_WAIT / 4, call.body.frame()).await {
+            return assert_eq!(frame.unwrap().unwrap_err().code(), Code::DeadlineExceeded);
+        }
+    }
+    panic!("it keeps its room");
+}
+
+#[tokio::test]
+async fn a_request_keeps_its_room_while_its_handler_waits() {
+    let mut fixture = Fixture::new();
+    let (mut call, response) = fixture.begin(PRODUCE, &Arc::default()).await;
+    call.receive(message(20 * KIB)).await.unwrap();
+    drop((call.body, call.received));
+    assert_eq!(fixture.taken(), 20 * KIB - FREE_BYTES);
+    drop(response);
+    assert_eq!(fixture.taken(), 0);
+}
+
+#[tokio::test]
+async fn a_decoded_request_takes_more_room_or_is_refused() {
+    let mut fixture = Fixture::new();
+    let mut call = fixture.call(PRODUCE, &Arc::default()).await;
+    call.receive(message(10 * KIB + FREE_BYTES)).await.unwrap();
+    let room = &call.received;
+    room.fit_decoded(FREE_DECODED_BYTES + 50 * KIB).unwrap();
+    assert_eq!(fixture.taken(), 60 * KIB);
+    let other = fixture.call(PRODUCE, &Arc::default()).await.received;
+    assert_overloaded(other.fit_decoded(FREE_DECODED_BYTES + 50 * KIB), 100 * KIB);
+    let never = other.fit_decoded(200 * KIB).unwrap_err();
+    assert_eq!(never.code(), Code::InvalidArgument);
+    room.release_decoded();
+    assert_eq!(fixture.taken(), 10 * KIB);
+    room.add_copies(1000 * KIB).unwrap();
+    assert_eq!(fixture.taken(), fixture.room.unreserved());
+    room.release();
+    assert_eq!(fixture.taken(), 0);
+}
+
+#[tokio::test]
+async fn a_health_check_takes_no_room_however_many_messages_it_has() {
+    let mut fixture = Fixture::new();
+    for method in ["Check", "Watch"] {
+        let path = format!("/grpc.health.v1.Health/{method}");
+        let mut call = fixture.call(&path, &Arc::default()).await;
+        let largest = message(PREFIX_BYTES + PUBLIC_BYTES_MAX);
+        call.receive(largest).await.unwrap();
+        let refused = call.receive(message(PREFIX_BYTES)).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument);
+        assert_eq!(fixture.taken(), 0);
+    }
 }
 
 #[tokio::test]

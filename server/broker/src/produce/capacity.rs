@@ -14,13 +14,25 @@ use crate::{Error, log::Log, space};
 /// Dead letters leave half of the floor free, or this much. Retention waits for them before it frees space.
 const DEAD_LETTER_FLOOR_MAX: u64 = 512 << 20;
 
+/// A produce of at most so many bytes need not wait behind large ones.
+const SMALL_BYTES_MAX: u32 = 16 << 10;
+/// This part of the in-flight budget is kept for them.
+const SMALL_PART: usize = 64;
+
 /// Decides whether this node can take more records.
 pub(crate) struct Capacity {
-    in_flight: Arc<Semaphore>,
-    forwarded_in_flight: Arc<Semaphore>,
+    in_flight: Permits,
+    forwarded_in_flight: Permits,
     storage: Storage,
     raft_groups: Groups,
     metrics: Arc<Metrics>,
+}
+
+/// A permit for each byte of a budget for produced records.
+struct Permits {
+    all: Arc<Semaphore>,
+    /// For small produces, while `all` has a line.
+    reserved: Arc<Semaphore>,
 }
 
 impl Capacity {
@@ -31,8 +43,8 @@ impl Capacity {
         metrics: Arc<Metrics>,
     ) -> Self {
         Self {
-            in_flight: permits(Budget::InFlight, in_flight_bytes_max, &metrics),
-            forwarded_in_flight: permits(Budget::Forwarded, in_flight_bytes_max, &metrics),
+            in_flight: Permits::new(Budget::InFlight, in_flight_bytes_max, &metrics),
+            forwarded_in_flight: Permits::new(Budget::Forwarded, in_flight_bytes_max, &metrics),
             storage,
             raft_groups,
             metrics,
@@ -51,9 +63,12 @@ impl Capacity {
             Origin::Client => (&self.in_flight, Budget::InFlight),
             Origin::Node => (&self.forwarded_in_flight, Budget::Forwarded),
         };
-        let is_full = permits.available_permits() < bytes as usize;
+        let is_full = permits.all.available_permits() < bytes as usize;
+        if is_full && let Some(permit) = permits.try_reserved(bytes) {
+            return Ok(permit);
+        }
         let _waiting = is_full.then(|| self.metrics.limits().waiting(budget));
-        let permit = Arc::clone(permits).acquire_many_owned(bytes).await;
+        let permit = Arc::clone(&permits.all).acquire_many_owned(bytes).await;
         permit.map_err(|_| Error::NotReady)
     }
 
@@ -90,12 +105,33 @@ impl Capacity {
     }
 }
 
-/// A permit for each byte of a budget for produced records.
-fn permits(budget: Budget, size: usize, metrics: &Metrics) -> Arc<Semaphore> {
-    let permits = Arc::new(Semaphore::new(size));
-    let read = Arc::clone(&permits);
-    budget.observe(metrics.instruments(), size, move || {
-        size - read.available_permits()
-    });
-    permits
+impl Permits {
+    fn new(budget: Budget, size: usize, metrics: &Metrics) -> Self {
+        let parts = [size - size / SMALL_PART, size / SMALL_PART];
+        let parts = parts.map(|it| Arc::new(Semaphore::new(it)));
+        let [all, reserved] = parts.clone();
+        budget.observe(metrics.instruments(), size, move || {
+            size - parts.iter().map(|it| it.available_permits()).sum::<usize>()
+        });
+        Self { all, reserved }
+    }
+
+    fn try_reserved(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
+        let reserved = (bytes <= SMALL_BYTES_MAX).then(|| Arc::clone(&self.reserved))?;
+        reserved.try_acquire_many_owned(bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_small_produces_get_the_reserved_part() {
+        let size = SMALL_PART * 2 * SMALL_BYTES_MAX as usize;
+        let permits = Permits::new(Budget::InFlight, size, &Metrics::new("1"));
+        assert!(permits.try_reserved(SMALL_BYTES_MAX + 1).is_none());
+        let small = [(); 3].map(|()| permits.try_reserved(SMALL_BYTES_MAX));
+        assert_eq!(small.each_ref().map(Option::is_some), [true, true, false]);
+    }
 }

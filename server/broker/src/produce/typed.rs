@@ -11,6 +11,7 @@ use kelda_admission::Client;
 use kelda_machine::partition::PROBE_OFFSET;
 use kelda_proto::{
     batch::Rules,
+    limits::BATCH_RECORDS_MAX,
     v1::{ErrorReason, LogRecord},
 };
 use kelda_telemetry::Trace;
@@ -24,8 +25,9 @@ use super::{
     validate::{self, PartitionBatch, Spread},
 };
 use crate::{
-    Content, Error, InvalidRecords, SchemaError,
+    Content, Error, InvalidRecords, Proof, SchemaError,
     directory::TopicHandle,
+    may,
     schemas::checker::{Checker, Findings},
 };
 
@@ -33,6 +35,13 @@ use crate::{
 pub(super) type Judged = (Vec<PartitionBatch>, Option<Box<Error>>);
 
 impl Producer {
+    /// Whether the topic converts values in JSON, as far as this node knows.
+    pub fn has_schema(&self, proof: &Proof<may::Produce>) -> bool {
+        let directory = self.lookup.directory();
+        let topic = directory.topics.get(proof.name());
+        topic.is_some_and(|it| it.topic.current_schema().is_some())
+    }
+
     /// As [`validate::partition_batches`], and checks each value against the schema.
     pub(super) fn typed_batches<'a>(
         &'a self,
@@ -48,13 +57,19 @@ impl Producer {
                 self.raft_groups.peers().clocks().now_ms(),
             );
             let mut checker = Checker::new(self.lookup.schemas(), &topic.topic, now_ms).await?;
+            let _waiter = checker.as_ref().map(|it| it.abandoned.waiter());
             if let Content::Records(records) = &mut content
                 && let Some(mut values) = checker.take()
             {
+                check_count(records, topic, spread)?;
                 let bytes = records
                     .iter()
                     .map(|it| it.value.as_ref().map_or(0, Bytes::len) + 1);
-                let takes_long = are_json || values.takes_long(bytes.sum());
+                let takes_long = if are_json {
+                    values.json_takes_long(bytes.sum())
+                } else {
+                    values.takes_long(bytes.sum())
+                };
                 let mut taken = std::mem::take(records);
                 let check = move || {
                     let checked = values.pass().check_all(&mut taken, are_json);
@@ -180,19 +195,33 @@ impl Producer {
         };
         let queued =
             self.queue_unknown(topic, probes, &conditions, Origin::Client, Trace::default());
-        let mut stored = BTreeMap::new();
+        let (mut stored, mut is_diverted) = (BTreeMap::new(), false);
         for mut probe in queued.await? {
             match probe.wait(&conditions).await {
                 Ok(first) => drop(stored.insert(probe.number, first)),
                 Err(error) if error.reason() == ErrorReason::ExpectedOffsetMismatch => {}
+                Err(Error::ClaimsDiverted) => is_diverted = true,
                 Err(error) => return Err(error),
             }
+        }
+        if let Some(stamp) = conditions.idempotency.filter(|_| is_diverted) {
+            self.probe_diverted(topic, stamp).await?;
         }
         Ok(stored)
     }
 }
 
-fn probe(partition: PartitionNumber) -> Result<PartitionBatch, Error> {
+/// Refuses more records than their partitions can take, before their values cost anything.
+fn check_count(records: &[LogRecord], topic: &TopicHandle, spread: Spread) -> Result<(), Error> {
+    let partitions = spread.partition.map_or(topic.partition_count(), |_| 1);
+    if records.len() > BATCH_RECORDS_MAX * partitions as usize {
+        let limit_records = BATCH_RECORDS_MAX;
+        return Err(Error::TooManyRecords { limit_records });
+    }
+    Ok(())
+}
+
+pub(super) fn probe(partition: PartitionNumber) -> Result<PartitionBatch, Error> {
     Ok(PartitionBatch {
         partition,
         batch: validate::pack(&[(0, &LogRecord::default())], &Rules::default())?,

@@ -21,12 +21,18 @@ use kelda_types::{
 
 use super::{SchemaError, checker::cut, versions};
 use crate::{
-    Error, Proof, Stats, TopicAdmin, blocking::Decompression, contract::count,
-    directory::lookup::TopicLookup, may, readiness::Readiness,
+    Error, Proof, Stats, TopicAdmin,
+    blocking::{Abandoned, Decompression},
+    contract::count,
+    directory::lookup::TopicLookup,
+    may,
+    readiness::Readiness,
 };
 
 /// A list of decoded values is closed at this size.
 const DECODED_LIST_BYTES: usize = 1 << 20;
+/// It is closed after so many steps of searches, too.
+const DECODED_LIST_STEPS: usize = 16_000_000;
 const DECODED_VALUE_BYTES_MAX: usize = 3 << 20;
 /// Most bytes of a list of decoded values.
 pub const DECODED_BYTES_MAX: usize = DECODED_LIST_BYTES + DECODED_VALUE_BYTES_MAX;
@@ -39,8 +45,10 @@ pub struct SchemaAdmin {
     topics: Arc<TopicAdmin>,
     stats: Arc<Stats>,
     readiness: Arc<Readiness>,
-    /// Bounds the work that clients ask for. Produces do not share it, since a comparison of many versions can take seconds.
+    /// Bounds the work on schemas. Nothing else shares it, since a comparison of many versions can take seconds.
     work: Decompression,
+    /// Bounds the conversion of values, on which reads over HTTP depend.
+    conversions: Decompression,
 }
 
 impl SchemaAdmin {
@@ -55,7 +63,8 @@ impl SchemaAdmin {
             topics,
             stats,
             readiness,
-            work: Decompression::default(),
+            work: Decompression::for_schemas(),
+            conversions: Decompression::default(),
         }
     }
 
@@ -100,8 +109,9 @@ impl SchemaAdmin {
             None if given.is_empty() => None,
             current => {
                 let (name, current) = (proof.name().to_owned(), current.unwrap_or_default());
-                let restored = move || versions::restored(&name, &current, &given);
-                Some(self.work.run(client, restored).await??)
+                let restored =
+                    move |it: &Abandoned| versions::restored(&name, &current, &given, it);
+                Some(self.work.run_in_steps(client, restored).await?)
             }
         };
         self.topics.begin_restore(proof, request, schema).await
@@ -235,9 +245,9 @@ impl SchemaAdmin {
         let allows_unknown = topic
             .current_schema()
             .is_some_and(|it| it.allow_unknown_fields);
-        let decode = move || decode(&schema, &request.values, allows_unknown);
+        let decode = move |it: &Abandoned| decode(&schema, &request.values, allows_unknown, it);
         Ok(v1::DecodeValuesResponse {
-            values: self.work.run(client, decode).await?,
+            values: self.conversions.run_in_steps(client, decode).await?,
             version: topic.schema_version(),
         })
     }
@@ -253,8 +263,8 @@ impl SchemaAdmin {
         }
         self.check_upgraded().await?;
         let (old, update) = (Arc::clone(topic), request.clone());
-        let updated = move || versions::updated(&old, &update);
-        let (next, reasons) = self.work.run(client, updated).await??;
+        let updated = move |it: &Abandoned| versions::updated(&old, &update, it);
+        let (next, reasons) = self.work.run_in_steps(client, updated).await?;
         if !reasons.is_empty() && !request.list_incompatibilities {
             let topic = topic.name.clone();
             return Err(SchemaError::Incompatible { topic, reasons }.into());
@@ -335,16 +345,20 @@ fn describe(
     }
 }
 
-fn decode(schema: &Schema, values: &[Bytes], allows_unknown: bool) -> Vec<v1::DecodedValue> {
-    // A valid record always has a JSON form, even if that lacks some of its fields.
-    let convert = if allows_unknown {
-        json::decode_known
-    } else {
-        json::decode_within
-    };
-    let (mut decoded, mut bytes) = (Vec::new(), 0);
+fn decode(
+    schema: &Schema,
+    values: &[Bytes],
+    allows_unknown: bool,
+    abandoned: &Abandoned,
+) -> Result<Vec<v1::DecodedValue>, Error> {
+    let (mut decoded, mut bytes, mut steps) = (Vec::new(), 0, 0);
     for value in values {
-        let outcome = match convert(schema, value, DECODED_VALUE_BYTES_MAX) {
+        abandoned.check()?;
+        // A valid record always has a JSON form, even if that lacks some of its fields.
+        let (text, spent) =
+            json::decode_counted(schema, value, DECODED_VALUE_BYTES_MAX, allows_unknown);
+        steps += spent;
+        let outcome = match text {
             Ok(text) => Outcome::Json(text),
             Err(error) => Outcome::Error(cut(&error.to_string())),
         };
@@ -353,9 +367,9 @@ fn decode(schema: &Schema, values: &[Bytes], allows_unknown: bool) -> Vec<v1::De
         decoded.push(v1::DecodedValue {
             outcome: Some(outcome),
         });
-        if bytes >= DECODED_LIST_BYTES {
+        if bytes >= DECODED_LIST_BYTES || steps >= DECODED_LIST_STEPS {
             break;
         }
     }
-    decoded
+    Ok(decoded)
 }

@@ -11,10 +11,15 @@ use kelda_schema::{Schema, json};
 use kelda_validate::{Batch, Options, TEXT_BYTES_MAX};
 
 use super::{SchemaCache, cache::Compiled};
-use crate::Error;
+use crate::{Error, blocking::Abandoned};
 
 /// So many bytes with few, cheap rules are checked on a thread that serves connections.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+
+/// A byte of JSON costs about as much as so many encoded ones.
+const JSON_COST: usize = 32;
+/// Steps for the searches in all JSON values of a request, as many as their validation gets.
+const JSON_STEPS_MAX: usize = 64_000_000;
 
 // Every value that a record can hold has its JSON, and the other way round.
 const _: () = assert!(json::VALUE_BYTES_MAX == RECORD_BYTES_MAX);
@@ -23,6 +28,7 @@ const _: () = assert!(json::VALUE_BYTES_MAX == RECORD_BYTES_MAX);
 pub(crate) struct Checker {
     compiled: Arc<Compiled>,
     options: Options,
+    pub(crate) abandoned: Abandoned,
     pub(crate) found: Findings,
 }
 
@@ -30,6 +36,7 @@ pub(crate) struct Checker {
 pub(crate) struct Pass<'a> {
     schema: &'a Schema,
     batch: Batch<'a>,
+    abandoned: &'a Abandoned,
     index: i32,
     found: &'a mut Findings,
 }
@@ -60,6 +67,7 @@ impl Checker {
                     now_ms,
                     allow_unknown_fields: current.allow_unknown_fields,
                 },
+                abandoned: Abandoned::default(),
                 found: Findings::default(),
             })
         }))
@@ -70,10 +78,16 @@ impl Checker {
         bytes > INLINE_BYTES_MAX || !self.compiled.validator.is_cheap()
     }
 
+    /// The same for values in JSON.
+    pub(crate) fn json_takes_long(&self, bytes: usize) -> bool {
+        self.takes_long(bytes * JSON_COST)
+    }
+
     pub(crate) fn pass(&mut self) -> Pass<'_> {
         Pass {
             schema: &self.compiled.schema,
             batch: self.compiled.validator.batch(self.options),
+            abandoned: &self.abandoned,
             index: 0,
             found: &mut self.found,
         }
@@ -81,10 +95,11 @@ impl Checker {
 }
 
 impl Pass<'_> {
-    /// Checks the value of the next record.
+    /// Checks the value of the next record, unless nobody waits for the findings.
     pub(crate) fn check(&mut self, value: Option<&[u8]>) {
         if let Some(value) = value
             && self.found.unchecked_from.is_none()
+            && !self.abandoned.is_set()
         {
             match self.batch.check(value) {
                 Ok(()) => self.found.checked += 1,
@@ -103,11 +118,18 @@ impl Pass<'_> {
         records: &mut [LogRecord],
         are_json: bool,
     ) -> Result<(), Error> {
-        let mut size_bytes = 0;
+        let (mut size_bytes, mut steps_left) = (0, JSON_STEPS_MAX);
         for record in records {
+            self.abandoned.check()?;
             if are_json && let Some(value) = &mut record.value {
-                match json::encode(self.schema, value) {
-                    Ok(encoded) => *value = encoded.into(),
+                match json::encode_counted(self.schema, value, &mut steps_left) {
+                    // Without spare capacity, which no budget would count.
+                    Ok(encoded) => *value = encoded.into_boxed_slice().into(),
+                    // Also for a topic that only counts: it must not store valid JSON unconverted.
+                    Err(_) if steps_left == 0 => {
+                        let limit_records = self.index as usize;
+                        return Err(Error::TooCostly { limit_records });
+                    }
                     Err(error) => {
                         self.note(&error.field, "json", &error.message);
                         self.index += 1;

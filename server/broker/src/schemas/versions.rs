@@ -13,7 +13,7 @@ use kelda_types::access::AUDIT_TOPIC;
 use sha2::{Digest as _, Sha256};
 
 use super::{SchemaError, cache::Compiled};
-use crate::Error;
+use crate::{Error, blocking::Abandoned};
 
 /// Highest number of a restored version, so that counting on from it cannot overflow.
 const RESTORED_VERSION_MAX: i32 = 1 << 30;
@@ -40,6 +40,7 @@ pub(super) fn restored(
     topic: &str,
     current: &v1::SchemaSummary,
     versions: &[v1::SchemaVersion],
+    abandoned: &Abandoned,
 ) -> Result<CatalogSchema, Error> {
     check_takes_schema(topic)?;
     let are_whole = versions.is_sorted_by(|a, b| a.version < b.version)
@@ -61,6 +62,7 @@ pub(super) fn restored(
     };
     configure(&mut next, config, "source.schema")?;
     for given in versions {
+        abandoned.check()?;
         let set = given.schema.clone().unwrap_or_default().descriptor_set;
         let schema = if given.version == current.version {
             Compiled::new(&set, &current.message_name)?.schema
@@ -76,6 +78,7 @@ pub(super) fn restored(
 pub(super) fn updated(
     topic: &Topic,
     update: &v1::UpdateSchemaRequest,
+    abandoned: &Abandoned,
 ) -> Result<(CatalogSchema, Vec<SchemaIncompatibility>), Error> {
     check_takes_schema(&topic.name)?;
     let mut next = topic.schema_state().unwrap_or_default();
@@ -96,7 +99,8 @@ pub(super) fn updated(
     let mut reasons = Vec::new();
     if newest != Some(schema.descriptor_set()) || schema.message_name() != old.message_name {
         if !update.replace {
-            reasons = compare(topic.schema_versions(), &old.message_name, &schema)?;
+            let earlier = topic.schema_versions();
+            reasons = compare(earlier, &old.message_name, &schema, abandoned)?;
         }
         push(
             &mut next,
@@ -128,10 +132,12 @@ fn compare(
     earlier: &[CatalogSchemaVersion],
     message_name: &str,
     new: &Schema,
+    abandoned: &Abandoned,
 ) -> Result<Vec<SchemaIncompatibility>, Error> {
     let mut failure = None;
     let loaded = earlier.iter().rev().map_while(|it| {
-        let schema = load(it, message_name).map_err(|error| failure = Some(error));
+        let schema = abandoned.check().and_then(|()| load(it, message_name));
+        let schema = schema.map_err(|error| failure = Some(error));
         Some((it.version, schema.ok()?))
     });
     let breaches = evolution::check_all(loaded, new).into_iter();

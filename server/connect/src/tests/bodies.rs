@@ -7,12 +7,13 @@ use futures::{StreamExt as _, stream};
 use http::{HeaderMap, header::ACCEPT_ENCODING};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
+use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
 use super::*;
 use crate::{
     Encoding::{self, Gzip, Identity},
-    encoding::gzip,
+    encoding::{Wanted, gunzip, gzip},
     offload, read_body,
 };
 
@@ -60,6 +61,35 @@ async fn gzip_counts_as_what_it_becomes() {
             status
         );
     }
+}
+
+#[tokio::test]
+async fn gzip_may_have_several_members_but_not_any_number() {
+    let member = gzip(b"ab").unwrap();
+    let read = async |bytes: Vec<u8>| {
+        let body = Body::new(Full::new(Bytes::from(bytes)));
+        let read = read_body(body, Gzip, 1 << 20, Room::default()).await;
+        read.map(|(bytes, _)| bytes)
+    };
+    assert_eq!(read(member.repeat(1024)).await.unwrap(), b"ab".repeat(1024));
+    assert_eq!(status_of(read(member.repeat(1025)).await), 400);
+    assert_eq!(status_of(read([&member[..], b"x"].concat()).await), 400);
+}
+
+#[test]
+fn gzip_is_not_read_on_for_a_call_that_has_ended() {
+    let abandoned = CancellationToken::new();
+    let compressed = gzip(&Vec::from_iter((0..100_000_u32).flat_map(u32::to_be_bytes))).unwrap();
+    let (ending, taken) = (abandoned.clone(), Arc::new(AtomicUsize::new(0)));
+    let shown = Arc::clone(&taken);
+    let mut room = Room::new(move |bytes| {
+        shown.store(bytes, Relaxed);
+        ending.cancel();
+        Ok(())
+    });
+    let rest = &compressed[..];
+    assert!(gunzip(Wanted { rest, abandoned }, 1 << 20, &mut room).is_err());
+    assert!((1..100_000).contains(&taken.load(Relaxed)));
 }
 
 #[test]

@@ -11,11 +11,11 @@ use std::{
 
 use ::http::{Request, Response, Version};
 use kelda_admission::{
-    Methods, PeerIdentity, PeerRates,
+    Kind, Methods, PeerIdentity, PeerRates, Pool,
     stacks::{ClientConfig, ClientStack, PeerStack},
 };
 use kelda_broker::Broker;
-use kelda_telemetry::{Heap, Metrics, Plane};
+use kelda_telemetry::{Budget, Heap, Metrics, Plane};
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
@@ -58,6 +58,9 @@ const PEER_STREAMS_MAX: u32 = 1 << 17;
 const PARTITIONS_READ_MAX: usize = 100_000;
 /// How long a client may read nothing of what there is for it.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
+
+/// The budget of unread bytes is this part of `--receive-bytes`, and comes on top of it.
+const UNREAD_PART: usize = 4;
 
 // One node may lead all that the streams of another read.
 const _: () = assert!(PARTITIONS_READ_MAX < PEER_STREAMS_MAX as usize);
@@ -249,7 +252,11 @@ impl Server {
             workers.push(worker?);
             senders.push(sender);
         }
-        let connections = Connections::new(options.connections_max, options.closes_idle);
+        let mut connections = Connections::new(options.connections_max, options.closes_idle);
+        if plane == Plane::Client {
+            let pool = Pool::new(Kind::Unread, options.stack.receive_bytes_max / UNREAD_PART);
+            connections.count_unread(pool.observed(Budget::Unread, &metrics));
+        }
         let accept = listener::accept(listeners, senders, connections, metrics, plane);
         let killed = kill_on_failure.disarm();
         Ok(Self {

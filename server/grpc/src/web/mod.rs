@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
-use kelda_admission::{FromRoute, stacks::ClientStack};
+use kelda_admission::{Client, FromRoute, stacks::ClientStack};
 use kelda_connect::{Backend, Connect, Grpc, Room};
 use kelda_rest::TypeOf;
 use kelda_telemetry::clock;
@@ -60,8 +60,11 @@ impl Site {
     ) -> Self {
         let budget = stack.clone();
         let backend = Backend::new(grpc).with_budget(move |request| {
-            let received = budget.received(request);
-            Room::new(move |bytes| received.fit(bytes))
+            let (received, client) = (budget.received(request), Client::of(request));
+            Room::new(move |bytes| received.fit(bytes)).with_turns(move || {
+                let client = Arc::clone(&client);
+                Box::pin(async move { Box::new(client.turn().await) as Box<dyn Send> })
+            })
         });
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
@@ -102,7 +105,7 @@ impl Translators {
         self: Arc<Self>,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Infallible> {
-        let is_get = request.method() == Method::GET;
+        let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
         let mut response = if kelda_rest::serves(request.uri().path()) {
             request.extensions_mut().insert(FromRoute);
             Box::pin(kelda_rest::serve(

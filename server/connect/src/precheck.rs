@@ -1,0 +1,69 @@
+//! Lets the service refuse a produce by its topic, before the records are translated for it.
+
+use std::sync::{Arc, OnceLock};
+
+use futures::future::BoxFuture;
+use http::Extensions;
+use serde::Deserialize;
+use tonic::Status;
+
+use crate::error::malformed;
+
+pub(crate) const PRODUCE_REQUEST: &str = "kelda.v1.ProduceRequest";
+
+type Check = dyn Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync;
+
+/// Among the extensions of a produce. The service fills it in before it reads the request, if it checks permissions.
+#[derive(Clone, Default)]
+pub struct Precheck(Arc<OnceLock<Box<Check>>>);
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object")]
+struct Addressed {
+    topic: Option<String>,
+}
+
+impl Precheck {
+    /// Puts an empty one among these extensions.
+    pub fn offer(extensions: &mut Extensions) -> Self {
+        extensions.get_or_insert_default::<Self>().clone()
+    }
+
+    /// Gives it the check of a topic. Only the first one counts.
+    pub fn set(
+        &self,
+        check: impl Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync + 'static,
+    ) {
+        self.0.get_or_init(|| Box::new(check));
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// Asks the service about a topic.
+    ///
+    /// # Errors
+    /// Its refusal.
+    pub async fn run(&self, topic: &str) -> Result<(), Status> {
+        match self.0.get() {
+            Some(check) => check(topic).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// The topic of a produce in JSON. All else is skipped, which takes no memory.
+pub(crate) fn topic_in(json: &[u8]) -> Result<String, Status> {
+    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    if json.trim_ascii().is_empty() {
+        return Ok(String::new());
+    }
+    let invalid = |error| {
+        malformed(&format!(
+            "the JSON is not a valid {PRODUCE_REQUEST}: {error}"
+        ))
+    };
+    let found: Addressed = serde_json::from_slice(json).map_err(invalid)?;
+    Ok(found.topic.unwrap_or_default())
+}

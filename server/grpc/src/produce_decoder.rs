@@ -1,0 +1,181 @@
+//! Decodes the messages of producers: after they have room, and on the blocking pool if they have many fields.
+
+use std::{
+    future::{Ready, ready},
+    sync::{Arc, LazyLock, Mutex},
+};
+
+use bytes::Bytes;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Either},
+};
+use kelda_admission::{Received, undecodable};
+use kelda_broker::Error;
+use kelda_legacy::{Call, old_form};
+use kelda_proto::{
+    codec::Guard,
+    shape::{Shape, Size, Stopped, last_value},
+    v1::{
+        ProduceRequest, ProduceStreamRequest, RecordBatch, produce_append, produce_request,
+        produce_stream_request,
+    },
+};
+use kelda_types::lock::Locked as _;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use super::{
+    checked::Check,
+    measured::{INLINE_FIELDS_MAX, offload, refusal},
+    status::status,
+};
+
+/// So many records and headers are decoded on a thread that serves connections.
+const INLINE_ITEMS_MAX: usize = 4096;
+/// The same for the bytes of a message that is not measured yet.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// A valid message has no more than this beside its batch.
+const ENVELOPE_BYTES_MAX: usize = 1 << 10;
+
+/// A message that is decoded, or will be by a task of its own: a stream that nobody polls must not keep a turn.
+type Decoding<M> = Either<Ready<Result<M, Status>>, BoxFuture<'static, Result<M, Status>>>;
+
+/// A message with records.
+pub(super) trait WithRecords: Guard + 'static {
+    /// Recognises the form of the first release.
+    const CHECK: Check;
+
+    fn shape() -> Shape;
+
+    fn batch(&mut self) -> Option<&mut RecordBatch>;
+}
+
+/// The decoder of one call.
+#[derive(Clone)]
+pub(super) struct Decoder {
+    pub(super) room: Arc<Received>,
+    /// Translates the messages of the legacy port.
+    legacy: Option<Arc<Mutex<Call>>>,
+}
+
+impl Decoder {
+    pub(super) fn new(room: Arc<Received>, legacy: Option<Call>) -> Self {
+        let legacy = legacy.map(|call| Arc::new(Mutex::new(call)));
+        Self { room, legacy }
+    }
+
+    /// The value of one field, without decoding the others.
+    pub(super) async fn field(
+        &self,
+        encoded: &Bytes,
+        number: u32,
+    ) -> Result<Option<Bytes>, Status> {
+        let find = move |encoded: &Bytes, fields_max| {
+            last_value(encoded, number, fields_max).map(|it| it.map(|it| encoded.slice_ref(it)))
+        };
+        match find(encoded, INLINE_FIELDS_MAX) {
+            Err(Stopped::TooManyFields) => {
+                let encoded = encoded.clone();
+                let find = move || find(&encoded, usize::MAX).map_err(refusal);
+                self.spawn(find).await
+            }
+            found => found.map_err(refusal),
+        }
+    }
+
+    /// Decodes a message. Its room stays taken until the next one, or until the caller releases it.
+    pub(super) fn decode<M: WithRecords>(&self, encoded: Bytes) -> Decoding<M> {
+        if self.legacy.is_none()
+            && let Ok(size) = M::shape().measure(&encoded, INLINE_FIELDS_MAX)
+            && size.items <= INLINE_ITEMS_MAX
+        {
+            // It is far from the limit of its guard, so it is not walked for that again.
+            let checked = M::CHECK(&encoded).map_err(malformed);
+            return Either::Left(ready(checked.and_then(|()| self.measured(encoded, size))));
+        }
+        if encoded.len() <= INLINE_BYTES_MAX {
+            return Either::Left(ready(self.unmeasured(encoded)));
+        }
+        let decoder = self.clone();
+        Either::Right(self.spawn(move || decoder.unmeasured(encoded)))
+    }
+
+    fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, Status>> {
+        let task = AbortOnDropHandle::new(tokio::spawn(offload(Arc::clone(&self.room), work)));
+        task.map(|done| done.unwrap_or_else(|_| Err(status(&Error::NotReady))))
+            .boxed()
+    }
+
+    fn unmeasured<M: WithRecords>(&self, mut encoded: Bytes) -> Result<M, Status> {
+        if let Some(call) = &self.legacy {
+            self.room.add_copies(2 * encoded.len())?;
+            encoded = call.locked().request(&encoded)?;
+        }
+        M::CHECK(&encoded).map_err(malformed)?;
+        M::guard(&encoded).map_err(malformed)?;
+        let size = M::shape().measure(&encoded, usize::MAX).map_err(refusal)?;
+        self.measured(encoded, size)
+    }
+
+    fn measured<M: WithRecords>(&self, encoded: Bytes, size: Size) -> Result<M, Status> {
+        self.room.fit_decoded(size.bytes)?;
+        let length = encoded.len();
+        let mut message = M::decode(encoded).map_err(|error| malformed(&error.to_string()))?;
+        // A slice would keep the whole message in flight, where only the batch counts.
+        if let Some(batch) = message.batch()
+            && length > batch.records.len() + ENVELOPE_BYTES_MAX
+        {
+            batch.records = Bytes::copy_from_slice(&batch.records);
+        }
+        Ok(message)
+    }
+}
+
+pub(super) fn malformed(detail: &str) -> Status {
+    undecodable(detail).into_status()
+}
+
+fn shape_of(path: &str) -> Shape {
+    Shape::of_method(path).expect("the contract has this method")
+}
+
+impl WithRecords for ProduceRequest {
+    const CHECK: Check = old_form::produce;
+
+    fn shape() -> Shape {
+        static SHAPE: LazyLock<Shape> =
+            LazyLock::new(|| shape_of("/kelda.v1.ProduceService/Produce"));
+        *SHAPE
+    }
+
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        match &mut self.payload {
+            Some(produce_request::Payload::Batch(batch)) => Some(batch),
+            _ => None,
+        }
+    }
+}
+
+impl WithRecords for ProduceStreamRequest {
+    const CHECK: Check = old_form::produce_stream;
+
+    fn shape() -> Shape {
+        static SHAPE: LazyLock<Shape> =
+            LazyLock::new(|| shape_of("/kelda.v1.ProduceService/ProduceStream"));
+        *SHAPE
+    }
+
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        let Some(produce_stream_request::Message::Append(append)) = &mut self.message else {
+            return None;
+        };
+        match &mut append.payload {
+            Some(produce_append::Payload::Batch(batch)) => Some(batch),
+            _ => None,
+        }
+    }
+}
