@@ -256,6 +256,13 @@ CLIENTS = (
         grids=(BY_COLON,),
     ),
     Case(
+        "tenants",
+        "One tenant's producer beside 200 connections of another, from the same address, "
+        "that send the costliest requests again and again. The memory is what the broker "
+        "gains meanwhile. Its goal is the default budgets that requests can fill, plus 20 %.",
+        grids=(BY_COLON,),
+    ),
+    Case(
         "telemetry",
         "What quotas, traces and a scrape cost, beside a node without them. A span "
         "that is dropped costs less than one that is exported, so read a ratio with "

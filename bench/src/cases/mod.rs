@@ -24,6 +24,7 @@ mod space;
 mod start;
 mod storm;
 mod telemetry;
+mod tenants;
 mod typed;
 mod unary;
 mod volumes;
@@ -91,6 +92,8 @@ pub(crate) enum Case {
     Storm,
     /// One honest producer beside clients that take all they can get.
     Overload,
+    /// One tenant's producer beside 200 connections of another that send the costliest requests.
+    Tenants,
     /// Quotas, traces and a scrape beside a node without them.
     Telemetry,
     /// Tokens, grants and TLS beside a node without them.
@@ -132,6 +135,7 @@ impl Case {
             Self::CpuStudy => "cpu-study",
             Self::Storm => "storm",
             Self::Overload => "overload",
+            Self::Tenants => "tenants",
             Self::Telemetry => "telemetry",
             Self::Security => "security",
             Self::Typed => "typed",
@@ -182,6 +186,7 @@ impl Case {
             Self::CpuStudy => cpu_study::measure(plan),
             Self::Storm => storm::measure(plan),
             Self::Overload => overload::measure(plan),
+            Self::Tenants => tenants::measure(plan),
             Self::Telemetry => telemetry::measure(plan),
             Self::Security => security::measure(plan),
             Self::Typed => typed::measure(plan),

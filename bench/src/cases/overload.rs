@@ -64,7 +64,7 @@ fn measure_one(plan: &Plan, attack: Attack) -> Result<Vec<Measure>> {
 }
 
 /// The 99th percentile in milliseconds, and errors. Who gets nothing waits all the time.
-fn honest(client: &Client<'_>, run: Duration) -> (f64, f64) {
+pub(super) fn honest(client: &Client<'_>, run: Duration) -> (f64, f64) {
     let load = client.honest(HONEST_TOPIC, run);
     let figures = load.and_then(|load| Ok((load.latency()?.p99, load.errors as f64)));
     figures.unwrap_or((run.as_secs_f64() * 1000.0, 1.0))
