@@ -32,6 +32,11 @@ pub enum Problem {
     /// So many transactions were durable, and cannot be read.
     #[error("has lost at least {0} of its transactions")]
     LostTransactions(u64),
+    /// The commit marker is lost after a crash, and the last transactions may be too.
+    #[error(
+        "is missing or damaged and has no sound mirror, so nothing shows whether the write-ahead log has lost its last commits"
+    )]
+    UnknownEnd,
     /// Neither copy of the metadata database can be used.
     #[error("is damaged, and has no sound mirror")]
     NoMetadata,
@@ -80,7 +85,7 @@ impl Findings {
                 let detail = format!("it {problem}");
                 return Err(OpenError::Corrupt { path, detail });
             }
-            Problem::Missing | Problem::Unreadable(_) | Problem::Foreign
+            Problem::Missing | Problem::Unreadable(_) | Problem::Foreign | Problem::UnknownEnd
                 if self.tolerance == Tolerance::Repairable =>
             {
                 return Err(OpenError::Unusable { path, problem });

@@ -113,6 +113,25 @@ async fn the_offsets_in_a_lost_write_ahead_log_are_not_given_out_again() {
 }
 
 #[tokio::test]
+async fn a_log_that_has_lost_its_last_frame_and_its_commit_marker_has_an_unknown_end() {
+    let image = &images().await.killed;
+    let site = Site::with(image);
+    // A block and the commit marker both have the age of a transaction.
+    let marker = fs::read(site.path("data/kelda.mirror.age")).expect("read");
+    let is_last = |it: &&Page| it.file.ends_with("kelda.wal") && it.bytes[8..16] >= marker[4..12];
+    for block in image.pages.iter().filter(is_last) {
+        block.zero(&site.path("data"));
+    }
+    for file in ["data/kelda.age", "data/kelda.mirror.age"] {
+        fs::remove_file(site.path(file)).expect("deleted");
+        let log = site.serve("data").await.err().expect("it is refused");
+        assert!(log.contains("has lost"), "{log}");
+        let report = site.json(CHECK, DAMAGED);
+        assert!(causes(&report).contains(&&json!("unknown_end")), "{report}");
+    }
+}
+
+#[tokio::test]
 async fn lost_offset_rows_are_rebuilt_past_repeated_batches() {
     let image = &images().await.stopped;
     let site = Site::with(image);

@@ -80,7 +80,7 @@ async fn lost_frames_stop_the_start_even_if_damage_is_allowed() {
     for (range, has_marker) in [(0..8192, false), (end - 8192..end, true), (0..end, true)] {
         let mut image = killed.clone();
         image.get_mut(WAL_FILE).unwrap()[range].fill(0);
-        image.retain(|name, _| has_marker || name != COMMIT_MARKER_FILE);
+        image.retain(|name, _| has_marker || !name.ends_with(".age"));
         let disk = Disk::new(image, None);
         let refusal = refusal_on(&disk).to_string();
         assert!(
@@ -93,6 +93,36 @@ async fn lost_frames_stop_the_start_even_if_damage_is_allowed() {
         };
         assert!(Storage::open_on(disk, config, hooks()).is_err());
     }
+}
+
+#[tokio::test]
+async fn a_lost_end_of_the_log_is_noticed_whatever_became_of_the_commit_marker() {
+    let [killed, stopped] = killed_and_stopped().await;
+    let end = used_pages(&killed[WAL_FILE]).last().unwrap().end;
+    let without_marker = |mut image: Image| {
+        image.retain(|name, _| !name.ends_with(".age"));
+        image
+    };
+    for lost in [end - 8192..end, 0..end] {
+        let mut image = killed.clone();
+        image.get_mut(WAL_FILE).unwrap()[lost].fill(0);
+        image.remove(COMMIT_MARKER_FILE);
+        let refusal = refusal_on(&Disk::new(image.clone(), None)).to_string();
+        assert!(refusal.contains("has lost"), "{refusal}");
+        let refusal = refusal_on(&Disk::new(without_marker(image), None)).to_string();
+        assert!(refusal.contains("nothing shows whether"), "{refusal}");
+    }
+    // A stop in order vouches for the end, and so may an operator.
+    assert_whole(without_marker(stopped)).await;
+    let disk = Disk::new(without_marker(killed), None);
+    let config = Config {
+        allows_damage: true,
+        volume_bytes: VOLUME_BYTES,
+        ..config(None)
+    };
+    let storage = Storage::open_on(disk.clone(), config, hooks()).unwrap();
+    storage.reclaimed().await;
+    assert_whole(disk.after_kill()).await;
 }
 
 #[tokio::test]
@@ -213,7 +243,7 @@ async fn a_missing_or_cut_log_is_replaced_only_if_it_is_known_to_have_been_empty
             let mut image = image.clone();
             image.get_mut(WAL_FILE).unwrap().clear();
             image.retain(|name, _| {
-                (has_marker || name != COMMIT_MARKER_FILE) && (!is_missing || name != WAL_FILE)
+                (has_marker || !name.ends_with(".age")) && (!is_missing || name != WAL_FILE)
             });
             let disk = Disk::new(image, None);
             refusal_on(&disk);
