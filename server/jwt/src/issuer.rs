@@ -37,6 +37,9 @@ const WAITING_MAX: usize = 1_024;
 const ISSUE_TIME_ERROR: Duration = Duration::from_secs(2);
 /// In the data directory; storage knows the name.
 const SAVED_KEYS_DIR: &str = "jwks";
+/// A saved key set begins with this member, whose value is the hash of all that follows it. So it is still a key set, which
+/// is all that release 0.3 reads and writes.
+const CHECKSUM_START: &str = r#"{"kelda_sha256":""#;
 
 pub(crate) struct Issuer {
     pub(crate) rules: Rules,
@@ -65,7 +68,11 @@ impl Issuer {
         let file = cache_dir.map(|dir| dir.join(SAVED_KEYS_DIR).join(format!("{name}.json")));
         // The first download replaces a missing or damaged file.
         let saved = file.as_ref().and_then(|it| std::fs::read(it).ok());
-        let keys = saved.and_then(|it| KeySet::parse(&it)).unwrap_or_default();
+        let parsed = saved.map(|it| KeySet::parse(&it).filter(|_| is_sound(&it)));
+        if let (Some(file), Some(None)) = (&file, &parsed) {
+            warn!(file = %file.display(), "the saved keys of an issuer are damaged: its tokens pass again after the next download");
+        }
+        let keys = parsed.flatten().unwrap_or_default();
         Self {
             rules,
             source: Arc::new(source),
@@ -186,7 +193,7 @@ impl Issuer {
         let Some(path) = &self.file else {
             return Ok(());
         };
-        let written = timeout(WAIT_MAX, replace(path, document)).await?;
+        let written = timeout(WAIT_MAX, replace(path, &with_checksum(document))).await?;
         if written.is_err() {
             // The old file may hold a withdrawn key. It may also not exist.
             let _ = fs::remove_file(path).await;
@@ -205,6 +212,24 @@ impl State {
     }
 }
 
+/// What stands in front of `members`, which are a JSON object without its opening brace.
+fn checksum(members: &[u8]) -> String {
+    let hash = URL_SAFE_NO_PAD.encode(digest(&SHA256, members));
+    format!(r#"{CHECKSUM_START}{hash}","#)
+}
+
+fn with_checksum(document: &[u8]) -> Vec<u8> {
+    // A key set is an object.
+    let members = document.trim_ascii_start().get(1..).unwrap_or_default();
+    [checksum(members).as_bytes(), members].concat()
+}
+
+fn is_sound(saved: &[u8]) -> bool {
+    let parts = saved.split_at_checked(checksum(&[]).len());
+    !saved.starts_with(CHECKSUM_START.as_bytes())
+        || parts.is_some_and(|(front, members)| front == checksum(members).as_bytes())
+}
+
 async fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let (dir, draft) = (path.with_file_name(""), path.with_extension("new"));
     let mut dirs = fs::DirBuilder::new();
@@ -218,4 +243,22 @@ async fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     file.sync_all().await?;
     fs::rename(draft, path).await?;
     fs::File::open(dir).await?.sync_all().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_keys_stay_a_key_set_and_a_flipped_bit_in_them_is_noticed() {
+        let document = br#" {"keys":[{"kty":"RSA","n":"modulus","e":"AQAB"}]}"#;
+        let saved = with_checksum(document);
+        assert!(KeySet::parse(&saved).is_some());
+        assert!(is_sound(&saved) && is_sound(document));
+        for at in CHECKSUM_START.len()..saved.len() {
+            let mut damaged = saved.clone();
+            damaged[at] ^= 1;
+            assert!(!is_sound(&damaged), "{at}");
+        }
+    }
 }
