@@ -61,6 +61,60 @@ async fn a_node_that_was_put_back_does_not_vote_away_what_it_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_waits_for_the_only_node_that_knows_it_to_be_old() {
+    let mut cluster = three().await;
+    cluster.nodes().iter_mut().for_each(Node::kill);
+    let copy = cluster[1].copy();
+    cluster[0].start();
+    cluster[1].start();
+    write(&cluster, 0, "of two").await;
+    cluster[0].kill();
+    cluster[1].kill();
+    cluster[1].put_back(&copy);
+    cluster[2].start();
+    // A restart does not end the wait.
+    for starts in 1..=2 {
+        if starts > 1 {
+            cluster[1].kill();
+        }
+        let earlier = cluster[1].log().len();
+        cluster[1].start();
+        eventually("it waits", async || {
+            let log = cluster[1].log();
+            log[earlier..].contains("runs on a copy").then_some(())
+        })
+        .await;
+    }
+    let refused = ask::produce_once(cluster.addresses()[2], "of the copy").await;
+    assert!(refused.is_err());
+    cluster[0].start();
+    assert_disowned(&mut cluster[1]).await;
+    let values = ask::all_values(cluster.addresses()[2], 2).await;
+    assert_eq!(values[..2], ["first", "of two"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_has_moved_comes_up_and_an_operator_can_vouch_for_a_copy() {
+    let mut cluster = three().await;
+    cluster.nodes().iter_mut().for_each(Node::kill);
+    for node in cluster.nodes() {
+        node.put_back(&node.copy());
+        node.start();
+    }
+    cluster.ready().await;
+    // The first needs the third no more, and the second has moved again.
+    cluster.nodes().iter_mut().for_each(Node::kill);
+    let copy = cluster[1].copy();
+    cluster[1].put_back(&copy);
+    cluster[1].options.arguments = vec!["--allow-copied-storage".to_owned()];
+    cluster[0].start();
+    cluster[1].start();
+    write(&cluster, 0, "after").await;
+    let values = ask::all_values(cluster.addresses()[1], 2).await;
+    assert_eq!(values[..2], ["first", "after"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_was_made_while_the_node_ran_is_known_for_what_it_is() {
     let mut cluster = three().await;
     cluster[1].pause();

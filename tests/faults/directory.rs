@@ -18,6 +18,13 @@ use support::{
     panics,
 };
 
+const MARKER_MIRROR: &str = "kelda.mirror.marker";
+
+/// A marker as release 0.3 wrote it.
+fn without_checksum(marker: &str) -> String {
+    format!("{}}}", marker.rsplit_once(',').expect("several keys").0)
+}
+
 /// Why a node does not start.
 async fn refused(config: Config) -> StartError {
     panics::watch();
@@ -108,7 +115,7 @@ async fn a_database_that_was_put_into_another_clusters_directory_is_refused() {
         );
     }
     let error = refused(config(Some(mixed.path()))).await;
-    assert!(matches!(error, StartError::OtherCluster { .. }));
+    assert!(matches!(error, StartError::WrongMarker { .. }));
     let path = mixed.path().display().to_string();
     assert_says(&error, &[&path, "--data-dir"]);
     // The refusal has let go of the directory: with its own marker it starts.
@@ -123,6 +130,7 @@ async fn a_directory_that_has_lost_its_marker_is_refused() {
     let marker = directory.path().join("kelda.marker");
     let kept = fs::read(&marker).expect("read");
     fs::remove_file(&marker).expect("removed");
+    fs::remove_file(directory.path().join(MARKER_MIRROR)).expect("removed");
     let error = refused(config(Some(directory.path()))).await;
     assert!(matches!(error, StartError::NoMarker { .. }));
     assert_says(&error, &["kelda.marker", "--data-dir"]);
@@ -194,6 +202,7 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     let (directory, values) = stored().await;
     let path = directory.path().join("kelda.marker");
     let marker = fs::read_to_string(&path).expect("read");
+    fs::remove_file(directory.path().join(MARKER_MIRROR)).expect("removed");
     let of = |version| {
         let version = format!("\"format_version\": {version}");
         let other = marker.replace("\"format_version\": 7", &version);
@@ -202,7 +211,11 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     };
     for (content, advice) in [
         (&*of(8), "use a newer kelda"),
-        (&*of(5), "read it with the kelda that wrote it"),
+        (&*of(5), "fails its checksum"),
+        (
+            &*without_checksum(&of(5)),
+            "read it with the kelda that wrote it",
+        ),
         (&marker[..20], "kelda storage salvage"),
     ] {
         fs::write(&path, content).expect("written");
@@ -211,6 +224,33 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     }
     fs::write(&path, marker).expect("written");
     assert_untouched(directory.path(), &values).await;
+}
+
+#[tokio::test]
+async fn a_changed_marker_is_repaired_from_its_mirror_or_named() {
+    let (directory, values) = stored().await;
+    let path = directory.path().join("kelda.marker");
+    let marker = fs::read_to_string(&path).expect("read");
+    let changed = [
+        marker.replace("\"node_id\": 1", "\"node_id\": 3"),
+        marker.replace("\"cluster_id\": \"", "\"cluster_id\": \"0"),
+    ];
+    fs::write(&path, &changed[0]).expect("written");
+    assert_untouched(directory.path(), &values).await;
+    assert_eq!(fs::read_to_string(&path).expect("read"), marker);
+
+    fs::remove_file(directory.path().join(MARKER_MIRROR)).expect("removed");
+    for content in changed
+        .into_iter()
+        .flat_map(|it| [without_checksum(&it), it])
+    {
+        fs::write(&path, content).expect("written");
+        let error = refused(config(Some(directory.path()))).await;
+        assert_says(&error, &["kelda.marker", "is damaged"]);
+    }
+    fs::write(&path, without_checksum(&marker)).expect("written");
+    assert_untouched(directory.path(), &values).await;
+    assert_eq!(fs::read_to_string(&path).expect("read"), marker);
 }
 
 #[tokio::test]

@@ -29,6 +29,7 @@ fn writes_who_it_is() {
         node_id: NodeId(1),
         node_name: "node1".to_owned(),
         retired: None,
+        has_checksum: true,
     };
     write_founder(directory, "node1").expect("written");
     write_token(directory, &"0".repeat(32)).expect("written");

@@ -2,9 +2,11 @@
 
 use std::io;
 
-use kelda_storage::RaftGroupStore;
-use kelda_types::NodeId;
+use kelda_proto::internal::v1::{AppliedState, CatalogState};
+use kelda_storage::{RaftGroupStore, Storage};
+use kelda_types::{CATALOG_GROUP, NodeId};
 use openraft::async_runtime::WatchReceiver;
+use prost::Message as _;
 use tokio::sync::watch;
 
 use super::{CatalogView, Group, LogId, OpenError, home::Home, machines::CatalogMachine};
@@ -31,6 +33,14 @@ impl CatalogGroup {
         let (group, view) = Group::open(home, store, founders, CatalogMachine::watch).await?;
         let peers = home.peers.clone();
         Ok(Self { group, peers, view })
+    }
+
+    /// The stored catalog without its rows, read without starting its group. `None` if there is none, or if it is damaged:
+    /// opening the group reports that.
+    pub async fn stored(storage: &Storage) -> Option<CatalogState> {
+        let state = storage.group(CATALOG_GROUP).load().await.ok()?;
+        let applied = AppliedState::decode(state.applied?).ok()?;
+        CatalogState::decode(applied.machine).ok()
     }
 
     /// Deletes the log behind a snapshot of the catalog once it has grown. Returns whether it had.
@@ -86,13 +96,10 @@ impl CatalogGroup {
 #[cfg(test)]
 mod tests {
     use kelda_machine::catalog::Catalog;
-    use kelda_proto::internal::v1::{
-        CatalogCommand, CatalogState, ReplicaSet, catalog_command as command,
-    };
+    use kelda_proto::internal::v1::{CatalogCommand, ReplicaSet, catalog_command as command};
     use kelda_proto::v1::Grant;
-    use kelda_storage::{Applied, Config, Hooks, Storage};
+    use kelda_storage::{Applied, Config, Hooks};
     use kelda_types::access::{Operation, Permission, Resource};
-    use prost::Message as _;
 
     use super::*;
     use crate::{Command, Groups, ProposeError, encode, machines::Machine as _};

@@ -5,9 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kelda_proto::internal::v1::{CatalogPartition, CatalogState, CatalogTopic, MachineKind};
+use kelda_proto::internal::v1::{
+    CatalogNode, CatalogPartition, CatalogState, CatalogTopic, MachineKind,
+};
 use kelda_storage::{
-    Marker, OpenError, Writers, read_marker,
+    Finding, Marker, OpenError, Writers, read_marker,
     salvage::{Log, Remains},
 };
 use kelda_types::RaftGroupId;
@@ -16,6 +18,7 @@ use crate::{Error, FileReport, Records, catalog};
 
 const MARKER_FILE: &str = "kelda.marker";
 const LABEL_FILE: &str = "kelda.writer";
+const LABEL_MIRROR_FILE: &str = "kelda.mirror.writer";
 
 /// The data of a stopped node. No node can start on them while this is open.
 pub struct Source {
@@ -28,6 +31,8 @@ pub struct Source {
     pub(crate) node_id: Option<u64>,
     /// Of the marker and the labels, which storage does not need for reading.
     problems: Vec<(PathBuf, &'static str)>,
+    /// Their damage that a mirror makes up for.
+    repairable: Vec<Finding>,
 }
 
 impl Source {
@@ -47,18 +52,18 @@ impl Source {
         })?;
         let (catalog, is_catalog_whole) = catalog::recover(&remains)?;
         let marker = read_marker(dir);
-        // The catalog has checksums, and the marker has none.
+        // The marker of an earlier release has no checksum, and any marker may be from another directory.
         let marker_problem = match &marker {
             Ok(Some(it)) if contradicts(it, &catalog) => Some("contradicts the catalog"),
             Ok(Some(_)) => None,
             Ok(None) => Some("is missing"),
-            Err(_) => Some("cannot be read"),
+            Err(_) => Some("is damaged, or cannot be read"),
         };
         let marker_problem = marker_problem.map(|it| (dir.join(MARKER_FILE), it));
         let marker = marker.ok().flatten();
         let node = match (&catalog.nodes[..], &marker) {
             ([only], _) if is_catalog_whole || marker.is_none() => Some(only),
-            (nodes, Some(marker)) => nodes.iter().find(|it| it.id == marker.node_id.0),
+            (nodes, Some(marker)) => nodes.iter().find(|it| is_named_by(marker, it)),
             (_, None) => None,
         };
         let name = node
@@ -71,6 +76,7 @@ impl Source {
             node_id: node.map(|it| it.id),
             catalog,
             is_catalog_whole,
+            repairable: writers.findings(dir),
             problems: marker_problem
                 .into_iter()
                 .chain(label_problem(dir, writers))
@@ -101,7 +107,10 @@ impl Source {
         let is_assigned = self
             .node_id
             .is_some_and(|id| partition.replicas.contains(&id));
-        Ok((is_assigned || !log.has_metadata || log.state.last.is_some()).then_some(log))
+        let is_known = is_assigned || !log.has_metadata || log.state.last.is_some();
+        // After lost commits, only the volumes may show a replica.
+        let exists = is_known || log.entry_from(kelda_types::LogIndex(0))?.is_some();
+        Ok(exists.then_some(log))
     }
 
     pub(crate) fn has_other_replicas(&self, partition: &CatalogPartition) -> bool {
@@ -113,6 +122,7 @@ impl Source {
 
     pub(crate) fn damaged_files(&self) -> Vec<FileReport> {
         let findings = self.remains.findings().into_iter();
+        let findings = findings.chain(self.repairable.iter().cloned());
         let files = findings.map(|it| (it.path, it.problem.to_string()));
         let others = self
             .problems
@@ -142,11 +152,13 @@ fn lacks_data(dir: &Path) -> bool {
 fn label_problem(dir: &Path, writers: &Writers) -> Option<(PathBuf, &'static str)> {
     let first = dir.join(LABEL_FILE);
     match writers.check(dir) {
-        _ if !first.exists() => Some((first, "is missing")),
+        _ if !first.exists() && !dir.join(LABEL_MIRROR_FILE).exists() => {
+            Some((first, "is missing"))
+        }
         Err(OpenError::WriterMissing { path }) => Some((path.join(LABEL_FILE), "is missing")),
         Err(OpenError::Corrupt { path, .. } | OpenError::Io { path, .. }) => path
             .ends_with(LABEL_FILE)
-            .then_some((path, "cannot be read")),
+            .then_some((path, "is damaged, or cannot be read")),
         Err(OpenError::ForeignWriter { path } | OpenError::WriterCount { path, .. }) => Some((
             path.join(LABEL_FILE),
             "does not fit the other directories, or --storage-writers",
@@ -155,9 +167,12 @@ fn label_problem(dir: &Path, writers: &Writers) -> Option<(PathBuf, &'static str
     }
 }
 
+fn is_named_by(marker: &Marker, node: &CatalogNode) -> bool {
+    node.id == marker.node_id.0 && node.name == marker.node_name
+}
+
 fn contradicts(marker: &Marker, catalog: &CatalogState) -> bool {
-    let mut nodes = catalog.nodes.iter();
-    let is_known = nodes.any(|it| it.id == marker.node_id.0 && it.name == marker.node_name);
+    let is_known = catalog.nodes.iter().any(|it| is_named_by(marker, it));
     // A removed node is not in the catalog, and a new one may not have it yet.
     let must_be_known = marker.retired.is_none() && !catalog.nodes.is_empty();
     must_be_known && (!is_known || marker.cluster_id != catalog.cluster_id)

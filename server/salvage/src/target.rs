@@ -73,6 +73,7 @@ impl Target {
             node_id: NodeId(NODE),
             node_name: node_name.to_owned(),
             retired: Some(unfinished.to_owned()),
+            has_checksum: true,
         };
         write_marker(dir, &marker)?;
         let config = Config {

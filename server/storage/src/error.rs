@@ -233,7 +233,7 @@ pub enum OpenError {
     },
     /// Written in a format that no release had.
     #[error(
-        "{} has format version {found}, but this program reads {supported} and has no upgrade for it: read it with the kelda that wrote it, or choose another --data-dir",
+        "{} has format version {found}, but this program reads {supported} and has no upgrade for it: read it with the kelda that wrote it, or choose another --data-dir. If that was a release, the file is damaged",
         path.display()
     )]
     OlderFormat {
@@ -289,7 +289,7 @@ pub enum OpenError {
     },
     /// The number of writers cannot change, since it decides where each group is.
     #[error(
-        "{} belongs to a node whose number of storage writers is {found}: give the same --data-dir and --storage-writers as at its first start, or replace this node by a new one",
+        "{} belongs to a node whose number of storage writers is {found}: give the same --data-dir and --storage-writers as at its first start, or replace this node by a new one. If they are the same, its kelda.writer is damaged",
         path.display()
     )]
     WriterCount {
@@ -300,7 +300,7 @@ pub enum OpenError {
     },
     /// The files of a writer are not where they were.
     #[error(
-        "a storage writer's data is not in {}: give every --data-dir of this node's first start, in the same order and no others, and check that their disks are mounted. If data is lost, `kelda storage salvage` saves the rest. To change the disks, replace this node by a new one",
+        "a storage writer's data is not in {}: give every --data-dir of this node's first start, in the same order and no others, and check that their disks are mounted. If data is lost, or a file kelda.writer is damaged or lost, `kelda storage salvage` saves the rest. To change the disks, replace this node by a new one",
         path.display()
     )]
     WriterMissing {
@@ -318,7 +318,7 @@ pub enum OpenError {
     },
     /// They are another writer's.
     #[error(
-        "{} holds the data of another node or writer: give the same --data-dir as before, or empty ones for a new node",
+        "{} holds the data of another node or writer: give the same --data-dir as before, or empty ones for a new node. If they are the same, a file kelda.writer is damaged",
         path.display()
     )]
     ForeignWriter {

@@ -27,6 +27,7 @@ mod rows;
 pub mod salvage;
 mod scrub;
 mod scrub_progress;
+mod small_file;
 #[cfg(feature = "simulation")]
 mod steps;
 mod store;
@@ -44,7 +45,7 @@ pub use directory::{Directory, File};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use findings::{Finding, Problem};
 pub use founder::{delete_founder, read_founder, write_founder};
-pub use marker::{Marker, read_marker, retire, write_marker};
+pub use marker::{Marker, read_marker, repair_marker, retire, write_marker};
 pub use raft_group::RaftGroupStore;
 pub use scrub::{Scrub, ScrubCursor, Scrubbed};
 pub use scrub_progress::ScrubProgress;

@@ -6,15 +6,21 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use kelda_types::NodeId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
+use super::small_file::{self, Mirrored};
 use super::upgrade::is_upgradable;
-use super::{FORMAT_VERSION, OpenError};
+use super::{FORMAT_VERSION, Finding, OpenError};
 
 /// Name of the marker in the data directory.
 pub(super) const MARKER_FILE: &str = "kelda.marker";
 /// Name of the marker while it is written.
 pub(super) const MARKER_TEMPORARY: &str = "kelda.marker.new";
+const FILES: Mirrored<Marker> = Mirrored {
+    name: MARKER_FILE,
+    mirror: "kelda.mirror.marker",
+    parse,
+};
 
 /// What the marker says. What a difference means is for the node to decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,9 +35,12 @@ pub struct Marker {
     pub node_name: String,
     /// Why no node may start here any more, if that was found out.
     pub retired: Option<String>,
+    /// False for that of release 0.3 or earlier, until [`repair_marker`] has run.
+    pub has_checksum: bool,
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Stored {
     format_version: u32,
     cluster_id: String,
@@ -41,54 +50,71 @@ struct Stored {
     retired: Option<String>,
 }
 
+impl From<Marker> for Stored {
+    fn from(marker: Marker) -> Self {
+        Self {
+            format_version: marker.format_version,
+            cluster_id: marker.cluster_id,
+            node_id: marker.node_id.0,
+            node_name: marker.node_name,
+            retired: marker.retired,
+        }
+    }
+}
+
 /// Only what tells whether the rest can be understood.
 #[derive(Deserialize)]
 struct Version {
     format_version: u32,
+    crc32c: Option<IgnoredAny>,
 }
 
-/// Reads the marker of a data directory; `None` if there is none. Blocks.
+/// Reads the marker of a data directory, or its mirror if it is damaged or lost; `None` if there is neither. Blocks.
 pub fn read_marker(dir: &Path) -> Result<Option<Marker>, OpenError> {
-    let path = dir.join(MARKER_FILE);
-    let text = match fs::read(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(OpenError::Io { path, source }),
-    };
-    let corrupt = |error: serde_json::Error| OpenError::Corrupt {
-        path: path.clone(),
-        detail: error.to_string(),
-    };
-    let version: Version = serde_json::from_slice(&text).map_err(corrupt)?;
-    if !is_upgradable(version.format_version) {
-        check_format(version.format_version, &path)?;
+    FILES.read(dir)
+}
+
+fn parse(path: &Path, text: &[u8]) -> Result<Marker, OpenError> {
+    let version = serde_json::from_slice::<Version>(text);
+    let version = version.map_err(|error| small_file::damaged(path, &error))?;
+    let format = version.format_version;
+    // A later format may compute its checksum in another way.
+    if format > FORMAT_VERSION || version.crc32c.is_none() && !is_upgradable(format) {
+        check_format(format, path)?;
     }
-    let stored: Stored = serde_json::from_slice(&text).map_err(corrupt)?;
-    Ok(Some(Marker {
+    let (stored, has_checksum) = small_file::decode::<Stored>(path, text)?;
+    Ok(Marker {
         format_version: stored.format_version,
         cluster_id: stored.cluster_id,
         node_id: NodeId(stored.node_id),
         node_name: stored.node_name,
         retired: stored.retired,
-    }))
+        has_checksum,
+    })
 }
 
-/// Writes the marker, all of it or nothing, durably. Blocks.
+/// Writes the marker, all of it or nothing, durably. It has no mirror until [`repair_marker`] has run. Blocks.
 pub fn write_marker(dir: &Path, marker: &Marker) -> Result<(), OpenError> {
-    let stored = Stored {
-        format_version: marker.format_version,
-        cluster_id: marker.cluster_id.clone(),
-        node_id: marker.node_id.0,
-        node_name: marker.node_name.clone(),
-        retired: marker.retired.clone(),
-    };
-    let path = dir.join(MARKER_FILE);
-    let write = || {
-        let mut text = serde_json::to_vec_pretty(&stored)?;
-        text.push(b'\n');
-        write_whole(dir, MARKER_FILE, MARKER_TEMPORARY, &text)
-    };
-    write().map_err(|source| OpenError::Io { path, source })
+    let text = small_file::encode(&Stored::from(marker.clone()), marker.has_checksum);
+    let written = text.and_then(|text| write_whole(dir, MARKER_FILE, MARKER_TEMPORARY, &text));
+    written.map_err(|source| OpenError::Io {
+        path: dir.join(MARKER_FILE),
+        source,
+    })?;
+    remove(&dir.join(FILES.mirror))
+}
+
+/// Makes the marker and its mirror sound, and gives them a checksum. So the catalog must have confirmed the marker. Blocks.
+pub fn repair_marker(dir: &Path) -> Result<(), OpenError> {
+    if let Some(marker) = read_marker(dir)? {
+        FILES.repair(dir, &Stored::from(marker));
+    }
+    Ok(())
+}
+
+/// The damage that [`repair_marker`] would repair. Blocks.
+pub(super) fn marker_finding(dir: &Path) -> Option<Finding> {
+    FILES.finding(dir)
 }
 
 /// Lets no node start on a directory any more, durably. Blocks.
@@ -168,6 +194,7 @@ mod tests {
             node_id: NodeId(3),
             node_name: "node3".to_owned(),
             retired: None,
+            has_checksum: true,
         }
     }
 
@@ -198,6 +225,55 @@ mod tests {
         assert!(matches!(older, OpenError::OlderFormat { found: 1, .. }));
         assert!(older.to_string().contains("--data-dir"), "{older}");
         assert!(matches!(refusal(0), OpenError::Corrupt { .. }));
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_a_marker_and_its_mirror_makes_up_for_each() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(MARKER_FILE));
+        write_marker(dir, &marker()).unwrap();
+        repair_marker(dir).unwrap();
+        let sound = fs::read(&path).unwrap();
+        for bit in 0..8 * sound.len() {
+            let mut text = sound.clone();
+            text[bit / 8] ^= 1 << (bit % 8);
+            let parsed = parse(&path, &text);
+            assert!(matches!(parsed, Err(OpenError::Corrupt { .. })), "{bit}");
+        }
+        for name in [FILES.name, FILES.mirror] {
+            fs::write(dir.join(name), &sound[1..]).unwrap();
+            assert_eq!(read_marker(dir).unwrap(), Some(marker()));
+            assert_eq!(marker_finding(dir).unwrap().path, dir.join(name));
+            repair_marker(dir).unwrap();
+            assert_eq!(fs::read(dir.join(name)).unwrap(), sound);
+        }
+    }
+
+    #[test]
+    fn only_a_repair_gives_a_checksum_to_the_marker_of_an_earlier_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = || read_marker(dir.path()).unwrap().unwrap();
+        let text = r#"{"format_version":7,"cluster_id":"c-42","node_id":3,"node_name":"node3"}"#;
+        fs::write(dir.path().join(MARKER_FILE), text).unwrap();
+        write_marker(dir.path(), &read()).unwrap();
+        assert!(!read().has_checksum);
+        repair_marker(dir.path()).unwrap();
+        assert_eq!(read(), marker());
+    }
+
+    #[test]
+    fn a_mirror_never_undoes_a_retirement_and_an_operator_may() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(MARKER_FILE);
+        write_marker(dir.path(), &marker()).unwrap();
+        repair_marker(dir.path()).unwrap();
+        retire(dir.path(), "old").unwrap();
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(&path, text.replace("retired", "retirex")).unwrap();
+        assert!(read_marker(dir.path()).is_err());
+        let lines = text.lines().filter(|line| !line.contains("retired"));
+        fs::write(&path, lines.collect::<String>()).unwrap();
+        assert_eq!(read_marker(dir.path()).unwrap(), Some(marker()));
     }
 
     #[test]

@@ -1,12 +1,16 @@
 //! The entry point of this crate. Each node has one storage.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use kelda_types::RaftGroupId;
 use tokio::sync::watch;
 
+use super::backend::WAL_FILE;
 use super::common::Common;
 use super::free_space::FreeSpace;
 use super::handle::Handle;
@@ -101,6 +105,20 @@ impl Storage {
     /// be read: a node serves without them, too.
     pub fn notes(&self) -> Vec<u8> {
         self.common.stored_notes.clone()
+    }
+
+    /// For each writer a number that a copy of its files does not have, where the file system shows that. Blocks.
+    pub fn origin(&self) -> Vec<u64> {
+        let of = |handle: &Arc<Handle>| {
+            let dir = handle.shared.config.data_dir.as_ref()?;
+            let log = fs::metadata(dir.join(WAL_FILE)).ok()?;
+            // A copy may get the inode of its deleted original, and some file systems number them anew at each mount.
+            let birth = log.created().ok();
+            let birth = birth.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+            let birth = birth.filter(|it| !it.is_zero());
+            Some(birth.map_or(log.ino(), |it| it.as_nanos() as u64))
+        };
+        self.handles.iter().filter_map(of).collect()
     }
 
     /// A handle of one group, which need not exist yet. All handles of one group share what is in memory, unless it takes

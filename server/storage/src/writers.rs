@@ -1,21 +1,18 @@
 //! Several writers in one node. Each has its own directory, queue and thread, and a group always has the same one (ADR 0029).
 
-use std::fs;
-use std::io::{
-    self,
-    ErrorKind::{NotADirectory, NotFound},
-};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::OpenError;
 use super::backend::{METADATA_FILE, MIRROR_FILE};
 use super::common::format_row;
 use super::keys::COMMIT_SEQUENCES_KEY;
-use super::marker::{read_marker, write_whole};
+use super::marker::{marker_finding, read_marker, write_whole};
 use super::open::{self, Checked, Opened};
+use super::small_file::{self, Mirrored, damaged};
 use super::types::Config;
+use super::{Finding, OpenError};
 
 /// Most writers of a node.
 pub const WRITERS_MAX: usize = 32;
@@ -23,6 +20,11 @@ pub const WRITERS_MAX: usize = 32;
 pub(super) const LABEL_FILE: &str = "kelda.writer";
 /// Its name while it is written.
 pub(super) const LABEL_TEMPORARY: &str = "kelda.writer.new";
+const FILES: Mirrored<Label> = Mirrored {
+    name: LABEL_FILE,
+    mirror: "kelda.mirror.writer",
+    parse: Label::parse,
+};
 
 /// How many writers a node has, and where.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +37,7 @@ pub struct Writers {
 
 /// Says whose a directory is. Without it, a disk that is missing or swapped would look like replicas that never voted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Label {
     /// Random, and the same for all writers of a node.
     storage: u64,
@@ -66,6 +69,11 @@ impl Writers {
         if first.writer != 0 {
             return Err(OpenError::ForeignWriter { path });
         }
+        // The label of an earlier release has no checksum.
+        let beyond = Label::read(&self.dir_of(dir, first.writers)).unwrap_or_default();
+        if let Some(other) = beyond.filter(|it| it.storage == first.storage) {
+            return Err(first.miscounts(dir, other.writers));
+        }
         if first.writers != count || dirs > count {
             let found = first.writers;
             return Err(OpenError::WriterCount { path, found });
@@ -82,6 +90,13 @@ impl Writers {
             }
         }
         Ok(count)
+    }
+
+    /// The damage to the marker and the labels that a start repairs. `dir` is the first directory. Blocks.
+    pub fn findings(&self, dir: &Path) -> Vec<Finding> {
+        let further = (1..WRITERS_MAX).map(|writer| FILES.finding(&self.dir_of(dir, writer)));
+        let first = [marker_finding(dir), FILES.finding(dir)];
+        first.into_iter().chain(further).flatten().collect()
     }
 
     /// Whether any of the data directories has the directory of this writer.
@@ -107,7 +122,15 @@ pub(super) fn open(config: Config, writers: &Writers) -> Result<Vec<(Config, Ope
     // A start that one writer refuses must not have changed the files of another.
     let all = check_all(config, writers)?;
     check_commit_sequences(&all)?;
-    let open = |(config, checked): (Config, Checked)| Ok((config, checked.open()?));
+    let open = |(config, checked): (Config, Checked)| {
+        let opened = checked.open()?;
+        if let Some(dir) = &config.data_dir
+            && let Some(label) = Label::read(dir)?
+        {
+            FILES.repair(dir, &label);
+        }
+        Ok((config, opened))
+    };
     all.into_iter().map(open).collect()
 }
 
@@ -126,6 +149,12 @@ fn check_all(mut config: Config, writers: &Writers) -> Result<Vec<(Config, Check
         None if is_new => Label::first(dir, count)?,
         None => return Err(OpenError::WriterMissing { path: dir.clone() }),
     };
+    // The row has a number for each writer. A damaged one only costs this check.
+    if let Ok(Some(row)) = format_row(first.1.start.view(), COMMIT_SEQUENCES_KEY)
+        && row.len() != count * size_of::<u64>()
+    {
+        return Err(label.miscounts(dir, row.len() / size_of::<u64>()));
+    }
     let mut all = vec![first];
     for writer in 1..count {
         let dir = writers.dir_of(dir, writer);
@@ -209,21 +238,27 @@ impl Label {
     }
 
     fn read(dir: &Path) -> Result<Option<Self>, OpenError> {
-        let path = dir.join(LABEL_FILE);
-        let text = match fs::read(&path) {
-            Ok(text) => text,
-            // What is wrong with a directory that is none shows when it is opened.
-            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
-            Err(source) => return Err(OpenError::Io { path, source }),
-        };
-        let label = serde_json::from_slice::<Self>(&text).ok();
-        let label = label.filter(|label| (1..=WRITERS_MAX).contains(&label.writers));
-        let detail = "it does not name a writer".to_owned();
-        label.map(Some).ok_or(OpenError::Corrupt { path, detail })
+        FILES.read(dir)
+    }
+
+    fn parse(path: &Path, text: &[u8]) -> Result<Self, OpenError> {
+        let (label, _) = small_file::decode::<Self>(path, text)?;
+        match (1..=WRITERS_MAX).contains(&label.writers) {
+            true => Ok(label),
+            false => Err(damaged(path, "it does not name a writer")),
+        }
+    }
+
+    fn miscounts(self, dir: &Path, writers: usize) -> OpenError {
+        let detail = format!(
+            "its number of writers is {}, but the other files say {writers}",
+            self.writers
+        );
+        damaged(&dir.join(LABEL_FILE), &detail)
     }
 
     fn write(self, dir: &Path) -> Result<(), OpenError> {
-        let text = serde_json::to_vec_pretty(&self).map_err(io::Error::from);
+        let text = small_file::encode(&self, true);
         let written = text.and_then(|text| write_whole(dir, LABEL_FILE, LABEL_TEMPORARY, &text));
         written.map_err(|source| OpenError::Io {
             path: dir.join(LABEL_FILE),

@@ -45,6 +45,11 @@ impl Image {
         image
     }
 
+    /// Also those that are empty or all zeros.
+    pub(super) fn files(&self) -> Vec<&PathBuf> {
+        self.lengths.keys().collect()
+    }
+
     pub(super) fn write(&self, directory: &Path) {
         fs::create_dir(directory).expect("created");
         for (name, length) in &self.lengths {

@@ -1,4 +1,5 @@
-//! Damage at random places of all files costs only the batches in the damaged page.
+//! Damage at random places of all files costs only the batches in the damaged page. One test spreads it over the pages, and the
+//! other over the files, so that it hits a small one as often as a large one.
 //!
 //! `KELDA_TEST_DAMAGE_PLACES` sets the number of places, and `KELDA_TEST_DAMAGE_SEED` the seed of the first. The files differ
 //! a little from run to run, so `KELDA_TEST_DAMAGE_KEEP` may name a directory that gets the undamaged files.
@@ -13,7 +14,7 @@ use futures::{StreamExt as _, stream};
 use support::calls;
 
 use super::{
-    image::Page,
+    image::{Image, Page},
     site::{DAMAGED, SALVAGE, Site},
     workload::{self, Images, NAME_BYTES, Names},
 };
@@ -30,6 +31,12 @@ enum Fault {
     FailRead,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Spread {
+    Pages,
+    Files,
+}
+
 #[derive(Clone, Copy)]
 struct Case {
     seed: u64,
@@ -42,21 +49,33 @@ struct Case {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn damage_at_random_places_costs_only_the_batches_there() {
+    damage(Spread::Pages, 42).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+async fn damage_at_random_places_of_each_file_in_turn_costs_only_the_batches_there() {
+    let files = workload::images().await.killed.files();
+    damage(Spread::Files, files.len() as u64).await;
+}
+
+async fn damage(spread: Spread, places: u64) {
     let number = |name| {
         env::var(name)
             .ok()
             .map(|it| it.parse::<u64>().expect("a number"))
     };
-    let places = number("KELDA_TEST_DAMAGE_PLACES").unwrap_or(42);
+    let places = number("KELDA_TEST_DAMAGE_PLACES").unwrap_or(places);
     let first = number("KELDA_TEST_DAMAGE_SEED").unwrap_or(0);
     let (images, tools) = (workload::images().await, Site::empty());
-    if let Some(kept) = env::var_os("KELDA_TEST_DAMAGE_KEEP").map(PathBuf::from) {
+    let kept = env::var_os("KELDA_TEST_DAMAGE_KEEP").map(PathBuf::from);
+    if let Some(kept) = kept.filter(|_| spread == Spread::Pages) {
         images.killed.write(&kept.join("killed"));
         images.stopped.write(&kept.join("stopped"));
     }
     let library = calls::library(&tools.path(""));
     let cases = stream::iter(first..first + places).map(|seed| {
-        let (case, library) = (Case::new(seed, images), library.clone());
+        let (case, library) = (Case::new(seed, spread, images), library.clone());
         let running = tokio::spawn(async move { case.run(images, &library).await });
         async move { (case, running.await) }
     });
@@ -83,14 +102,33 @@ async fn damage_at_random_places_costs_only_the_batches_there() {
     );
 }
 
+/// The used pages of the file whose turn it is, or its first byte if it has none.
+fn pages_of_file(image: &'static Image, seed: u64) -> Vec<&'static Page> {
+    let files = image.files();
+    let file = files[seed as usize % files.len()];
+    let mut pages: Vec<_> = image.pages.iter().filter(|it| it.file == *file).collect();
+    if pages.is_empty() {
+        pages.push(Box::leak(Box::new(Page {
+            file: file.clone(),
+            at: 0,
+            bytes: vec![0],
+        })));
+    }
+    pages
+}
+
 impl Case {
-    fn new(seed: u64, images: &'static Images) -> Self {
+    fn new(seed: u64, spread: Spread, images: &'static Images) -> Self {
         let mut hasher = DefaultHasher::new();
         let mut below = |limit: usize| {
             hasher.write_u64(seed);
             hasher.finish() as usize % limit
         };
-        let is_killed = seed.is_multiple_of(2);
+        let round = match spread {
+            Spread::Pages => seed,
+            Spread::Files => seed / images.killed.files().len() as u64,
+        };
+        let is_killed = round.is_multiple_of(2);
         let image = if is_killed {
             &images.killed
         } else {
@@ -103,16 +141,14 @@ impl Case {
             .chunk_by(|one, next| one.file == next.file)
             .collect();
         match below(3) {
+            _ if spread == Spread::Files => pages = pages_of_file(image, seed),
             0 => pages = files[below(files.len())].iter().collect(),
             1 => pages.retain(|it| it.bytes.contains(&0)),
             _ => {}
         }
         let page = pages[below(pages.len())];
-        let last_used = page
-            .bytes
-            .iter()
-            .rposition(|it| *it != 0)
-            .expect("it is used");
+        let last_used = page.bytes.iter().rposition(|it| *it != 0);
+        let last_used = last_used.unwrap_or_default();
         let faults = [
             Fault::Flip { bit: below(8) },
             Fault::ZeroPage,
@@ -121,7 +157,10 @@ impl Case {
         Self {
             seed,
             is_killed,
-            fault: faults[seed as usize % 3],
+            fault: match spread {
+                Spread::Pages => faults[seed as usize % 3],
+                Spread::Files => faults[below(3)],
+            },
             page,
             byte: below(last_used + 1),
         }
@@ -152,6 +191,9 @@ impl Case {
             .is_multiple_of(ALWAYS_SALVAGED)
             .then(|| site.try_run(SALVAGE));
         let of_node = self.judge(&site, "data").await.err();
+        let kind = self.page.file.extension().unwrap_or_default();
+        let is_small = kind != "redb" && kind != "wal";
+        assert!(!is_small || of_node.is_none(), "{of_node:?}");
         if of_node.is_none() && early.is_none() {
             return Ok(None);
         }

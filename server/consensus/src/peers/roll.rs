@@ -68,11 +68,13 @@ pub struct Roll(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    start: u64,
+    start: AtomicU64,
     /// Age of this node's storage when it started, and now.
     began: AtomicU64,
     age: AtomicU64,
     met: Mutex<BTreeMap<NodeId, Arc<Met>>>,
+    /// What the notes say of this node itself. It lists no nodes.
+    own: Mutex<KnownNodes>,
     notes: Notes,
     /// Counts what may mean that this node is not, or no more, the one that others know.
     news: watch::Sender<u64>,
@@ -132,10 +134,11 @@ impl Roll {
     /// A roll without anybody on it. `start` is the random number of this start.
     pub fn new(start: u64) -> Self {
         Self(Arc::new(Shared {
-            start,
+            start: AtomicU64::new(start),
             began: AtomicU64::new(0),
             age: AtomicU64::new(0),
             met: Mutex::default(),
+            own: Mutex::default(),
             notes: Notes {
                 start: AtomicBool::new(false),
                 age: AtomicBool::new(false),
@@ -151,14 +154,59 @@ impl Roll {
         self.0.began.store(age, Ordering::Relaxed);
         self.0.age.fetch_max(age, Ordering::AcqRel);
         // They are sealed, so they are whole.
-        let notes = KnownNodes::decode(notes).unwrap_or_default();
-        let met = notes.nodes.into_iter().map(|known| {
+        let mut notes = KnownNodes::decode(notes).unwrap_or_default();
+        let met = notes.nodes.drain(..).map(|known| {
             let met = Met::new(known.start, known.age);
             (NodeId(known.node), Arc::new(met))
         });
         *self.met() = met.collect();
+        *self.0.own.locked() = notes;
         // Written before this node says anything: a start that leaves no trace could not be told from an older state.
         self.0.notes.start.store(true, Ordering::Release);
+    }
+
+    /// Compares the [origin](kelda_storage::Storage::origin) of the files with that in the notes. To be called right after
+    /// [`Roll::resume`].
+    pub fn compare_origin(&self, origin: Vec<u64>) {
+        let mut own = self.0.own.locked();
+        if !own.origin.is_empty() && own.origin != origin {
+            let Claim { start, began, .. } = self.claim();
+            own.unconfirmed = Some(KnownNode {
+                node: own.owner,
+                start,
+                age: began,
+            });
+        } else if let Some(first) = &own.unconfirmed {
+            // Each start adds transactions, so restarts would make an old copy look new. The first one has sent no Raft
+            // message, so this one may take its place.
+            self.0.start.store(first.start, Ordering::Relaxed);
+            self.0.began.store(first.age, Ordering::Relaxed);
+        }
+        own.origin = origin;
+    }
+
+    /// Whether this node runs on a copy that some node may know to be old.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.0.own.locked().unconfirmed.is_some()
+    }
+
+    /// Notes that the copy counts as the node's data directory from now on.
+    pub fn confirm(&self) {
+        self.0.own.locked().unconfirmed = None;
+        self.0.notes.start.store(true, Ordering::Release);
+    }
+
+    /// The node that has written the notes, if they say so.
+    pub fn owner(&self) -> Option<NodeId> {
+        let owner = self.0.own.locked().owner;
+        (owner != 0).then_some(NodeId(owner))
+    }
+
+    /// Notes which node this is.
+    pub fn set_owner(&self, node: NodeId) {
+        if std::mem::replace(&mut self.0.own.locked().owner, node.0) != node.0 {
+            self.0.notes.start.store(true, Ordering::Release);
+        }
     }
 
     /// The storage of this node has so many transactions now.
@@ -174,7 +222,7 @@ impl Roll {
     /// What this process says of itself.
     pub fn claim(&self) -> Claim {
         Claim {
-            start: self.0.start,
+            start: self.0.start.load(Ordering::Relaxed),
             began: self.0.began.load(Ordering::Relaxed),
             age: self.age(),
         }
@@ -239,7 +287,8 @@ impl Roll {
             age: met.age.load(Ordering::Acquire),
         });
         let nodes = nodes.collect();
-        Some(KnownNodes { nodes }.encode_to_vec())
+        let own = self.0.own.locked().clone();
+        Some(KnownNodes { nodes, ..own }.encode_to_vec())
     }
 
     /// Changes when this node had better ask the others whether they take it for the node that it is: one of them was
@@ -375,6 +424,25 @@ mod tests {
         assert_eq!(next.claim(), claim(2, 30));
         assert!(next.meet(NODE, claim(8, 149)).is_err());
         assert!(next.meet(NODE, claim(8, 150)).is_ok());
+    }
+
+    #[test]
+    fn a_copy_claims_the_age_of_its_first_start_until_it_is_confirmed() {
+        let start = |number: u64, before: &Roll, origin: u64| {
+            let roll = Roll::new(number);
+            roll.resume(10 * number, &before.notes().unwrap_or_default());
+            roll.compare_origin(vec![origin]);
+            let Claim { start, began, .. } = roll.claim();
+            ((roll.is_unconfirmed(), start, began), roll)
+        };
+        let (found, original) = start(1, &Roll::new(0), 7);
+        assert_eq!(found, (false, 1, 10));
+        let (found, copy) = start(2, &original, 8);
+        assert_eq!(found, (true, 2, 20));
+        let (found, restarted) = start(3, &copy, 8);
+        assert_eq!(found, (true, 2, 20));
+        restarted.confirm();
+        assert_eq!(start(4, &restarted, 8).0, (false, 4, 40));
     }
 
     #[tokio::test]

@@ -41,7 +41,7 @@ pub use self::{
     sources::Loaded,
 };
 pub use crate::types::parse::{duration, number, size, text};
-pub(crate) use certificates::CertificateFiles;
+pub(crate) use certificates::{CertificateFiles, RevocationContent, RevocationFiles};
 
 use crate::{
     telemetry::NamedMax,
@@ -126,6 +126,11 @@ pub struct Config {
     /// Run `kelda storage check` first, and see docs/run/recovery.md. Damaged replicas are replaced from other nodes that have them.
     #[arg(long)]
     pub allow_damaged_storage: bool,
+    /// Start on a copied data directory without waiting for all other nodes
+    ///
+    /// Give it for one start, and only if no node has run on the original since the copy was made. An older copy can lose records.
+    #[arg(long)]
+    pub allow_copied_storage: bool,
     /// Start only if the data directory belongs to this cluster
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
@@ -169,6 +174,9 @@ pub struct Config {
     /// PEM file with the CAs of client certificates; by default client-ca.crt of --secrets, if it exists
     #[arg(long, value_name = "FILE", help_heading = SECURITY)]
     pub tls_client_ca_file: Option<PathBuf>,
+    /// PEM or DER file with the revocation lists (CRLs) of those CAs; by default client-ca.crl of --secrets, if it exists
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub tls_client_crl_file: Option<PathBuf>,
     /// Mutual TLS between nodes: off, optional or required; by default as --tls with --secrets, otherwise off
     #[arg(long, value_name = "MODE", help_heading = SECURITY)]
     pub peer_tls: Option<TlsMode>,
@@ -285,6 +293,8 @@ pub struct Config {
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "128MiB", help_heading = MEMORY)]
     pub session_bytes: u64,
     /// Memory for requests that are being received; when it is full, requests are refused
+    ///
+    /// Decoded requests count too. Unread appends of streams that wait take up to a quarter more.
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "256MiB", help_heading = MEMORY)]
     pub receive_bytes: usize,
     /// Memory for responses that are being sent; when it is full, calls wait

@@ -44,7 +44,7 @@ pub enum StartError {
     Storage(#[from] storage::OpenError),
     /// The data directory is another node's.
     #[error(
-        "data directory {path} belongs to node {owner}: use --node-id {owner} or another --data-dir"
+        "data directory {path} belongs to node {owner}: use --node-id {owner} or another --data-dir. If it was never that node's, its kelda.marker is damaged"
     )]
     OtherNode {
         /// The directory.
@@ -54,13 +54,23 @@ pub enum StartError {
     },
     /// The data directory is another cluster's.
     #[error(
-        "data directory {path} belongs to cluster {cluster}: use another --data-dir or leave out --cluster-id"
+        "data directory {path} belongs to cluster {cluster}, as its kelda.marker says: use another --data-dir or leave out --cluster-id"
     )]
     OtherCluster {
         /// The directory.
         path: String,
         /// Which cluster's.
         cluster: String,
+    },
+    /// The marker contradicts the data beside it.
+    #[error(
+        "the file kelda.marker in {path} is damaged, or belongs to another --data-dir: {detail}. Put the right file back, or save the records with `kelda storage salvage`; see docs/run/recovery.md"
+    )]
+    WrongMarker {
+        /// The directory.
+        path: String,
+        /// What differs.
+        detail: String,
     },
     /// The data directory does not say whose its data are.
     #[error(

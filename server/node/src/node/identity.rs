@@ -11,7 +11,7 @@ use super::{
     StartError,
     bootstrap::Bootstrap,
     gossip::Gossip,
-    reach,
+    opening, reach,
     waiting::{ADMISSION, Waiting},
 };
 use crate::{
@@ -151,6 +151,7 @@ pub(super) async fn find(
             node_id: identity.node,
             node_name: config.node_id.clone(),
             retired: None,
+            has_checksum: true,
         };
         storage::write_marker(config.first_dir(), &marker)?;
         storage::delete_token(config.first_dir())?;
@@ -284,13 +285,13 @@ pub(super) async fn ask(
     }
 }
 
-/// Founds the catalog, or waits until it has this node, and brings it up to date with what this node is now. `path` is the
-/// data directory, for messages.
+/// Founds the catalog, or waits until it has this node, and brings it up to date with what this node is now. Repairs
+/// the marker once the catalog has confirmed it.
 pub(super) async fn enter(
     identity: &Identity,
     catalog: &CatalogGroup,
     this: RegisterNode,
-    path: &str,
+    config: &Config,
 ) -> Result<(), StartError> {
     // A founder that leads has applied all there is, so what it misses is not there; one that comes back to a cluster of
     // several does not lead before it has found the others.
@@ -311,10 +312,13 @@ pub(super) async fn enter(
     let known = view.wait_for(|catalog| catalog.node(identity.node).is_some());
     let known = known.await.map_err(|error| failed(&error))?.clone();
     if known.cluster_id() != identity.cluster_id {
-        return Err(StartError::OtherCluster {
-            path: path.to_owned(),
-            cluster: known.cluster_id().to_owned(),
+        return Err(StartError::WrongMarker {
+            path: config.first_dir().display().to_string(),
+            detail: opening::other_cluster(&identity.cluster_id, known.cluster_id()),
         });
+    }
+    if !config.ephemeral {
+        storage::repair_marker(config.first_dir())?;
     }
     let new = RegisterNode {
         id: identity.node.0,

@@ -7,6 +7,7 @@ mod error;
 mod following;
 mod gossip;
 mod identity;
+mod opening;
 mod reach;
 mod security;
 mod standing;
@@ -35,7 +36,7 @@ use crate::{
     middleware::PeerIdentity,
     peers::{AddressBook, Peers, Roll},
     rpc,
-    storage::{self, Hooks, Marker, Storage},
+    storage::{Marker, Storage},
     telemetry::{Heap, Metrics, clock},
 };
 
@@ -122,7 +123,7 @@ impl Node {
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let security = secrets.start(&config, &metrics, threads.background.handle())?;
         let roll = Roll::new(gossip::start_number()?);
-        let storage = open_storage(&config, &metrics, &roll).await?;
+        let storage = opening::open_storage(&config, marker.as_ref(), &metrics, &roll).await?;
         standing::begin(&config, &storage, &roll).await;
         let this = describe(&config, &reach);
         let others = watch::Sender::default();
@@ -301,11 +302,10 @@ impl Start {
         let following = following::begin(&identity, following, &self.gossip, &self.threads, book);
         let mut following = following.await;
         let mut standing = Standing::new(peers, self.storage.clone(), &self.config, others);
-        let path = self.config.first_dir().display().to_string();
         let entered = async {
             // Before the catalog hears where this node is: it may not be the one that is meant.
-            standing.first().await?;
-            let entering = identity::enter(&identity, &catalog, self.this.clone(), &path);
+            standing.first(&self.waiting).await?;
+            let entering = identity::enter(&identity, &catalog, self.this.clone(), &self.config);
             match identity.has_joined() {
                 true => self.waiting.during(waiting::CATALOG, entering).await,
                 false => Box::pin(entering).await,
@@ -430,36 +430,6 @@ fn describe(config: &Config, reach: &Reach) -> RegisterNode {
         token: String::new(),
         protocol: PROTOCOL,
     }
-}
-
-async fn open_storage(
-    config: &Config,
-    metrics: &Arc<Metrics>,
-    roll: &Roll,
-) -> Result<Storage, StartError> {
-    let metrics = Arc::clone(metrics);
-    let (aging, noting, roll) = (roll.clone(), roll.clone(), roll.clone());
-    let hooks = Hooks {
-        notes: Arc::new(move || noting.notes()),
-        on_commit: Arc::new(move |commit| {
-            aging.set_age(commit.commit_sequence);
-            let log = metrics.log();
-            log.committed(commit.entries, commit.bytes, commit.duration);
-            log.synced(commit.sync_duration);
-        }),
-        ..Hooks::exiting(crate::telemetry::logging::end)
-    };
-    let (config, writers) = (config.storage(), config.writers());
-    storage::upgrade(&config, &writers).await?;
-    let open = move || {
-        let storage = Storage::open_with(config, &writers, hooks)?;
-        roll.resume(storage.commit_sequence_at_start(), &storage.notes());
-        Ok::<_, storage::OpenError>(storage)
-    };
-    let opened = tokio::task::spawn_blocking(open).await;
-    opened
-        .map_err(|error| StartError::Catalog(format!("opening the storage failed: {error}")))?
-        .map_err(Into::into)
 }
 
 #[cfg(test)]

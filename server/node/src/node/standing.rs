@@ -1,5 +1,6 @@
-//! Whether the others take this node for the one that it says it is. A node cannot tell that its data directory was put
-//! back to an older state, or that another process runs on a copy of it: see `docs/internals/adr/0018-peers-remember-how-far-a-node-was.md`.
+//! Whether the others take this node for the one that it says it is. A node can at most tell that its data directory is
+//! a copy, but not that it is an old one, or that another process runs on the original: see
+//! `docs/internals/adr/0018-peers-remember-how-far-a-node-was.md`.
 
 use std::{collections::BTreeSet, future::pending, iter, path::PathBuf, time::Duration};
 
@@ -10,6 +11,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
+use super::waiting::{COPY, Waiting};
 use crate::{
     config::Config,
     middleware::SUPERSEDED,
@@ -26,6 +28,8 @@ const ASKED_IN_TURN: usize = 3;
 const RIVAL: Duration = Duration::from_secs(5);
 /// Pause before a node is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// Pause before a copy asks the silent nodes again.
+const ASK_SILENT_AGAIN: Duration = Duration::from_millis(300);
 /// How long a node that has founded a cluster by itself waits for an older one to look for it here, before it serves. Its
 /// nodes try a connection that was lost again within a second.
 const ELDERS: Duration = Duration::from_millis(1500);
@@ -84,7 +88,13 @@ pub enum Disowned {
 pub(super) async fn begin(config: &Config, storage: &Storage, roll: &Roll) {
     // Until `Standing::first` has asked a witness.
     roll.hold_lanes(true);
-    if config.cluster_port != 0 && storage.free_space().is_ok_and(|status| status.writable()) {
+    if config.cluster_port != 0 {
+        write_notes(storage).await;
+    }
+}
+
+async fn write_notes(storage: &Storage) {
+    if storage.free_space().is_ok_and(|status| status.writable()) {
         // A failure ends the process.
         let _ = storage.flush().await;
     }
@@ -96,6 +106,8 @@ pub(super) struct Standing {
     storage: Storage,
     /// The data directory; none if nothing is kept.
     directory: Option<PathBuf>,
+    /// Whether a copy may go on without the verdict of every node.
+    allows_copy: bool,
     news: watch::Receiver<u64>,
     /// If this node has founded its cluster by itself.
     founded: Option<Founded>,
@@ -121,6 +133,7 @@ impl Standing {
                 at: Instant::now(),
                 others,
             }),
+            allows_copy: config.allow_copied_storage,
             news: peers.roll().news(),
             peers,
             storage,
@@ -129,8 +142,8 @@ impl Standing {
     }
 
     /// Finds out whether this node may serve.
-    pub(super) async fn first(&mut self) -> Result<(), Disowned> {
-        let mut checked = self.introduce().await;
+    pub(super) async fn first(&mut self, waiting: &Waiting) -> Result<(), Disowned> {
+        let mut checked = self.introduce(waiting).await;
         if checked.is_ok() && self.founded.is_some() {
             checked = timeout(ELDERS, self.elder()).await.map_or(Ok(()), Err);
         }
@@ -170,32 +183,65 @@ impl Standing {
 
     /// Asks one node before any other hears of this process. Twins ask the same one, which accepts only the first. If each were
     /// met by another node, each would be an old copy to somebody.
-    async fn introduce(&self) -> Result<(), Disowned> {
-        let mut witnesses = self.witnesses();
+    async fn introduce(&self, waiting: &Waiting) -> Result<(), Disowned> {
+        let (mut witnesses, mut accepting) = (self.witnesses(), BTreeSet::new());
         for witness in iter::from_fn(|| witnesses.pop_first()).take(ASKED_IN_TURN) {
             if let Some(verdict) = ask(self.peers.clone(), witness, self.path()).await {
                 verdict?;
+                accepting.insert(witness);
                 break;
             }
             tracing::debug!(node = %witness, "a witness has no verdict");
         }
-        self.peers.roll().hold_lanes(false);
-        self.check(witnesses).await
+        let roll = self.peers.roll();
+        if roll.is_unconfirmed() {
+            if !self.allows_copy {
+                waiting.during(COPY, self.ask_all(accepting)).await?;
+            }
+            roll.confirm();
+            write_notes(&self.storage).await;
+        }
+        roll.hold_lanes(false);
+        self.check(witnesses).await.map(drop)
     }
 
-    /// Asks these nodes at once. Those that do not answer are met later.
-    async fn check(&self, witnesses: BTreeSet<NodeId>) -> Result<(), Disowned> {
-        let mut asked = JoinSet::new();
+    /// Waits until every node has accepted this copy. No majority will do: any one node may be the only other that has an
+    /// entry which this node has acknowledged since the copy was made.
+    async fn ask_all(&self, mut accepting: BTreeSet<NodeId>) -> Result<(), Disowned> {
+        let mut named = BTreeSet::new();
+        loop {
+            accepting.extend(self.check(&self.witnesses() - &accepting).await?);
+            let silent = &self.witnesses() - &accepting;
+            if silent.is_empty() {
+                return Ok(());
+            }
+            if silent != named {
+                let names = silent.iter().map(|node| self.peers.name(*node).name);
+                tracing::warn!(
+                    silent = names.collect::<Vec<_>>().join(", "),
+                    "this data directory is a copy, so this node does not vote until all others have confirmed that it is no old one: start them. If they are gone for good, and no node has run on the original since the copy was made, start once with --allow-copied-storage; otherwise see `kelda cluster recover --help`"
+                );
+                named = silent;
+            }
+            sleep(ASK_SILENT_AGAIN).await;
+        }
+    }
+
+    /// Asks these nodes at once, and returns those that accept this one. Those that do not answer are met later.
+    async fn check(&self, witnesses: BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Disowned> {
+        let (mut asked, mut accepting) = (JoinSet::new(), BTreeSet::new());
         for witness in witnesses {
-            asked.spawn(ask(self.peers.clone(), witness, self.path()));
+            let asking = ask(self.peers.clone(), witness, self.path());
+            asked.spawn(async move { (witness, asking.await) });
         }
         while let Some(answer) = asked.join_next().await {
             // One that panicked has no answer.
-            if let Ok(Some(verdict)) = answer {
+            if let Ok((witness, Some(verdict))) = answer {
                 verdict?;
+                accepting.insert(witness);
             }
         }
-        Ok(())
+        Ok(accepting)
     }
 
     /// What must not be used stays so, whoever is there when the node starts again.
@@ -216,6 +262,7 @@ impl Standing {
 
     /// Waits until this node is disowned, and tells so.
     pub(super) async fn watch(mut self, disowned: watch::Sender<Option<Disowned>>) {
+        self.peers.roll().set_owner(self.peers.node());
         let found = self.end().await;
         tracing::error!(reason = %found, "this node must stop");
         self.retire(&found).await;

@@ -10,6 +10,7 @@ pub(super) const ADMISSION: &str =
     "the node waits for a cluster to admit it: start the other nodes, or see its log";
 pub(super) const CATALOG: &str =
     "the node waits for the catalog, which needs a majority of its voters: start the other nodes";
+pub(super) const COPY: &str = "the node runs on a copy of its data directory, and waits until all other nodes have accepted that: start them, or see its log";
 pub(super) const FOUNDERS: &str =
     "the node waits until as many nodes have joined as --bootstrap-expect says: start them";
 

@@ -26,6 +26,7 @@ fn refusal(dir: &Path) -> OpenError {
 fn marker(dir: &Path) {
     let marker = Marker {
         retired: None,
+        has_checksum: true,
         format_version: FORMAT_VERSION,
         cluster_id: "c".to_owned(),
         node_id: NodeId(1),

@@ -103,8 +103,35 @@ async fn a_directory_that_is_missing_swapped_or_foreign_is_refused() {
     let found = refusal(&[&a, &b], None);
     assert!(matches!(found, OpenError::WriterMissing { .. }), "{found}");
     fs::remove_file(a.join("kelda.writer")).unwrap();
+    fs::remove_file(a.join("kelda.mirror.writer")).unwrap();
     let found = refusal(&[&a], None);
     assert!(matches!(found, OpenError::WriterMissing { .. }), "{found}");
+}
+
+#[tokio::test]
+async fn a_damaged_label_is_repaired_from_its_mirror_or_named() {
+    let root = TempDir::new().unwrap();
+    let dirs = written(root.path()).await;
+    let label = dirs[0].join("kelda.writer");
+    let sound = fs::read_to_string(&label).unwrap();
+    let flipped = sound.replace("\"writers\": 3", "\"writers\": 1");
+    fs::write(&label, &flipped).unwrap();
+    let storage = open(&dirs, None).unwrap();
+    assert_eq!(storage.groups().unwrap().len() as u64, GROUPS);
+    storage.close().await.unwrap();
+    assert_eq!(fs::read_to_string(&label).unwrap(), sound);
+
+    fs::remove_file(dirs[0].join("kelda.mirror.writer")).unwrap();
+    let of_earlier_release = format!("{}}}", flipped.rsplit_once(',').unwrap().0);
+    for text in [flipped, of_earlier_release] {
+        fs::write(&label, text).unwrap();
+        // Without the second directory, only the database knows of the second writer.
+        for dirs in [&dirs[..], &dirs[..1]] {
+            let found = open(dirs, None).err().expect("it is refused");
+            let is_named = matches!(&found, OpenError::Corrupt { path, .. } if *path == label);
+            assert!(is_named, "{found}");
+        }
+    }
 }
 
 #[tokio::test]

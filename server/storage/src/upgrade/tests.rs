@@ -27,6 +27,7 @@ fn directory_of(format_version: u32) -> (tempfile::TempDir, Config) {
         node_id: NodeId(1),
         node_name: "node1".to_owned(),
         retired: None,
+        has_checksum: true,
     };
     write_marker(dir.path(), &marker).unwrap();
     fs::write(dir.path().join(METADATA_FILE), "old").unwrap();

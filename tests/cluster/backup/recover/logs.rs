@@ -78,6 +78,8 @@ async fn old_copies_that_have_elected_a_leader_do_not_outvote_newer_records() {
     }
     operator.kill_all();
     operator.cluster[1].put_back(&copy);
+    let arguments = &mut operator.cluster[1].options.arguments;
+    arguments.push("--allow-copied-storage".to_owned());
     start_only(&mut operator, [0, 1]).await;
     for at in [0, 1, 0, 1] {
         eventually("the term rises", async || {
