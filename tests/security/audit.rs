@@ -183,6 +183,66 @@ async fn calls_go_on_while_the_topic_takes_nothing_and_the_gap_is_counted() {
 }
 
 #[tokio::test]
+async fn floods_of_calls_and_refusals_displace_no_earlier_event() {
+    let secure = SecureCluster::start_with(1, &["--retention-interval=100ms"]).await;
+    let address = secure.cluster[0].address();
+    let admin = secure.secrets.admin().client(address).await;
+    let tenant = async |name: &str| {
+        let manage = v1::Permission {
+            operation: v1::Operation::Manage.into(),
+            resource_kind: v1::ResourceKind::Topic.into(),
+            name: "own.".to_owned(),
+            prefix: true,
+        };
+        let token = secure.token(name, vec![manage]).await;
+        secure.secrets.bearer(&token).channel(address)
+    };
+    let honest = tenant("honest").await;
+    let honest_calls = async |name: &str| {
+        delete(&honest, &format!("own.{name}")).await;
+        delete(&honest, &format!("foreign.{name}")).await;
+        events(&admin, name, 2).await;
+    };
+    honest_calls("earlier").await;
+    let request = v1::UpdateTopicRequest {
+        name: AUDIT.to_owned(),
+        config: Some(v1::TopicConfig {
+            retention_bytes: Some(64 << 10),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mut topics = TopicServiceClient::new(secure.admin(0));
+    topics.update_topic(request).await.unwrap();
+
+    for number in 0..8 {
+        let flooder = tenant(&format!("flooder{number}")).await;
+        let names = (0..30).flat_map(|it| [format!("own.{it:0200}"), format!("foreign.{it:0200}")]);
+        let names = Vec::from_iter(names);
+        futures::future::join_all(names.iter().map(|it| delete(&flooder, it))).await;
+    }
+    honest_calls("later").await;
+    let partitions = eventually("retention has deleted events", async || {
+        let partitions = admin.topics().get(AUDIT).await.ok()?.partitions;
+        let starts = Vec::from_iter(partitions.iter().map(|it| it.log_start_offset() > 0));
+        starts.contains(&true).then_some(starts)
+    })
+    .await;
+    assert_eq!(partitions, [false, false, true]);
+    for name in ["earlier", "later"] {
+        let kept = events(&admin, name, 2).await;
+        assert!(kept.iter().all(|it| it["partition"] != 2), "{kept:?}");
+    }
+    events(&admin, "CreateToken", 9).await;
+    let metrics = secure.secrets.admin().get(address, "/metrics").await;
+    assert_eq!(
+        metrics.metric("kelda_audit_dropped_events_total"),
+        Some(0.0)
+    );
+    assert!(metrics.metric("kelda_audit_overflow_events_total") > Some(0.0));
+}
+
+#[tokio::test]
 async fn a_low_limit_on_batches_does_not_stop_the_log() {
     let node = SecureNode::start().await;
     let admin = node.secrets.admin().client(node.address()).await;

@@ -35,6 +35,11 @@ impl Entry {
         self.is_gap() || self.principal() == principal.as_str()
     }
 
+    /// A gap may hide events of either kind.
+    pub(super) fn may_be_refusal(&self, is_refusal: bool) -> bool {
+        self.is_gap() || matches!(&*self.event.outcome, "refused" | "would_refuse") == is_refusal
+    }
+
     /// Takes the place of an equal event in a summary.
     pub(super) fn add_to(mut self, summary: &mut BTreeMap<Event, Self>) {
         let before = summary.get(&self.event).map_or(0, |it| it.count);

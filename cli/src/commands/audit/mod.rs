@@ -3,7 +3,7 @@
 mod entry;
 mod partition;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use kelda_client::Client;
@@ -23,6 +23,10 @@ use crate::{
 
 /// Lines of a summary, which is kept in memory.
 const SUMMARY_MAX: usize = 100_000;
+/// The partition for events beyond their caller's share. The first such event adds it.
+const OVERFLOW: i32 = 2;
+/// Pause between two looks for the topic, or for that partition.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Read the audit log: refused calls and administrative calls, oldest first
 ///
@@ -78,10 +82,14 @@ impl Audit {
             return Ok(());
         }
         let start = StartPosition::at_time_ms(self.since);
-        let mut calls = Partition::new(client, 0, (!self.refused).then_some(start));
-        let mut refusals = Partition::new(client, 1, (!self.administrative).then_some(start));
+        let has_overflow = has_overflow(client).await?;
+        let mut partitions = [
+            Partition::new(client, 0, (!self.refused).then_some(start)),
+            Partition::new(client, 1, (!self.administrative).then_some(start)),
+            Partition::new(client, OVERFLOW, has_overflow.then_some(start)),
+        ];
         let mut summary = BTreeMap::new();
-        while let Some(entry) = partition::oldest(&mut calls, &mut refusals).await? {
+        while let Some(entry) = partition::oldest(&mut partitions).await? {
             if !self.summary {
                 self.print(&entry)?;
             } else if self.selects(&entry) {
@@ -95,7 +103,19 @@ impl Audit {
         summary.values().try_for_each(|it| self.print(it))?;
         if self.follow {
             let print = |it: &Entry| self.print(it);
-            tokio::try_join!(calls.follow(print), refusals.follow(print))?;
+            let [calls, refusals, mut overflow] = partitions;
+            let overflowing = async {
+                if !has_overflow {
+                    wait_for_overflow(client).await?;
+                    overflow = Partition::new(client, OVERFLOW, Some(start));
+                }
+                overflow.follow(print).await
+            };
+            tokio::try_join!(
+                calls.follow(print),
+                refusals.follow(print),
+                Box::pin(overflowing)
+            )?;
         }
         Ok(())
     }
@@ -120,13 +140,16 @@ impl Audit {
             if !self.follow {
                 return Ok(false);
             }
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            tokio::time::sleep(PAUSE).await;
         }
     }
 
     fn selects(&self, entry: &Entry) -> bool {
         let wanted = self.principal.as_ref();
-        entry.time_ms >= self.since && wanted.is_none_or(|it| entry.may_be_of(it))
+        let kind = (self.refused || self.administrative).then_some(self.refused);
+        entry.time_ms >= self.since
+            && kind.is_none_or(|it| entry.may_be_refusal(it))
+            && wanted.is_none_or(|it| entry.may_be_of(it))
     }
 
     fn print(&self, entry: &Entry) -> Result<(), Failure> {
@@ -135,4 +158,15 @@ impl Audit {
         }
         self.output.output.print_line(entry, Entry::line)
     }
+}
+
+async fn has_overflow(client: &Client) -> Result<bool, Failure> {
+    Ok(client.topics().get(AUDIT_TOPIC).await?.partition_count > OVERFLOW)
+}
+
+async fn wait_for_overflow(client: &Client) -> Result<(), Failure> {
+    while !has_overflow(client).await? {
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
 }

@@ -20,17 +20,14 @@ pub(super) struct Partition<'a> {
     has_ended: bool,
 }
 
-/// Takes the older of the next entries of two partitions.
-pub(super) async fn oldest(
-    a: &mut Partition<'_>,
-    b: &mut Partition<'_>,
-) -> Result<Option<Entry>, Failure> {
-    Ok(
-        match (a.next_time(false).await?, b.next_time(false).await?) {
-            (Some(of_a), of_b) if of_b.is_none_or(|it| of_a <= it) => a.entries.pop_front(),
-            _ => b.entries.pop_front(),
-        },
-    )
+/// Takes the oldest of the next entries of some partitions.
+pub(super) async fn oldest(partitions: &mut [Partition<'_>]) -> Result<Option<Entry>, Failure> {
+    let mut times = Vec::new();
+    for (at, partition) in partitions.iter_mut().enumerate() {
+        times.extend(partition.next_time(false).await?.map(|time| (time, at)));
+    }
+    let oldest = times.into_iter().min();
+    Ok(oldest.and_then(|(_, at)| partitions[at].entries.pop_front()))
 }
 
 impl<'a> Partition<'a> {

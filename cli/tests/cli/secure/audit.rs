@@ -58,6 +58,37 @@ fn following_prints_old_and_new_events_once() {
 }
 
 #[test]
+fn events_beyond_a_share_are_read_followed_and_selected_like_the_others() {
+    let (site, _broker) = Site::secure("");
+    site.write("app", &site.ok("auth token create app --manage a"));
+    eventually("the topic", || site.ok("audit").contains("CreateToken"));
+    // So small that the second of two equal events overflows.
+    site.ok("topic alter __audit --retention-bytes 4KiB");
+    let mut command = site.program("timeout");
+    let mut child = command
+        .args(["60", KELDA, "audit", "--follow", "--principal", "app"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    for _ in 0..2 {
+        for (topic, outcome) in [("a", "failed"), ("b", "refused")] {
+            let line = format!("topic create {topic} --replication-factor 3 --token-file app");
+            site.run(&line).expect_error(1);
+            let line = lines.next().unwrap().unwrap();
+            assert!(line.contains(outcome), "{line}");
+        }
+    }
+    drop(lines);
+    assert!(child.wait().unwrap().success());
+    assert_eq!(site.ok("consume __audit --partition 2").lines().count(), 2);
+    let of_app = |flags| outcomes(&site, &format!("--principal app {flags}"));
+    assert_eq!(of_app(""), ["failed 1", "refused 1"].repeat(2));
+    assert_eq!(of_app("--administrative"), ["failed 1"; 2]);
+    assert_eq!(of_app("--refused --summary"), ["refused 2"]);
+}
+
+#[test]
 fn a_broker_without_authentication_has_no_audit_log_and_leaves_the_name_to_users() {
     let broker = Broker::ephemeral();
     assert!(

@@ -20,8 +20,8 @@ import { flag, parsePartitions } from "../topics/input.js";
 import { eventOf } from "./event.js";
 
 const TOPIC = "__audit";
-/** By partition. */
-const KINDS = ["administrative", "refused"];
+/** By partition. A flood adds the last one, which has no option in `kelda audit`. */
+const KINDS = ["administrative", "refused", "overflow"];
 /** @type {Map<string, Tone>} */
 const TONES = new Map([
   ["succeeded", "ok"],
@@ -34,11 +34,8 @@ export function auditTab(view) {
   const { status } = follow(view.signal, async (signal) => {
     try {
       const { topic } = await call("TopicService/GetTopic", { name: TOPIC }, { signal });
-      fill(
-        body,
-        events(view, { topic: TOPIC, topicId: topic?.id, partitions: [], rowLengthMax: 65_536 })
-          .element,
-      );
+      const whole = { topic: TOPIC, topicId: topic?.id, partitions: [], rowLengthMax: 65_536 };
+      fill(body, events(view, whole, KINDS.slice(0, topic?.partitionCount)).element);
     } catch (error) {
       if (!(error instanceof RpcError && error.reason === "UNKNOWN_TOPIC")) throw error;
       fill(
@@ -50,8 +47,8 @@ export function auditTab(view) {
   return { body: [status, body] };
 }
 
-/** @param {View} view @param {import("../records/read.js").Source} whole */
-function events(view, whole) {
+/** @param {View} view @param {import("../records/read.js").Source} whole @param {string[]} kinds */
+function events(view, whole, kinds) {
   const partitions = () => parsePartitions(view.query.get("partition") ?? "");
   /** @param {string} title @param {(event: Partial<Values>) => Child} cell @returns {Column<import("../records/read.js").Row>} */
   const column = (title, cell, wide = true) => ({
@@ -65,7 +62,7 @@ function events(view, whole) {
     filters: [
       choice("partition", "Kind of event", [
         ["", "All events"],
-        ...KINDS.map((it, index) => [String(index), `Only ${it}`]),
+        ...kinds.map((it, index) => [String(index), `Only ${it}`]),
       ]),
     ],
     columns: [
@@ -94,7 +91,7 @@ function events(view, whole) {
     command: ({ start, word, isLive }) =>
       kelda(
         "audit",
-        partitions().map((it) => KINDS[it] && `--${KINDS[it]}`),
+        partitions().map((it) => it < 2 && `--${KINDS[it]}`),
         flag("since", start?.timestampMs && word?.slice(1)),
         isLive && "--follow",
       ),

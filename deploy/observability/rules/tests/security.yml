@@ -77,3 +77,17 @@ tests:
             exp_annotations:
               summary: node1 has dropped audit events.
               runbook: docs/run/alerts.md#keldaauditgap
+
+  - name: a new overflow of the audit log counts, an old one does not
+    interval: 1m
+    input_series:
+      - {series: 'kelda_audit_overflow_events_total{instance="node1"}', values: 5x19 6x10}
+    alert_rule_test:
+      - {alertname: KeldaAuditOverflow, eval_time: 19m}
+      - alertname: KeldaAuditOverflow
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: node1}
+            exp_annotations:
+              summary: A caller of node1 has exceeded its share of the audit log.
+              runbook: docs/run/alerts.md#keldaauditoverflow

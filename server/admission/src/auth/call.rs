@@ -165,8 +165,12 @@ impl Call {
             _ if Rule::of_page(path) == self.rule => path,
             _ => path.trim_start_matches('/'),
         };
+        let identity = self.caller.identified();
         self.caller.authenticator.audit().record(AuditEvent {
-            principal: self.caller.identified().map(|it| it.principal.to_string()),
+            principal: identity.map(|it| it.principal.to_string()),
+            is_admin: identity.is_some()
+                && self.was_authenticated
+                && self.caller.is_granted(Operation::Admin, Resource::Cluster),
             token_id: self.caller.token_id(),
             address: self.client.ip(),
             method: method.to_owned(),

@@ -1,7 +1,11 @@
 //! The audit events of a node, until `broker/audit.rs` has written them to their topic. A call never waits for that.
+//!
+//! No caller can displace the events of another: `queue.rs` sees to that while they wait, and `shares.rs` in the topic.
+
+mod queue;
+mod shares;
 
 use std::{
-    collections::HashMap,
     mem,
     net::IpAddr,
     sync::{
@@ -15,12 +19,21 @@ use kelda_types::{lock::Locked as _, quota::site};
 use serde::Serialize;
 use tokio::sync::Notify;
 
+use self::queue::{Limits, Queue};
+pub use self::shares::{Room, Shares};
+
 /// Administrative calls that wait.
-const CALLS_MAX: usize = 8192;
-/// Different refusals that wait. They have their own limit, since anybody can cause them.
-const REFUSALS_MAX: usize = 1024;
-/// So many of these may come from one address, so that one caller does not hide the others.
-const ADDRESS_REFUSALS_MAX: usize = 256;
+const CALLS: Limits = Limits {
+    entries_max: 8192,
+    source_entries_max: 8192,
+    sums_equal_events: false,
+};
+/// Different refusals that wait. They have their own limits, since anybody can cause them.
+const REFUSALS: Limits = Limits {
+    entries_max: 1024,
+    source_entries_max: 256,
+    sums_equal_events: true,
+};
 /// Bytes of a text in the event of an administrative call, and of a refusal.
 const CALL_TEXT_MAX: usize = 4096;
 const REFUSAL_TEXT_MAX: usize = 512;
@@ -33,6 +46,9 @@ const ELLIPSIS: &str = "…";
 pub struct AuditEvent {
     /// The caller; `None` without valid credentials.
     pub principal: Option<String>,
+    /// Whether it has valid credentials and may do everything.
+    #[serde(skip)]
+    pub is_admin: bool,
     /// Id of its token.
     pub token_id: Option<String>,
     /// Its address.
@@ -89,26 +105,28 @@ pub struct AuditBatch {
 /// See the module.
 #[derive(Debug)]
 pub struct AuditLog {
-    calls: Mutex<AuditBatch>,
-    refusals: Mutex<Refusals>,
+    calls: Mutex<Queue>,
+    refusals: Mutex<Queue>,
     recorded: Notify,
     call_recorded: Notify,
     dropped: Arc<AtomicU64>,
 }
 
-#[derive(Debug, Default)]
-struct Refusals {
-    batch: AuditBatch,
-    index: HashMap<AuditEvent, usize>,
-    by_address: HashMap<Option<IpAddr>, usize>,
+/// The caller that an event counts for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Source {
+    Admin(String),
+    Principal(String),
+    /// A caller without credentials.
+    Address(Option<IpAddr>),
 }
 
 impl AuditLog {
     /// Makes the log of a node.
     pub fn new(metrics: &Metrics) -> Self {
         Self {
-            calls: Mutex::default(),
-            refusals: Mutex::default(),
+            calls: Mutex::new(Queue::new(CALLS)),
+            refusals: Mutex::new(Queue::new(REFUSALS)),
             recorded: Notify::new(),
             call_recorded: Notify::new(),
             dropped: metrics.instruments().tally(
@@ -140,21 +158,23 @@ impl AuditLog {
     }
 
     fn queue(&self, event: AuditEvent) {
-        let is_kept = if matches!(event.outcome, Outcome::Refused | Outcome::WouldRefuse) {
+        let dropped = if matches!(event.outcome, Outcome::Refused | Outcome::WouldRefuse) {
             let event = event.shortened(REFUSAL_TEXT_MAX);
             self.refusals.locked().push(event)
         } else {
             let event = event.shortened(CALL_TEXT_MAX);
-            let mut calls = self.calls.locked();
-            let has_room = calls.entries.len() < CALLS_MAX;
-            calls.push(has_room.then_some(event));
+            let dropped = self.calls.locked().push(event);
             self.call_recorded.notify_one();
-            has_room
+            dropped
         };
-        if !is_kept {
-            self.dropped.fetch_add(1, Relaxed);
-        }
+        self.dropped.fetch_add(dropped, Relaxed);
         self.recorded.notify_one();
+    }
+
+    /// Counts taken events that cannot be written. The next batch of administrative calls has their gap.
+    pub fn count_dropped(&self, count: u64) {
+        self.calls.locked().dropped += count;
+        self.dropped.fetch_add(count, Relaxed);
     }
 
     /// Waits until an event was recorded since this last returned.
@@ -169,9 +189,7 @@ impl AuditLog {
 
     /// Takes the administrative calls and the refusals.
     pub fn take(&self) -> [AuditBatch; 2] {
-        let calls = mem::take(&mut *self.calls.locked());
-        let refusals = mem::take(&mut *self.refusals.locked());
-        [calls, refusals.batch]
+        [&self.calls, &self.refusals].map(|it| it.locked().take())
     }
 }
 
@@ -183,6 +201,7 @@ impl AuditBatch {
             count: self.dropped,
             event: AuditEvent {
                 principal: None,
+                is_admin: false,
                 token_id: None,
                 address: None,
                 method: String::new(),
@@ -192,40 +211,28 @@ impl AuditBatch {
             },
         })
     }
-
-    fn push(&mut self, event: Option<AuditEvent>) {
-        match event {
-            Some(event) => self.entries.push(AuditEntry {
-                time_ms: clock::now_ms(),
-                event,
-                count: 1,
-            }),
-            None => self.dropped += 1,
-        }
-    }
 }
 
-impl Refusals {
-    /// Returns whether the event is kept.
-    fn push(&mut self, event: AuditEvent) -> bool {
-        let entries = &mut self.batch.entries;
-        if let Some(&at) = self.index.get(&event) {
-            entries[at].count += 1;
-            return true;
+impl Source {
+    /// What one waiting event weighs when the queue is full. Addresses are easier to come by than credentials.
+    fn weight(&self) -> usize {
+        match self {
+            Self::Admin(_) => 1,
+            Self::Principal(_) => 16,
+            Self::Address(_) => 256,
         }
-        let address = event.address.map(site);
-        let of_address = self.by_address.get(&address).copied().unwrap_or(0);
-        let has_room = entries.len() < REFUSALS_MAX && of_address < ADDRESS_REFUSALS_MAX;
-        if has_room {
-            self.by_address.insert(address, of_address + 1);
-            self.index.insert(event.clone(), entries.len());
-        }
-        self.batch.push(has_room.then_some(event));
-        has_room
     }
 }
 
 impl AuditEvent {
+    fn source(&self) -> Source {
+        match self.principal.clone() {
+            Some(principal) if self.is_admin => Source::Admin(principal),
+            Some(principal) => Source::Principal(principal),
+            None => Source::Address(self.address.map(site)),
+        }
+    }
+
     fn shortened(mut self, bytes_max: usize) -> Self {
         for text in [&mut self.method, &mut self.detail] {
             if text.len() > bytes_max {
@@ -248,6 +255,7 @@ mod tests {
     fn event(outcome: Outcome, host: u8, detail: &dyn ToString) -> AuditEvent {
         AuditEvent {
             principal: None,
+            is_admin: false,
             token_id: None,
             address: Some([10, 0, 0, host].into()),
             method: "/metrics".to_owned(),
@@ -283,7 +291,43 @@ mod tests {
         log.record(event(Outcome::Succeeded, 1, &"call"));
         let [calls, refusals] = log.take();
         assert_eq!((calls.entries.len(), calls.dropped), (1, 0));
-        assert_eq!(refusals.entries[ADDRESS_REFUSALS_MAX].event.detail, "other");
+        assert_eq!(refusals.entries[256].event.detail, "other");
+    }
+
+    #[test]
+    fn a_full_queue_takes_the_events_of_other_callers_and_keeps_them() {
+        let of = |principal: &str, outcome, detail: &dyn ToString| AuditEvent {
+            principal: Some(principal.to_owned()),
+            is_admin: principal == "admin",
+            ..event(outcome, 1, detail)
+        };
+        for (kind, outcome) in [Outcome::Failed, Outcome::Refused].into_iter().enumerate() {
+            for (principals, addresses) in [(1, 0), (50, 0), (0, 1), (0, 1100)] {
+                let log = log();
+                let flood = |numbers: std::ops::Range<u32>| {
+                    for number in numbers {
+                        log.record(AuditEvent {
+                            principal: number.checked_rem(principals).map(|it| it.to_string()),
+                            address: number
+                                .checked_rem(addresses)
+                                .map(|it| it.to_be_bytes().into()),
+                            ..event(outcome, 1, &number)
+                        });
+                    }
+                };
+                flood(0..8200);
+                (0..100).for_each(|it| log.record(of("admin", outcome, &it)));
+                (0..5).for_each(|it| log.record(of("app", outcome, &it)));
+                flood(8200..8400);
+                let batch = &log.take()[kind];
+                let count = |name| {
+                    let principals = batch.entries.iter().map(|it| it.event.principal.as_deref());
+                    principals.filter(|it| *it == Some(name)).count()
+                };
+                assert_eq!([count("admin"), count("app")], [100, 5]);
+                assert_eq!(batch.entries.len() as u64 + batch.dropped, 8505);
+            }
+        }
     }
 
     #[test]
@@ -295,7 +339,7 @@ mod tests {
                 ..event(Outcome::Refused, 1, &"a")
             });
         }
-        assert_eq!(log.take()[1].entries.len(), ADDRESS_REFUSALS_MAX);
+        assert_eq!(log.take()[1].entries.len(), 256);
     }
 
     #[test]
