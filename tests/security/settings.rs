@@ -107,6 +107,7 @@ fn a_setting_without_effect_is_an_error() {
             "OWN tls-client-ca-file=a auth=off",
             "no effect with --auth off",
         ),
+        ("OWN tls-client-crl-file=r", "no effect without client"),
         ("admin-hash-file=h auth=off", "no effect with --auth off"),
         (
             "peer-tls=required cluster-port=7946",

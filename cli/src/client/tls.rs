@@ -119,6 +119,9 @@ pub(crate) fn explain(server: &str, error: &(dyn StdError + 'static)) -> Failure
         Some(Error::AlertReceived(Alert::CertificateExpired)) => format!(
             "{server} refuses the client certificate, which has expired or is not valid yet: issue a new one with kelda secrets client-cert"
         ),
+        Some(Error::AlertReceived(Alert::CertificateRevoked)) => {
+            format!("{server} refuses the client certificate, which was revoked: get a new one")
+        }
         Some(Error::AlertReceived(
             alert @ (Alert::UnknownCA
             | Alert::BadCertificate

@@ -1,4 +1,4 @@
-//! The server's side of TLS with clients. Its certificate and CAs can be replaced while connections stay open.
+//! The server's side of TLS with clients. Its certificate, CAs and revocations can be replaced while connections stay open.
 
 use std::{
     io,
@@ -9,7 +9,7 @@ use std::{
 use kelda_types::lock::Locked as _;
 use rustls::{
     ServerConfig,
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
 };
 use tokio::{
@@ -19,7 +19,10 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use crate::{ClientAuthorities, ClientCertificate, ServerCertificate, provider};
+use crate::{
+    ClientAuthorities, ClientCertificate, Revocations, ServerCertificate, provider,
+    revocation_verifier::RevocationVerifier,
+};
 
 /// How long and how much a refused client may still send.
 const LINGER: Duration = Duration::from_secs(1);
@@ -36,13 +39,18 @@ pub struct Acceptor {
 struct Current {
     certificate: Arc<ServerCertificate>,
     authorities: Option<Arc<ClientAuthorities>>,
+    revocations: Arc<Revocations>,
     config: Arc<ServerConfig>,
 }
 
 impl Acceptor {
     /// Without `authorities` it asks no client for a certificate.
     pub fn new(certificate: ServerCertificate, authorities: Option<ClientAuthorities>) -> Self {
-        let current = Current::new(Arc::new(certificate), authorities.map(Arc::new));
+        let current = Current::new(
+            Arc::new(certificate),
+            authorities.map(Arc::new),
+            Arc::default(),
+        );
         Self {
             current: Arc::new(Mutex::new(current)),
             authority_changes: watch::Sender::default(),
@@ -80,7 +88,11 @@ impl Acceptor {
     /// Replaces the certificate for new connections.
     pub fn set_certificate(&self, certificate: ServerCertificate) {
         let mut current = self.current.locked();
-        *current = Current::new(Arc::new(certificate), current.authorities.clone());
+        *current = Current::new(
+            Arc::new(certificate),
+            current.authorities.clone(),
+            Arc::clone(&current.revocations),
+        );
     }
 
     /// The CAs that are trusted now.
@@ -91,7 +103,27 @@ impl Acceptor {
     /// Replaces the CAs, also for [`ClientCertificate::is_trusted`] of open connections.
     pub fn set_client_authorities(&self, authorities: Option<ClientAuthorities>) {
         let mut current = self.current.locked();
-        *current = Current::new(Arc::clone(&current.certificate), authorities.map(Arc::new));
+        *current = Current::new(
+            Arc::clone(&current.certificate),
+            authorities.map(Arc::new),
+            Arc::clone(&current.revocations),
+        );
+        self.authority_changes.send_replace(());
+    }
+
+    /// The certificates that are refused now.
+    pub fn revocations(&self) -> Arc<Revocations> {
+        Arc::clone(&self.current.locked().revocations)
+    }
+
+    /// Replaces the revocations, also for open connections.
+    pub fn set_revocations(&self, revocations: Revocations) {
+        let mut current = self.current.locked();
+        *current = Current::new(
+            Arc::clone(&current.certificate),
+            current.authorities.clone(),
+            Arc::new(revocations),
+        );
         self.authority_changes.send_replace(());
     }
 
@@ -104,9 +136,13 @@ impl Current {
     fn new(
         certificate: Arc<ServerCertificate>,
         authorities: Option<Arc<ClientAuthorities>>,
+        revocations: Arc<Revocations>,
     ) -> Self {
-        let verifier = match &authorities {
-            Some(authorities) => Arc::clone(&authorities.verifier),
+        let verifier: Arc<dyn ClientCertVerifier> = match &authorities {
+            Some(authorities) => Arc::new(RevocationVerifier {
+                inner: Arc::clone(&authorities.verifier),
+                revocations: Arc::clone(&revocations),
+            }),
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let mut config = ServerConfig::builder_with_provider(provider())
@@ -124,6 +160,7 @@ impl Current {
         Self {
             certificate,
             authorities,
+            revocations,
             config: Arc::new(config),
         }
     }

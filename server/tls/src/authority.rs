@@ -9,7 +9,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
 
@@ -27,9 +27,10 @@ const ORGANIZATION: [u64; 4] = [2, 5, 4, 10];
 
 /// A CA with its key.
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+    pub(crate) der: CertificateDer<'static>,
     pem: Issued,
-    expire_time_ms: i64,
+    pub(crate) expire_time_ms: i64,
 }
 
 /// A certificate and its key, as PEM.
@@ -108,6 +109,7 @@ impl Authority {
             return Ok(Self {
                 expire_time_ms: CertificateInfo::of_der(&der)?.expire_time_ms,
                 issuer: Issuer::from_ca_cert_der(&der, pair)?,
+                der: der.clone(),
                 pem: Issued {
                     certificate: certificate.to_owned(),
                     key: key.to_owned(),
@@ -187,13 +189,14 @@ impl Validity {
     }
 
     fn apply(self, params: &mut CertificateParams) -> Result<(), IssueError> {
-        let time = |ms: i64| {
-            OffsetDateTime::from_unix_timestamp(ms / 1000).map_err(|_| IssueError::Lifetime)
-        };
         params.not_before = time(self.now_ms - BACKDATE_MS)?;
         params.not_after = time(self.expire_time_ms)?;
         Ok(())
     }
+}
+
+pub(crate) fn time(ms: i64) -> Result<OffsetDateTime, IssueError> {
+    OffsetDateTime::from_unix_timestamp(ms / 1000).map_err(|_| IssueError::Lifetime)
 }
 
 fn named(name: &str, organizations: &[String]) -> Result<CertificateParams, IssueError> {

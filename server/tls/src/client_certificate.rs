@@ -25,7 +25,14 @@ pub struct ClientCertificate {
     verify_time: UnixTime,
     acceptor: Acceptor,
     /// The verdict holds until the receiver sees a change.
-    verdict: Mutex<(watch::Receiver<()>, bool)>,
+    verdict: Mutex<(watch::Receiver<()>, Verdict)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Trusted,
+    UnknownAuthority,
+    Revoked,
 }
 
 /// The CAs whose certificates clients may show.
@@ -58,29 +65,48 @@ impl ClientCertificate {
             chain: chain.to_vec(),
             verify_time,
             acceptor,
-            verdict: Mutex::new((changes, true)),
+            verdict: Mutex::new((changes, Verdict::Trusted)),
         })
     }
 
-    /// Whether one of today's CAs has signed it, expired or not. It is verified again only after the CAs have changed.
+    /// Whether one of today's CAs has signed it and not revoked it, expired or not.
     pub fn is_trusted(&self) -> bool {
-        let mut verdict = self.verdict.locked();
-        let (changes, is_trusted) = &mut *verdict;
+        self.verdict() == Verdict::Trusted
+    }
+
+    /// Whether today's revocation lists name it, or one of its issuers.
+    pub fn is_revoked(&self) -> bool {
+        self.verdict() == Verdict::Revoked
+    }
+
+    /// Waits until it is revoked.
+    pub async fn revoked(&self) {
+        // It does not fail, since `acceptor` has a sender.
+        let mut changes = self.acceptor.authority_changes();
+        while !self.is_revoked() && changes.changed().await.is_ok() {}
+    }
+
+    /// It is verified again only after the CAs or the revocations have changed.
+    fn verdict(&self) -> Verdict {
+        let mut last = self.verdict.locked();
+        let (changes, verdict) = &mut *last;
         if changes.has_changed().unwrap_or(true) {
             changes.mark_unchanged();
             let (leaf, issuers) = (&self.chain[0], &self.chain[1..]);
-            *is_trusted = self.acceptor.client_authorities().is_some_and(|it| {
+            let has_signed = |it: Arc<ClientAuthorities>| {
                 it.verifier
                     .verify_client_cert(leaf, issuers, self.verify_time)
                     .is_ok()
-            });
+            };
+            *verdict = if self.acceptor.revocations().covers(leaf, issuers) {
+                Verdict::Revoked
+            } else if self.acceptor.client_authorities().is_some_and(has_signed) {
+                Verdict::Trusted
+            } else {
+                Verdict::UnknownAuthority
+            };
         }
-        *is_trusted
-    }
-
-    /// Tells when [`ClientCertificate::is_trusted`] may have changed.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.acceptor.authority_changes()
+        *verdict
     }
 }
 

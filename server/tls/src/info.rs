@@ -15,6 +15,8 @@ const WARNING_PART: i64 = 4;
 pub struct CertificateInfo {
     /// The distinguished name, for people.
     pub subject: String,
+    /// The serial number, in hexadecimal digits.
+    pub serial: String,
     /// The name of a client: its SPIFFE ID, or else its common name, its first URI, or its first DNS name.
     pub name: Option<String>,
     /// The organizations of the subject.
@@ -40,6 +42,7 @@ impl CertificateInfo {
         let common_name = subject.iter_common_name().last().and_then(text);
         Ok(Self {
             subject: subject.to_string(),
+            serial: certificate.serial.to_str_radix(16),
             name: client_name(names, common_name),
             organizations: subject.iter_organization().filter_map(text).collect(),
             hosts: names.iter().filter_map(host).collect(),

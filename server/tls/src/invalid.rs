@@ -24,4 +24,18 @@ pub enum Invalid {
     /// No certificate has the public half of the key.
     #[error("the key does not belong to the certificate: replace both together")]
     Mismatch,
+    /// The file is neither DER nor PEM with a revocation list.
+    #[error("found no BEGIN X509 CRL: give a certificate revocation list, as PEM or DER")]
+    NoRevocationList,
+    /// A revocation list cannot be parsed.
+    #[error("a revocation list is damaged or cut off: copy the file again")]
+    RevocationList,
+    /// A revocation list speaks for other CAs than its issuer.
+    #[error("indirect revocation lists are not supported: use the list of each CA itself")]
+    IndirectRevocationList,
+    /// The signature of a revocation list is wrong.
+    #[error(
+        "a revocation list lacks a valid signature of the CA that it names: get a new list from that CA, with SHA-256"
+    )]
+    RevocationListSignature,
 }

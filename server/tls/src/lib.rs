@@ -10,6 +10,9 @@ mod invalid;
 pub mod peer;
 pub mod pem;
 mod read_ahead;
+mod revocation;
+mod revocation_verifier;
+mod revoking;
 mod server_certificate;
 mod server_verifier;
 
@@ -24,6 +27,7 @@ pub use self::{
     info::CertificateInfo,
     invalid::Invalid,
     read_ahead::ReadAhead,
+    revocation::Revocations,
     server_certificate::ServerCertificate,
     server_verifier::ServerVerifier,
 };

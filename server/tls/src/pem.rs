@@ -1,22 +1,43 @@
 //! Reads PEM as people have it: pasted, indented, joined with `cat`, or with text between the sections.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustls::pki_types::{
-    CertificateDer, PrivateKeyDer,
-    pem::{Error, PemObject as _},
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
+    pem::{Error, PemObject},
 };
 
 use crate::Invalid;
 
 /// All certificates of a text, at least one.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Invalid> {
+    sections(text, " CERTIFICATE-----", Invalid::NoCertificate)
+}
+
+/// All revocation lists of a text, at least one.
+pub(crate) fn revocation_lists(
+    text: &str,
+) -> Result<Vec<CertificateRevocationListDer<'static>>, Invalid> {
+    sections(text, " X509 CRL-----", Invalid::NoRevocationList)
+}
+
+pub(crate) fn revocation_list_text(der: &[u8]) -> String {
+    let lines: String = der
+        .chunks(48)
+        .map(|it| STANDARD.encode(it) + "\n")
+        .collect();
+    format!("-----BEGIN X509 CRL-----\n{lines}-----END X509 CRL-----\n")
+}
+
+/// `label` ends the first and the last line of each section.
+fn sections<T: PemObject>(text: &str, label: &str, none: Invalid) -> Result<Vec<T>, Invalid> {
     let text = tidy(text);
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let found: Result<Vec<_>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     // The library's errors quote the text, which may have a key.
     let found = found.map_err(|_| Invalid::Pem)?;
     match found.len() {
         // The library skips a section that has lost its first or last line.
-        count if 2 * count != text.matches(" CERTIFICATE-----").count() => Err(Invalid::Pem),
-        0 => Err(Invalid::NoCertificate),
+        count if 2 * count != text.matches(label).count() => Err(Invalid::Pem),
+        0 => Err(none),
         _ => Ok(found),
     }
 }

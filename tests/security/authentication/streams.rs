@@ -148,6 +148,18 @@ async fn a_removed_admin_hash_ends_calls() {
 }
 
 #[tokio::test]
+async fn a_revoked_certificate_ends_calls() {
+    let node = node().await;
+    grant(node.admin(), "cert:app").await;
+    let app = node.secrets.certified("app", &[]);
+    let own = kelda_tls::pem::certificates(&app.certificate.as_ref().unwrap().certificate);
+    let list = node.secrets.authority.revoke(None, &own.unwrap(), now_ms());
+    let revoke = async { node.secrets.write(secrets::CLIENT_CRL, list.unwrap()) };
+    let channel = app.channel(node.address());
+    assert_ended(channel, revoke, ErrorReason::CredentialsRevoked).await;
+}
+
+#[tokio::test]
 async fn a_replaced_client_ca_ends_calls() {
     let node = node().await;
     grant(node.admin(), "cert-group:shop").await;

@@ -4,6 +4,7 @@ mod files;
 mod handshakes;
 mod ports;
 mod reload;
+mod revocation;
 
 use std::time::Duration;
 

@@ -9,16 +9,17 @@ use clap::Args;
 use kelda_server::telemetry::clock::now_ms;
 use kelda_tls::Validity;
 
-use super::{Directory, authority, directory};
+use super::{Directory, authority, directory, revoke_cert};
 use crate::{
     failure::Failure,
     files::{self, Content},
-    output::{shell_word, write_line},
+    output::{shell_word, write_line, write_stderr},
 };
 
 /// Issue a client certificate for the principal cert:NAME
 ///
-/// It writes NAME.crt and NAME.key, and overwrites nothing. A certificate cannot be revoked: remove its grants instead.
+/// It writes NAME.crt and NAME.key, and overwrites nothing. It keeps a copy of the certificate in operator/issued, for
+/// `kelda secrets revoke-cert`.
 #[derive(Debug, Args)]
 pub(crate) struct ClientCert {
     #[command(flatten)]
@@ -55,6 +56,12 @@ impl ClientCert {
             Content::secret(key, &issued.key),
             Content::public(certificate, &issued.certificate),
         ])?;
+        // The directory may be read-only, and the certificate works without its copy.
+        if let Err(failure) = revoke_cert::keep_copy(&self.directory, &issued.certificate) {
+            write_stderr(&format!(
+                "warning: only its file can revoke this certificate: {failure}"
+            ));
+        }
         let name = shell_word(Path::new(&self.name));
         write_line(&format!("issued a certificate for cert:{name} until {end}"))?;
         write_line(&format!(

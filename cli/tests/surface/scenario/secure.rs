@@ -56,6 +56,8 @@ fn secrets(session: &mut Session<'_>) {
         secrets renew DIR/secrets --host kelda.example.com
         secrets reset-admin DIR/secrets
         secrets rotate-key DIR/secrets
+        secrets client-cert DIR/secrets lost --out-dir DIR
+        secrets revoke-cert DIR/secrets DIR/lost.crt
         secrets client-cert DIR/secrets reader --group team --out-dir DIR",
     );
 }

@@ -144,9 +144,12 @@ impl Caller {
                 Err(Denied::Expired("client certificate"))
             }
             _ if has_expired => Err(Denied::Expired("token")),
-            Credentials::Certificate(it) if !it.is_trusted() => Err(Denied::Invalid(
-                "the node no longer trusts the CA of the client certificate",
-            )),
+            Credentials::Certificate(it) if !it.is_trusted() => Err(match it.is_revoked() {
+                true => Denied::RevokedCertificate,
+                false => {
+                    Denied::Invalid("the node no longer trusts the CA of the client certificate")
+                }
+            }),
             Credentials::Jwt(trust) if !trust.holds() => Err(Denied::Invalid(
                 "the issuer has withdrawn the key of the JWT",
             )),

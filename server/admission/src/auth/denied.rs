@@ -32,6 +32,9 @@ pub enum Denied {
     /// The token was revoked, or its admin hash was removed.
     #[error("the token was revoked: get a new one")]
     Revoked,
+    /// A revocation list names the client certificate.
+    #[error("the client certificate was revoked: get a new one")]
+    RevokedCertificate,
     /// The principal lacks the permission.
     #[error("{0} lacks a permission: {advice}", advice = advice(.0, .1))]
     Permission(Principal, Box<Permission>),
@@ -70,7 +73,7 @@ impl Denied {
             Self::Missing => ErrorReason::CredentialsMissing,
             Self::Invalid(_) => ErrorReason::CredentialsInvalid,
             Self::Expired(_) => ErrorReason::CredentialsExpired,
-            Self::Revoked => ErrorReason::CredentialsRevoked,
+            Self::Revoked | Self::RevokedCertificate => ErrorReason::CredentialsRevoked,
             Self::Permission(..) => ErrorReason::PermissionDenied,
             Self::Unavailable(_) => ErrorReason::AuthUnavailable,
             Self::TooManyFailures => ErrorReason::TooManyAuthFailures,

@@ -4,6 +4,7 @@ mod plaintext;
 mod turns;
 
 use std::{
+    future::pending,
     io,
     sync::{
         Arc,
@@ -18,7 +19,7 @@ use kelda_telemetry::{Counted, Instruments, clock::now_ms};
 use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead, peer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 pub(super) use self::{plaintext::LacksTls, turns::Turns};
@@ -28,6 +29,8 @@ use super::{connections::Connection, socket::Socket};
 const HANDSHAKE_RECORD: u8 = 22;
 /// From the accept to the end of the handshake, however the bytes trickle.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
+/// How long the calls of a revoked certificate may take to say why they end.
+const REVOKED_WAIT: Duration = Duration::from_secs(2);
 /// Encrypted bytes that may wait for the socket. With the 64 KiB of rustls, a batch of that size would take two writes.
 const SEND_BUFFER_BYTES: usize = 136 << 10;
 
@@ -179,6 +182,16 @@ impl Tls {
 }
 
 impl Transport {
+    /// Once the client's certificate is revoked, asks its connection to go, and returns when that must be closed.
+    pub(super) async fn revoked(&self, connection: &Connection) {
+        let Self::Certified(certificate) = self else {
+            return pending().await;
+        };
+        certificate.revoked().await;
+        connection.leave.notify_one();
+        sleep(REVOKED_WAIT).await;
+    }
+
     /// Puts what the layers must know among the extensions of a request.
     pub(super) fn mark<B>(&self, request: &mut Request<B>, connection: &Connection) {
         match self {

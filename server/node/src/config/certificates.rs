@@ -1,6 +1,6 @@
 //! The files that TLS with clients needs.
 
-use kelda_tls::{CertificateInfo, ClientAuthorities, Invalid, ServerCertificate, pem};
+use kelda_tls::{CertificateInfo, ClientAuthorities, Invalid, Revocations, ServerCertificate, pem};
 
 use super::{
     AuthMode, Config, Error, TlsMode,
@@ -14,6 +14,16 @@ pub(crate) struct CertificateFiles {
     pub(crate) key: SecretFile,
 }
 
+/// The revocation lists, and the CAs that they are checked against.
+#[derive(Clone, Debug)]
+pub(crate) struct RevocationFiles {
+    lists: SecretFile,
+    authorities: SecretFile,
+}
+
+/// The content of [`RevocationFiles`]; nothing if there are no lists.
+pub(crate) type RevocationContent = Option<(Vec<u8>, String)>;
+
 impl Config {
     /// Loads the files as a node does, and returns its chain and then the CAs of clients. Blocks.
     pub fn check_certificates(&self) -> Result<Vec<CertificateInfo>, Error> {
@@ -26,7 +36,21 @@ impl Config {
         {
             found.extend_from_slice(file.parse_authorities(&text)?.certificates());
         }
+        if let Some(files) = self.revocation_files() {
+            files.parse(&files.read()?)?;
+        }
         Ok(found)
+    }
+
+    pub(crate) fn revocation_files(&self) -> Option<RevocationFiles> {
+        Some(RevocationFiles {
+            lists: self.secret_file(
+                "--tls-client-crl-file",
+                &self.tls_client_crl_file,
+                secrets::CLIENT_CRL,
+            )?,
+            authorities: self.client_ca_file()?,
+        })
     }
 
     pub(crate) fn certificate_files(&self) -> Option<CertificateFiles> {
@@ -63,6 +87,24 @@ impl CertificateFiles {
             Invalid::Certificate => self.chain.mistake(error),
             _ => self.key.mistake(error),
         })
+    }
+}
+
+impl RevocationFiles {
+    /// A damaged file of CAs is reported by itself, and must not hold a revocation up.
+    pub(crate) fn read(&self) -> Result<RevocationContent, Error> {
+        let lists = self
+            .lists
+            .read_optional_with(secrets::read_revocation_lists)?;
+        Ok(lists.map(|it| (it, self.authorities.read().unwrap_or_default())))
+    }
+
+    pub(crate) fn parse(&self, content: &RevocationContent) -> Result<Revocations, Error> {
+        let Some((lists, authorities)) = content else {
+            return Ok(Revocations::default());
+        };
+        let authorities = pem::certificates(authorities).unwrap_or_default();
+        Revocations::parse(lists, &authorities).map_err(|error| self.lists.mistake(error))
     }
 }
 

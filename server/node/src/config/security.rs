@@ -168,6 +168,7 @@ impl Config {
             ("--tls-cert-file", &self.tls_cert_file),
             ("--tls-key-file", &self.tls_key_file),
             ("--tls-client-ca-file", &self.tls_client_ca_file),
+            ("--tls-client-crl-file", &self.tls_client_crl_file),
             ("--admin-hash-file", &self.admin_hash_file),
             ("--gossip-key-file", &self.gossip_key_file),
         ] {
@@ -234,6 +235,10 @@ impl Config {
                 ),
             );
         }
+        require(
+            self.tls_client_crl_file.is_none() || self.client_ca_file().is_some(),
+            "--tls-client-crl-file has no effect without client certificates, which need TLS, authentication, and --secrets or --tls-client-ca-file",
+        );
         if self.peer_tls_mode() != TlsMode::Off {
             require(
                 self.cluster_port != 0,

@@ -1,17 +1,20 @@
-//! Keeps the acceptor's certificate and CAs equal to their files, and warns before they expire.
+//! Keeps the acceptor's certificate, CAs and revocations equal to their files, and warns before they expire.
 
 use std::os::unix::fs::MetadataExt as _;
 
-use kelda_tls::{Acceptor, CertificateInfo, ClientAuthorities, ServerCertificate};
+use kelda_tls::{Acceptor, CertificateInfo, ClientAuthorities, Revocations, ServerCertificate};
 
 use super::watched::Watched;
 use crate::{
-    config::{CertificateFiles, Config, Error, secrets::SecretFile},
+    config::{
+        CertificateFiles, Config, Error, RevocationContent, RevocationFiles, secrets::SecretFile,
+    },
     telemetry::{Instruments, clock::now_ms},
 };
 
 const CERTIFICATE: &str = "certificate";
 const CLIENT_CA: &str = "client_ca";
+const CLIENT_CRL: &str = "client_crl";
 const HOUR_MS: i64 = 3_600_000;
 const WARN_AGAIN_MS: i64 = 24 * HOUR_MS;
 
@@ -20,8 +23,12 @@ pub(super) struct Certificates {
     pub(super) acceptor: Acceptor,
     pub(super) own: Watched<[String; 2]>,
     pub(super) authorities: Watched<Option<String>>,
+    pub(super) revocations: Watched<RevocationContent>,
     files: CertificateFiles,
     ca_file: Option<SecretFile>,
+    revocation_files: Option<RevocationFiles>,
+    /// The due time of a revocation list that the last warning was about.
+    warned_update_ms: Option<i64>,
     /// The ends that the last warning was about, each with whether it had passed.
     warned: Vec<(i64, bool)>,
     warn_time_ms: i64,
@@ -40,23 +47,32 @@ impl Certificates {
         let authorities = Watched::new(CLIENT_CA, move || {
             read.as_ref().map_or(Ok(None), SecretFile::read_optional)
         })?;
+        let revocation_files = config.revocation_files();
+        let read = revocation_files.clone();
+        let revocations = Watched::new(CLIENT_CRL, move || {
+            read.as_ref().map_or(Ok(None), RevocationFiles::read)
+        })?;
         let certificate = files.parse(own.content())?;
         let clients = parse_authorities(&ca_file, authorities.content())?;
         warn_of_flaws(&files, &certificate);
         let acceptor = Acceptor::new(certificate, clients);
+        acceptor.set_revocations(parse_revocations(&revocation_files, revocations.content())?);
         Ok(Some(Self {
             acceptor,
             own,
             authorities,
+            revocations,
             files,
             ca_file,
+            revocation_files,
+            warned_update_ms: None,
             warned: Vec::new(),
             warn_time_ms: 0,
         }))
     }
 
     /// Blocks.
-    pub(super) fn poll(&mut self, authorities_changed: impl FnOnce()) {
+    pub(super) fn poll(&mut self, authorities_changed: impl Fn()) {
         self.own.poll(|texts| {
             let (new, now_ms) = (self.files.parse(texts)?, now_ms());
             if !new.leaf().is_valid_at(now_ms)
@@ -76,7 +92,14 @@ impl Certificates {
             authorities_changed();
             Ok(())
         });
+        self.revocations.poll(|content| {
+            self.acceptor
+                .set_revocations(parse_revocations(&self.revocation_files, content)?);
+            authorities_changed();
+            Ok(())
+        });
         self.warn_of_expiry(now_ms());
+        self.warn_of_outdated_list(now_ms());
     }
 
     pub(super) fn observe(&self, instruments: &Instruments) {
@@ -98,6 +121,23 @@ impl Certificates {
                 series.show(first.expires_soon(now_ms()).into(), &[("file", file)]);
             }
         });
+        let acceptor = self.acceptor.clone();
+        let help = "Number of certificates in the loaded revocation lists.";
+        instruments.observe_gauge("kelda.tls.revoked_certificates", help, move || {
+            acceptor.revocations().count().try_into().ok()
+        });
+    }
+
+    fn warn_of_outdated_list(&mut self, now_ms: i64) {
+        let due_ms = self.acceptor.revocations().next_update_ms();
+        let due_ms = due_ms.filter(|it| *it < now_ms);
+        if due_ms.is_some() && due_ms != self.warned_update_ms {
+            tracing::warn!(
+                file = CLIENT_CRL,
+                "a revocation list is past its next update, and stays in force: get the current one from its CA"
+            );
+        }
+        self.warned_update_ms = due_ms;
     }
 
     fn warn_of_expiry(&mut self, now_ms: i64) {
@@ -140,6 +180,15 @@ fn parse_authorities(
         .zip(text.as_ref())
         .map(|(file, text)| file.parse_authorities(text))
         .transpose()
+}
+
+fn parse_revocations(
+    files: &Option<RevocationFiles>,
+    content: &RevocationContent,
+) -> Result<Revocations, Error> {
+    files
+        .as_ref()
+        .map_or_else(|| Ok(Revocations::default()), |it| it.parse(content))
 }
 
 /// One for each file.

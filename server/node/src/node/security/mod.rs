@@ -133,7 +133,11 @@ impl Secrets {
         let mut files = Vec::from_iter(self.admin_hashes.as_ref().map(|(_, it)| it.health()));
         if let Some(certificates) = &self.certificates {
             certificates.observe(metrics.instruments());
-            files.extend([certificates.own.health(), certificates.authorities.health()]);
+            files.extend([
+                certificates.own.health(),
+                certificates.authorities.health(),
+                certificates.revocations.health(),
+            ]);
         }
         let help = "1 while a changed file cannot be loaded.";
         metrics
