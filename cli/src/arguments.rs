@@ -55,7 +55,7 @@ enum Command {
     Dev(Dev),
     Serve(Serve),
     Init(Init),
-    /// Renew certificates, rotate the cluster key and reset the administrator's token in a secrets directory
+    /// Issue and revoke certificates, rotate the cluster key and reset the administrator's token in a secrets directory
     #[command(subcommand)]
     Secrets(Secrets),
     /// Save and choose contexts: the addresses, the CA and the credentials for a cluster
@@ -164,7 +164,7 @@ impl Arguments {
         match command {
             Command::Dev(command) => command.run(&options),
             Command::Init(command) => command.run(&options),
-            Command::Secrets(command) => command.run(),
+            Command::Secrets(command) => command.run(options),
             Command::Context(command) => command.run(&options),
             Command::Serve(command) => command.run(),
             Command::Topic(command) => block_on(command.run(&options)),
@@ -196,6 +196,7 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
     let (command, instead) = match (command, inner.subcommand_name()) {
         ("serve" | "dev", _) => (command, "runs one: see --address, --port and --seeds"),
         ("init", _) => (command, "writes local files: see --host"),
+        ("secrets", Some("rotate-key")) => return None,
         ("secrets", _) => (command, "changes local files"),
         ("storage", _) => (command, "reads local files: see --data-dir"),
         ("cluster", Some("recover")) => ("cluster recover", "reads local files"),

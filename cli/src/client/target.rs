@@ -1,6 +1,6 @@
 //! Sums up flags, variables and the context: where a command connects, and as whom.
 
-use std::env;
+use std::{env, path::Path};
 
 use kelda_client::{Identity, Tls, Token};
 use kelda_server::config::text::clean;
@@ -10,7 +10,7 @@ use super::{
     contexts::{Context, Contexts, NONE},
     tls, token,
 };
-use crate::failure::Failure;
+use crate::{failure::Failure, files};
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +69,23 @@ impl ClientOptions {
             self.context = Some(NONE.to_owned());
         }
         self.resolve()
+    }
+
+    /// As [`Self::resolve`], but a context that trusts the CAs of this file comes before the current one. Returns whether a flag,
+    /// a variable or a context names a cluster.
+    pub(crate) fn resolve_for_ca(&mut self, ca_file: &Path) -> Result<bool, Failure> {
+        if self.context.is_none()
+            && let (Ok(all), Ok(ca)) = (Contexts::load(), files::read(ca_file))
+        {
+            let trusts = |name: &&String| {
+                let file = all.contexts.get(*name).and_then(|it| it.ca_file.as_deref());
+                file.is_some_and(|it| files::read(it).is_ok_and(|it| it == ca))
+            };
+            let mut names = all.current.iter().chain(all.contexts.keys());
+            self.context = names.find(trusts).cloned();
+        }
+        self.resolve()?;
+        Ok(self.is_server_given || self.target.context.is_some())
     }
 
     /// The settings of the command line, without those of variables.

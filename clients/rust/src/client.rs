@@ -9,6 +9,7 @@ use kelda_proto::v1::cluster_service_client::ClusterServiceClient;
 use kelda_proto::v1::consume_service_client::ConsumeServiceClient;
 use kelda_proto::v1::group_service_client::GroupServiceClient;
 use kelda_proto::v1::produce_service_client::ProduceServiceClient;
+use kelda_proto::v1::stats_service_client::StatsServiceClient;
 use kelda_proto::v1::topic_service_client::TopicServiceClient;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
@@ -190,6 +191,11 @@ impl Client {
     /// The bare stub, on one of the connections. Its calls are not repeated.
     pub fn cluster_service(&self) -> ClusterServiceClient<Channel> {
         cluster_service(self.pool().channel())
+    }
+
+    /// The bare stub, on one of the connections. Its calls are not repeated.
+    pub fn stats_service(&self) -> StatsServiceClient<Channel> {
+        StatsServiceClient::new(self.pool().channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The connections to use next.

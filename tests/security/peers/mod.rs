@@ -4,6 +4,7 @@ mod enabling;
 mod gossip;
 mod load;
 mod rotation;
+mod steps;
 mod strangers;
 mod tap;
 

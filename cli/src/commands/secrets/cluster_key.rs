@@ -3,11 +3,16 @@
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
-use kelda_server::config::{read_cluster_keys, secrets::CLUSTER_KEY};
+use kelda_server::config::{
+    read_cluster_keys,
+    secrets::{CA, CLUSTER_KEY},
+};
 use kelda_tls::peer::Key;
 
-use super::{Directory, advise_to_copy, hex};
+use super::{Directory, advise_to_copy, hex, loaded_keys};
 use crate::{
+    arguments::block_on,
+    client::ClientOptions,
     failure::Failure,
     files::{self, Content},
     output::{shell_word, write_line},
@@ -19,13 +24,19 @@ const NEXT_STEP: &str = "# Next step of kelda secrets rotate-key:";
 /// Replace the cluster key of running nodes, in three steps
 ///
 /// Each run makes one step in cluster.key. Every node must have loaded that file before the next step, or it loses its
-/// cluster. Nodes show their keys in the metric kelda_cluster_key_info, and in their log.
+/// cluster. So use and retire first ask the cluster, and are refused while a node has other keys or does not answer.
+///
+/// They ask with the context that trusts this directory's CA, or otherwise the current one. If the cluster cannot be asked,
+/// they warn and go on, unless an option such as --context or --server names it.
 #[derive(Debug, Args)]
 pub(crate) struct RotateKey {
     #[command(flatten)]
     directory: Directory,
     /// The step, which is refused unless it is the next one [default: the next one]
     step: Option<Step>,
+    /// Do not ask the cluster; a node that lacks the step before is cut off until it gets the new file
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,11 +50,16 @@ enum Step {
 }
 
 impl RotateKey {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) fn run(self, options: ClientOptions) -> Result<(), Failure> {
         let _lock = self.directory.open()?;
         let file = self.directory.file(CLUSTER_KEY);
         let mut keys = read(&file)?;
-        let (done, next) = match self.step(keys.len(), &files::read(&file)?)? {
+        let step = self.step(keys.len(), &files::read(&file)?)?;
+        // A further key cuts no node off.
+        if step != Step::Add && !self.force {
+            block_on(loaded_keys::check(options, &self.directory.file(CA), &keys))?;
+        }
+        let (done, next) = match step {
             Step::Add => {
                 keys.push(generate()?);
                 ("step 1 of 3: added a new key", Some(Step::Use))
@@ -69,9 +85,7 @@ impl RotateKey {
         }
         advise_to_copy(CLUSTER_KEY)?;
         let Some(next) = next else { return Ok(()) };
-        write_line(
-            "Wait until the metric kelda_cluster_key_info of every node shows these fingerprints and roles. Then run:",
-        )?;
+        write_line("The next step checks that every node has loaded these keys:")?;
         write_line(&format!(
             "  kelda secrets rotate-key {} {}",
             shell_word(&self.directory.path),

@@ -1,4 +1,5 @@
-//! `kelda init` writes a secrets directory, and `kelda secrets` changes it. Neither connects to a node, or prints a secret.
+//! `kelda init` writes a secrets directory, and `kelda secrets` changes it. Neither prints a secret, and only `rotate-key` connects
+//! to a node.
 
 mod admin;
 pub(super) mod authority;
@@ -6,7 +7,9 @@ mod client_cert;
 mod cluster_key;
 mod host;
 mod init;
+mod loaded_keys;
 mod renew;
+mod revoke_cert;
 
 use std::{fs::File, path::PathBuf};
 
@@ -18,12 +21,13 @@ use kelda_server::config::{
 };
 
 pub(crate) use self::init::Init;
-use crate::{failure::Failure, files, output::write_line};
+use crate::{client::ClientOptions, failure::Failure, files, output::write_line};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secrets {
     Renew(renew::Renew),
     ClientCert(client_cert::ClientCert),
+    RevokeCert(revoke_cert::RevokeCert),
     RotateKey(cluster_key::RotateKey),
     ResetAdmin(admin::ResetAdmin),
 }
@@ -36,11 +40,12 @@ struct Directory {
 }
 
 impl Secrets {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, options: ClientOptions) -> Result<(), Failure> {
         match self {
             Self::Renew(command) => command.run(),
             Self::ClientCert(command) => command.run(),
-            Self::RotateKey(command) => command.run(),
+            Self::RevokeCert(command) => command.run(),
+            Self::RotateKey(command) => command.run(options),
             Self::ResetAdmin(command) => command.run(),
         }
     }

@@ -71,9 +71,43 @@ fn a_client_certificate_takes_the_place_of_the_administrators_token() {
 }
 
 #[test]
+fn a_certificate_is_revoked_by_its_file_or_by_its_name() {
+    let (site, _broker) = Site::secure("");
+    for (name, folder) in [("app", "a"), ("app", "b"), ("old", "c"), ("kept", "d")] {
+        site.ok(&format!("secrets client-cert s {name} --out-dir {folder}"));
+    }
+    site.ok("init other --no-context");
+    site.ok("secrets client-cert other app --out-dir e");
+    for (wrong, error) in [
+        ("e/app.crt", "not a client certificate"),
+        ("s/tls.crt", "not a client certificate"),
+        ("s/ca.crt", "not a client certificate"),
+        ("a/app.key", "no BEGIN CERTIFICATE"),
+        ("kept typo", "no certificate with that name"),
+    ] {
+        site.fails(&format!("secrets revoke-cert s {wrong}"), 1, error);
+    }
+    let said = site.ok("secrets revoke-cert s cert:app");
+    assert_eq!(said.matches("of cert:app").count(), 2, "{said}");
+    // Release 0.3 kept no copies.
+    std::fs::remove_dir_all(site.path("s/operator/issued")).unwrap();
+    site.ok("secrets revoke-cert s c/old.crt");
+
+    let whoami = |it: &str| format!("auth whoami --cert-file {it}.crt --key-file {it}.key");
+    eventually("the reload", || site.run(&whoami("c/old")).code != 0);
+    for revoked in ["a/app", "b/app", "c/old"] {
+        site.fails(&whoami(revoked), 1, "was revoked");
+    }
+    site.ok(&whoami("d/kept"));
+    site.write("s/client-ca.crl", "broken");
+    site.fails("secrets revoke-cert s d/kept.crt", 1, "client-ca.crl");
+}
+
+#[test]
 fn the_key_rotates_in_three_steps_and_in_no_other_order() {
     let site = Site::new();
-    site.ok("init s");
+    // A context would send the steps to whatever has the default port.
+    site.ok("init s --no-context");
     let keys = || {
         Vec::from_iter(
             read_cluster_keys(&site.path("s/cluster.key"))
@@ -97,7 +131,7 @@ fn the_key_rotates_in_three_steps_and_in_no_other_order() {
     site.ok("secrets rotate-key s use");
     site.fails("secrets rotate-key s use", 1, "next step is retire");
     assert_eq!(keys(), [new, old]);
-    site.ok("init adopted --gossip-key-file s/cluster.key");
+    site.ok("init adopted --gossip-key-file s/cluster.key --no-context");
     site.fails("secrets rotate-key adopted", 1, "name the step");
     site.ok("secrets rotate-key s");
     assert_eq!(keys(), [new]);

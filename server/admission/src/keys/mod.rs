@@ -76,6 +76,11 @@ impl Keys {
         self.loaded.borrow().iter().map(LoadedKey::key).collect()
     }
 
+    /// The fingerprints of the keys, in their order.
+    pub fn fingerprints(&self) -> Vec<String> {
+        self.list().iter().map(Key::fingerprint).collect()
+    }
+
     /// The key that this node uses.
     pub fn primary(&self) -> Option<LoadedKey> {
         self.loaded.borrow().first().cloned()

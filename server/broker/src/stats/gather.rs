@@ -101,6 +101,7 @@ impl Stats {
             start_time_ms: self.start_time_ms,
             uptime_ms: i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX),
             storage: self.status.storage_status().ok(),
+            cluster_key_fingerprints: self.raft_groups.peers().keys().fingerprints(),
             ..self.metrics.counters()
         });
         response

@@ -62,9 +62,8 @@ async fn read(file: &Path) -> Result<Vec<Key>, String> {
 }
 
 fn log(keys: &Keys) {
-    let fingerprints: Vec<_> = keys.list().iter().map(Key::fingerprint).collect();
     tracing::info!(
-        fingerprints = fingerprints.join(","),
+        fingerprints = keys.fingerprints().join(","),
         "loaded the cluster keys"
     );
 }
