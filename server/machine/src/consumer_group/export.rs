@@ -163,8 +163,10 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
 fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> ExportedPartition {
     // `cluster recover` exports with its new catalog, where the topic has another id.
     let same = catalog.topic(topic).filter(|it| it.id.0 == stored.topic_id);
-    let was_restored =
-        stored.restored_end_offset > 0 || same.is_some_and(|it| it.restore.is_some());
+    // A position that is younger than the restore vouches for no earlier dead letter.
+    let restored_end_offset = stored
+        .restored_end_offset
+        .or(same.and_then(|it| it.restore).map(|_| 0));
     ExportedPartition {
         topic: topic.to_owned(),
         topic_id: stored.topic_id,
@@ -176,7 +178,7 @@ fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> Exported
         damaged_end_offset: stored.damaged_end_offset,
         filtered_end_offset: stored.filtered_end_offset,
         history_offset: stored.history_offset,
-        restored_end_offset: was_restored.then_some(stored.restored_end_offset),
+        restored_end_offset,
         endings: Vec::new(),
         records: Vec::new(),
     }

@@ -258,7 +258,7 @@ impl ConsumerGroup {
             damaged_end_offset: cut(partition.damaged_end_offset),
             filtered_end_offset: cut(partition.filtered_end_offset),
             history_offset: cut(partition.history_offset),
-            restored_end_offset: partition.restored_end_offset.map_or(end, cut),
+            restored_end_offset: Some(partition.restored_end_offset.map_or(end, cut)),
             ..StoredPosition::default()
         };
         // It describes the offset that was committed with it.

@@ -80,7 +80,7 @@ impl ConsumerGroup {
                     .get(&PartitionId::new(it.topic_id, it.partition))
                     // Otherwise another record has its offset now.
                     .is_some_and(|source| {
-                        !it.predates_restore || it.offset < source.stored.restored_end_offset
+                        !it.predates_restore || it.offset < source.stored.restored_end_offset()
                     })
         };
         if retry.topic_id < self.redriven.topic_id || !retry.letters.iter().all(is_read) {

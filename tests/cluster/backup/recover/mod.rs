@@ -3,6 +3,7 @@
 mod command;
 mod disasters;
 mod logs;
+mod retries;
 
 use std::fs;
 

@@ -200,6 +200,6 @@ fn a_second_restore_remembers_where_the_first_one_cut_the_log() {
         second.group.partitions[&restored(0)]
             .stored
             .restored_end_offset,
-        10
+        Some(10)
     );
 }
