@@ -22,8 +22,9 @@ use crate::{
 /// Fields of `ProduceStreamRequest`.
 const HELLO: u32 = 1;
 pub(crate) const APPEND: u32 = 2;
-/// Field of today's hello.
+/// Fields of today's hello. All five libraries set the second, so none of them gets a stream on this port.
 const HELLO_TOPIC_ID: u32 = 6;
+const HELLO_WITH_UPDATES: u32 = 7;
 /// Fields of `ProduceRequest` and of an append. The first was a list of records, and is one `RecordSet` today.
 pub(crate) const RECORDS: u32 = 3;
 pub(crate) const BATCH: u32 = 4;
@@ -47,6 +48,7 @@ pub(crate) fn stream_request(call: &mut Call, message: &Bytes) -> Translation {
         match (field.tag, field.value) {
             (HELLO, Value::Bytes(hello)) => {
                 refuse_later_field(hello, HELLO_TOPIC_ID)?;
+                refuse_later_field(hello, HELLO_WITH_UPDATES)?;
                 let mut hello: Hello = decode(&message.slice_ref(hello))?;
                 call.has_session = !hello.session_id.is_empty();
                 // Without a session the old broker ignored epoch and sequence. Today's refuses them.

@@ -170,12 +170,16 @@ fn the_legacy_port_refuses_fields_that_only_today_has() {
         topic_id: Some(7),
         ..Default::default()
     };
-    let hello = new::produce_stream_request::Message::Hello(new::ProduceHello {
-        topic_id: Some(7),
-        ..Default::default()
-    });
-    let hello = new::ProduceStreamRequest {
-        message: Some(hello),
+    let greet = |topic_id, with_updates| {
+        let hello = new::produce_stream_request::Message::Hello(new::ProduceHello {
+            topic_id,
+            with_updates,
+            ..Default::default()
+        });
+        let hello = new::ProduceStreamRequest {
+            message: Some(hello),
+        };
+        request::<()>(&call("ProduceService/ProduceStream"), &hello)
     };
     let trim = new::DeleteRecordsRequest {
         partitions: vec![new::PartitionTrim::all(0)],
@@ -183,7 +187,8 @@ fn the_legacy_port_refuses_fields_that_only_today_has() {
     };
     for refused in [
         request::<()>(&call("ProduceService/Produce"), &produce),
-        request::<()>(&call("ProduceService/ProduceStream"), &hello),
+        greet(Some(7), false),
+        greet(None, true),
         request::<()>(&call("TopicService/DeleteRecords"), &trim),
     ] {
         assert!(refused.unwrap_err().message().contains("use --port"));
