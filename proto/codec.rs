@@ -199,6 +199,8 @@ impl Guard for BeginRestoreRequest {
         let refusal = "too many partitions and replicas: leave them out of the source";
         // A partition that moves may have ten replicas.
         check_items(encoded, &[2, 7, 3], 12 * PARTITIONS_MAX, refusal)?;
+        let refusal = "too many stale nodes: leave them out of the source";
+        check_items(encoded, &[2, 10], PARTITIONS_MAX, refusal)?;
         check_items(encoded, &[5], SCHEMA_VERSIONS_MAX, "too many versions")
     }
 }

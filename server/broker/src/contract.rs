@@ -45,5 +45,6 @@ pub(super) fn describe_topic(topic: &Topic) -> v1::Topic {
         partitions: Vec::new(),
         restore: topic.restore,
         schema: topic.current_schema().cloned(),
+        stale_nodes: Vec::new(),
     }
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use kelda_proto::v1::{CreateTopicRequest, ErrorReason};
 
-use super::{config::ConfigOptions, view};
+use super::{config::ConfigOptions, silent, view};
 use crate::{
     client::ClientOptions,
     commands::schema::{Source, ValidationOptions, to_wire},
@@ -13,7 +13,7 @@ use crate::{
 
 /// Create a topic
 ///
-/// JSON: as for topic describe.
+/// JSON: as for topic describe, and stale_nodes if silent nodes may still have a deleted topic of this name.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     /// Name of the topic: at most 249 letters, digits, '.', '_' and '-'
@@ -56,7 +56,10 @@ impl Create {
             schema_config,
         };
         let (topic, verb) = match client.topics().create(request).await {
-            Ok(topic) => (topic, "created"),
+            Ok(topic) => {
+                self.config.warn_if_ignored(&topic);
+                (topic, "created")
+            }
             Err(error)
                 if self.if_not_exists && error.reason() == Some(ErrorReason::TopicExists) =>
             {
@@ -69,6 +72,7 @@ impl Create {
             }
             Err(error) => return Err(error.into()),
         };
+        silent::warn_after_create(&topic.name, &topic.stale_nodes);
         self.output
             .output
             .print(&topic, |topic| view::sentence(topic, verb))

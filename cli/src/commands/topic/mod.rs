@@ -7,6 +7,7 @@ mod delete;
 mod describe;
 mod list;
 mod release;
+pub(crate) mod silent;
 mod trim;
 pub(crate) mod view;
 

@@ -2,6 +2,7 @@
 
 use kelda_proto::{
     GROUPS_TOPIC,
+    limits::IDEMPOTENCY_WINDOW_MS,
     v1::{PartitionInfo, RestoreState, Topic, TopicConfig, ValidationStats},
 };
 
@@ -31,6 +32,7 @@ pub(super) fn description(
     names: &NodeNames,
 ) -> String {
     let config = config(topic);
+    let window_ms = i64::from(config.idempotency_window_ms()).max(IDEMPOTENCY_WINDOW_MS);
     let mut facts = vec![
         ("topic", topic.name.clone()),
         ("id", topic.id.to_string()),
@@ -54,6 +56,7 @@ pub(super) fn description(
             "keep until settled",
             config.keep_until_settled().to_string(),
         ),
+        ("idempotency window", duration::human(window_ms)),
     ];
     facts.extend(restore(topic).map(|it| ("restore", it)));
     facts.extend(
@@ -222,8 +225,7 @@ mod tests {
                 end_offset: Some(30),
                 size_bytes: Some(2048),
             }],
-            restore: None,
-            schema: None,
+            ..Default::default()
         }
     }
 

@@ -1,12 +1,15 @@
 // The dialogs that create, alter and delete a topic.
 
-import { call, formDialog, kelda, navigate } from "../../kit.js";
+import { call, formDialog, h, kelda, navigate, notice } from "../../kit.js";
 import { operand } from "./input.js";
 import { changes, keepsLess, SETTINGS, valuesOf } from "./settings.js";
 import { losses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
 const PATIENT = { timeoutMs: 120_000 };
+
+const DANGER =
+  "If such a node is only cut off, it acknowledges records for the deleted topic, and they are lost.";
 
 export async function createTopic() {
   let name = "";
@@ -26,8 +29,11 @@ export async function createTopic() {
       kelda("topic", "create", operand(values.name.trim() || "NAME", changes({}, values).flags)),
     async run(values) {
       name = values.name.trim();
-      await call("TopicService/CreateTopic", { name, ...changes({}, values).request }, PATIENT);
-      return `Created topic ${name}`;
+      const request = { name, ...changes({}, values).request };
+      const { topic } = await call("TopicService/CreateTopic", request, PATIENT);
+      const stale = topic?.staleNodes?.join(", ");
+      if (!stale) return `Created topic ${name}`;
+      return `Created topic ${name}, but silent nodes (${stale}) may still have a deleted one. ${DANGER}`;
     },
   });
   if (isDone) navigate(["topics", name]);
@@ -84,7 +90,11 @@ export async function deleteTopic({ name = "", id: topicId, partitions = [] }) {
     intro: "This deletes the topic with all its records and quotas. It cannot be undone.",
     submit: "Delete",
     confirm: name,
-    preview: (_, signal) => losses({ topic: name, topicId, partitions: all }, signal),
+    preview: (_, signal) =>
+      Promise.all([
+        silentReplicas(partitions, signal),
+        losses({ topic: name, topicId, partitions: all }, signal),
+      ]),
     command: () => kelda("topic", "delete", operand(name)),
     async run() {
       await call("TopicService/DeleteTopic", { name, topicId });
@@ -92,6 +102,20 @@ export async function deleteTopic({ name = "", id: topicId, partitions = [] }) {
     },
   });
   if (isDone) navigate(["topics"]);
+}
+
+/** @param {v1.PartitionInfoJson[]} partitions @param {AbortSignal} signal */
+async function silentReplicas(partitions, signal) {
+  const replicas = partitions.flatMap((it) => it.replicas ?? []);
+  // A caller who may not list the nodes may still delete the topic.
+  const listed = await call("ClusterService/ListNodes", {}, { signal }).catch(() => undefined);
+  const silent = (listed?.nodes ?? []).filter(
+    ({ id, alive, ready }) =>
+      !ready &&
+      replicas.some((it) => it.nodeId === id && (!alive || it.state === "REPLICA_STATE_SILENT")),
+  );
+  const names = silent.map((it) => it.name).join(", ");
+  return names && notice("warn", `Silent nodes have replicas: ${names}`, h("p", DANGER));
 }
 
 /** @param {Values} values @returns {Field[]} */

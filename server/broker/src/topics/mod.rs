@@ -4,6 +4,7 @@ pub(super) mod creating;
 
 pub(super) mod describe;
 mod restore;
+mod stale;
 mod trim;
 
 use std::{sync::Arc, time::Duration};
@@ -14,7 +15,7 @@ use kelda_machine::{
     topic_config,
 };
 use kelda_proto::{
-    GROUPS_TOPIC,
+    CLAIMS_TOPIC, GROUPS_TOPIC,
     internal::v1::{CatalogSchema, MachineKind, ReplicaSet, catalog_command as command},
     limits::PARTITIONS_MAX,
     v1,
@@ -142,7 +143,8 @@ impl TopicAdmin {
         };
         self.create(name, command::Command::CreateTopic(create))
             .await?;
-        self.get_topic(&Proof::own(name), None).await
+        let created = self.get_topic(&Proof::own(name), None).await?;
+        Ok(self.with_stale_nodes(created))
     }
 
     /// Creates a topic of the broker's own, with the default number of replicas.
@@ -424,16 +426,15 @@ impl TopicAdmin {
             partition_count: count(partitions.len()),
             replication_factor: partitions.first().map_or(0, |set| count(set.nodes.len())),
             config: Some(topic_config::Effective::of(&config).into()),
-            create_time: None,
-            partitions: Vec::new(),
-            restore: None,
             schema: schema.and_then(|it| it.current),
+            stale_nodes: self.stale_nodes(name),
+            ..v1::Topic::default()
         })
     }
 }
 
 fn check_not_own(name: &str) -> Result<(), Error> {
-    if name == GROUPS_TOPIC {
+    if [GROUPS_TOPIC, CLAIMS_TOPIC].contains(&name) {
         Err(Error::own_topic("name"))
     } else {
         Ok(())

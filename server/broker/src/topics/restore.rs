@@ -63,7 +63,7 @@ impl TopicAdmin {
                 topic: name.clone(),
             });
         }
-        Ok(describe_topic(&found.topic))
+        Ok(self.with_stale_nodes(describe_topic(&found.topic)))
     }
 
     async fn create_restored(

@@ -175,6 +175,11 @@ impl Signs {
         self.sign(node).heard
     }
 
+    /// Whether a pulse has come from a node since this one has started.
+    pub(crate) fn was_heard(&self, node: NodeId) -> bool {
+        self.sign(node).life.is_some()
+    }
+
     fn sign(&self, node: NodeId) -> Sign {
         let sign = self.nodes().get(&node).copied();
         sign.unwrap_or_else(|| self.unheard())

@@ -45,6 +45,11 @@ impl Groups {
         node != self.node() && self.home.inbox.signs().silence(node) >= OUT_OF_TOUCH
     }
 
+    /// Whether another node was heard of at all since this one has started.
+    pub fn was_heard(&self, node: NodeId) -> bool {
+        self.home.inbox.signs().was_heard(node)
+    }
+
     /// How long ago another node was heard of.
     pub fn silence(&self, node: NodeId) -> Duration {
         self.home.inbox.signs().silence(node)
