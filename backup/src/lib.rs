@@ -21,7 +21,7 @@ pub use error::{Damage, Error};
 pub use format::manifest::{Gap, GapCause};
 pub use list::{Listed, Summary, list};
 pub use meter::{Meter, Progress};
-pub use prune::{PruneOptions, Pruned, prune};
+pub use prune::{LastBackup, PruneOptions, Pruned, UNKNOWN_CLUSTER, prune};
 pub use restore::{RestoreAccess, RestoreOptions, Restored, RestoredTopic, restore};
 pub use store::{Location, Store};
 pub use verify::{DamagedObject, Verified, verify};

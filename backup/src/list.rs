@@ -1,5 +1,7 @@
 //! Describes backups by their manifests alone.
 
+use std::collections::BTreeMap;
+
 use chrono::{DateTime, SecondsFormat};
 use serde::Serialize;
 
@@ -14,9 +16,13 @@ pub struct Summary {
     pub id: String,
     /// In RFC 3339.
     pub start_time: String,
+    /// The digest of its cluster's id, if that is known.
+    pub cluster: Option<String>,
     /// The topics that were asked for. None: the whole cluster.
     pub selection: Vec<String>,
     pub topics: Vec<String>,
+    /// By name.
+    pub topic_ids: BTreeMap<String, u64>,
     pub groups: Vec<String>,
     /// With those that are expired or revoked.
     pub tokens: usize,
@@ -79,11 +85,16 @@ impl Summary {
             .flat_map(|it| &it.segments)
             .map(|it| it.bytes);
         let (tokens, grants) = access::count(&manifest.access);
+        let topic_ids = manifest.topics.iter();
         Self {
             id: manifest.id.clone(),
             start_time: start.to_rfc3339_opts(SecondsFormat::Millis, true),
+            cluster: manifest.cluster.clone(),
             selection: manifest.selection.clone(),
             topics: manifest.topics.iter().map(|it| it.name.clone()).collect(),
+            topic_ids: topic_ids
+                .map(|it| (it.name.clone(), it.source.0.id))
+                .collect(),
             groups: manifest.groups.iter().map(|it| it.name.clone()).collect(),
             tokens,
             grants,

@@ -19,7 +19,7 @@ use kelda_proto::v1::AuthMode;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use self::reuse::Earlier;
+use self::reuse::{Earlier, Origin};
 use crate::{
     AccessSkipped, Error, Meter, Store, Summary, access,
     format::{
@@ -34,6 +34,8 @@ use crate::{
 
 /// What to back up, and how.
 pub struct CreateOptions {
+    /// The `cluster_digest` of its status, if that is known.
+    pub cluster: Option<String>,
     /// Only these topics, with their consumer groups and dead letters. None: everything.
     pub topics: Vec<String>,
     /// Whether to copy also the records that the location has.
@@ -57,10 +59,16 @@ pub struct Created {
     pub skipped_topics: Vec<String>,
     /// Why a backup of the whole cluster lacks the tokens and grants.
     pub access_skipped: Option<AccessSkipped>,
+    /// The id of the backup before this one, if that is of another cluster.
+    pub other_cluster_backup: Option<String>,
+    /// Topics that have lost records of their last backup, otherwise than by retention or a trim.
+    pub gone_back_topics: Vec<String>,
 }
 
 /// What all steps of one run share.
 struct Run<'a> {
+    /// Of the new backup.
+    id: String,
     client: &'a Client,
     store: &'a Store,
     options: &'a CreateOptions,
@@ -77,16 +85,23 @@ pub async fn create(
     options: &CreateOptions,
     meter: &Meter,
 ) -> Result<Created, Error> {
-    let run = Run {
-        client,
-        store,
-        options,
-        meter,
-        mode: access::mode(client).await?,
-        uploads: Arc::new(Semaphore::new(store.writes_at_once())),
-    };
+    let mode = access::mode(client).await?;
     let lock = Lock::new(store, Access::Write);
-    lock.hold(meter, Box::pin(run.back_up(&lock))).await
+    let work = async {
+        let ids = store.ids().await?;
+        let now = DateTime::from_timestamp_millis(options.now_ms).unwrap_or_default();
+        let run = Run {
+            id: names::backup_id(now, ids.last().map(String::as_str), random() as u16),
+            client,
+            store,
+            options,
+            meter,
+            mode,
+            uploads: Arc::new(Semaphore::new(store.writes_at_once())),
+        };
+        run.back_up(&ids, &lock).await
+    };
+    lock.hold(meter, Box::pin(work)).await
 }
 
 impl Run<'_> {
@@ -98,18 +113,32 @@ impl Run<'_> {
         }
     }
 
-    async fn back_up(&self, lock: &Lock<'_>) -> Result<Created, Error> {
-        let ids = self.store.ids().await?;
-        let now = DateTime::from_timestamp_millis(self.options.now_ms).unwrap_or_default();
+    /// Where a digest is missing, a cluster that has none of a backup's topics counts as another one.
+    async fn is_other_cluster(&self, origin: &Origin) -> Result<bool, Error> {
+        if let (Some(other), Some(own)) = (&origin.cluster, &self.options.cluster) {
+            return Ok(other != own);
+        }
+        let topics = self.client.topics().list("").await;
+        let topics = topics.map_err(Error::cannot("list the topics"))?;
+        let mut folders = topics.iter().map(|it| names::partition(it, 0));
+        Ok(!origin.folders.is_empty() && !folders.any(|it| origin.folders.contains(&it)))
+    }
+
+    async fn back_up(&self, ids: &[String], lock: &Lock<'_>) -> Result<Created, Error> {
         let mut manifest = Manifest {
-            id: names::backup_id(now, ids.last().map(String::as_str), random() as u16),
+            id: self.id.clone(),
             start_time_ms: self.options.now_ms,
+            cluster: self.options.cluster.clone(),
             selection: self.options.topics.clone(),
             ..Manifest::default()
         };
         manifest.selection.sort_unstable();
         manifest.selection.dedup();
-        let earlier = Earlier::read(self.store, &ids, &manifest.selection).await?;
+        let earlier = Earlier::read(self.store, ids, &manifest).await?;
+        let other_cluster_backup = match &earlier.newest {
+            Some(newest) if self.is_other_cluster(newest).await? => Some(newest.id.clone()),
+            _ => None,
+        };
 
         let mut access_skipped = None;
         if manifest.selection.is_empty() {
@@ -136,6 +165,8 @@ impl Run<'_> {
             copied_bytes: self.meter.progress().bytes,
             skipped_topics,
             access_skipped,
+            other_cluster_backup,
+            gone_back_topics: earlier.gone_back(&manifest),
         })
     }
 }

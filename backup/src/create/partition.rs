@@ -15,7 +15,7 @@ use crate::{
     Error, Gap, GapCause,
     format::{
         manifest::Partition,
-        segment::{self, Segment},
+        segment::{self, Segment, holes},
     },
 };
 
@@ -41,7 +41,8 @@ pub(super) async fn copy(
         return Ok(copied);
     }
     // A restore takes the newest backup, which must not have less than the one before it.
-    let copy = earlier.remains(log);
+    let mut copy = earlier.remains(log);
+    copy.since = since(run, &copy);
     let mut gaps = gaps(log, copy.log_start_offset, &copy, earlier.backup(log));
     gaps.push(log.gap(copy.end_offset..copy.end_offset, GapCause::Unavailable));
     Ok((copy, gaps))
@@ -72,13 +73,43 @@ async fn copy_range(
             segments => break segments?,
         }
     };
-    let copy = Partition {
+    let mut copy = Partition {
         log_start_offset: copier.range.start,
         end_offset: range.end,
         segments,
+        since: run.id.clone(),
     };
+    if let Some(last) = earlier.backup(log)
+        && continues(log, &copy, last).await?
+    {
+        copy.since = since(run, last);
+    }
     let gaps = gaps(log, range.start, &copy, earlier.backup(log));
     Ok((copy, gaps))
+}
+
+/// For a copy that continues the `last` one. Before format 4 there is nothing to go on from.
+fn since(run: &Run<'_>, last: &Partition) -> String {
+    let known = Some(&last.since).filter(|it| !it.is_empty());
+    known.unwrap_or(&run.id).clone()
+}
+
+/// Whether a copy has all records of the last one that retention has left. Otherwise a prune must keep the last one.
+async fn continues(log: Log<'_>, copy: &Partition, last: &Partition) -> Result<bool, Error> {
+    if !copy.covers(last) {
+        return Ok(false);
+    }
+    // A log that went back may have given the same offsets to other records.
+    let newest = last.segments.last();
+    let doubtful =
+        newest.filter(|it| it.end_offset > copy.log_start_offset && !copy.segments.contains(it));
+    let Some(segment) = doubtful else {
+        return Ok(true);
+    };
+    match log.has(segment).await {
+        Err(error) if error.reason() == Some(ErrorReason::OffsetOutOfRange) => Ok(true),
+        has => has,
+    }
 }
 
 /// The records that a copy lacks, which was to begin at `start`.
@@ -162,14 +193,4 @@ impl Copier<'_> {
         self.run.meter.advance((offset - self.counted).max(0));
         self.counted = self.counted.max(offset);
     }
-}
-
-/// The parts of `range` that none of these ascending segments has.
-fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>> {
-    let starts = [range.start]
-        .into_iter()
-        .chain(segments.iter().map(|it| it.end_offset));
-    let ends = segments.iter().map(|it| it.start_offset).chain([range.end]);
-    let between = starts.zip(ends).map(|(start, end)| start..end);
-    between.filter(|it| !it.is_empty()).collect()
 }

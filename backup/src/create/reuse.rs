@@ -8,27 +8,50 @@ use std::{
 use super::log::Log;
 use crate::{
     Error, Store,
-    format::{group::Group, manifest::Partition, names, segment::Segment},
+    format::{
+        group::Group,
+        manifest::{Manifest, Partition},
+        names,
+        segment::Segment,
+    },
 };
 
 /// What the location holds, by the folder of each partition.
 #[derive(Default)]
 pub(super) struct Earlier {
     listed: HashMap<String, BTreeSet<Segment>>,
-    /// As the newest manifest that has the partition describes it.
+    /// As the newest manifest that has the partition describes it. One of this cluster comes before one of another.
     backed_up: HashMap<String, Partition>,
-    /// The id and the consumer groups of the newest manifest that covers the selection.
+    pub(super) newest: Option<Origin>,
+    /// The id and the consumer groups of this cluster's newest manifest that covers the selection.
     pub(super) groups: (String, Vec<Group>),
 }
 
+/// What tells the cluster of a backup.
+pub(super) struct Origin {
+    pub(super) id: String,
+    pub(super) cluster: Option<String>,
+    /// The folder of each topic's first partition.
+    pub(super) folders: BTreeSet<String>,
+}
+
+impl Origin {
+    fn of(manifest: &Manifest) -> Self {
+        let topics = manifest.topics.iter();
+        Self {
+            id: manifest.id.clone(),
+            cluster: manifest.cluster.clone(),
+            folders: topics.map(|it| names::partition(&it.source.0, 0)).collect(),
+        }
+    }
+}
+
 impl Earlier {
-    /// Reads the manifests back to the last one that covers `selection`.
-    pub(super) async fn read(
-        store: &Store,
-        ids: &[String],
-        selection: &[String],
-    ) -> Result<Self, Error> {
+    /// Reads the manifests back to the last one that has the cluster of `new`, and covers its selection.
+    pub(super) async fn read(store: &Store, ids: &[String], new: &Manifest) -> Result<Self, Error> {
         let mut earlier = Self::default();
+        // A salvage makes a new cluster with the old logs.
+        let mut of_others = HashMap::new();
         for object in store.list(names::SEGMENTS).await? {
             if let Some((folder, segment)) = names::parse_segment(&object.name, object.bytes) {
                 earlier
@@ -44,18 +67,41 @@ impl Earlier {
                 Err(Error::Damaged { .. }) => continue,
                 manifest => manifest?,
             };
+            earlier.newest.get_or_insert_with(|| Origin::of(&manifest));
+            let is_own = manifest.may_be_of(new.cluster.as_deref());
+            let found = if is_own {
+                &mut earlier.backed_up
+            } else {
+                &mut of_others
+            };
             for topic in manifest.topics {
                 for (number, partition) in (0..).zip(topic.partitions) {
                     let folder = names::partition(&topic.source.0, number);
-                    earlier.backed_up.entry(folder).or_insert(partition);
+                    found.entry(folder).or_insert(partition);
                 }
             }
-            if manifest.selection.is_empty() || manifest.selection == selection {
+            if is_own && (manifest.selection.is_empty() || manifest.selection == new.selection) {
                 earlier.groups = (manifest.id, manifest.groups);
                 break;
             }
         }
+        for (folder, partition) in of_others {
+            earlier.backed_up.entry(folder).or_insert(partition);
+        }
         Ok(earlier)
+    }
+
+    /// The topics of a new manifest with a partition that does not continue its last backup.
+    pub(super) fn gone_back(&self, new: &Manifest) -> Vec<String> {
+        let has_gone_back = |(folder, partition): (String, &Partition)| {
+            self.backed_up.get(&folder).is_some_and(|last| {
+                // Before format 4, every log counts as new.
+                !partition.covers(last) || (!last.since.is_empty() && last.since != partition.since)
+            })
+        };
+        let topics = new.topics.iter();
+        let topics = topics.filter(|it| it.folders().any(&has_gone_back));
+        topics.map(|it| it.name.clone()).collect()
     }
 
     /// The last backup of a log.

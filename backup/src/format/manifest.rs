@@ -1,6 +1,6 @@
 //! The manifest: JSON that names every object of one backup. A backup exists once its manifest does.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -9,17 +9,26 @@ use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::value::RawValue;
 
-use super::{group::Group, names, segment::Segment};
+use super::{
+    group::Group,
+    names,
+    segment::{Segment, holes},
+};
 use crate::{Damage, Error};
 
 /// Rises with anything that an earlier version would drop or misread, in any object.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
+/// A forced recovery without a survivor moves the start of a log ten times as far. No log grows that much between two backups.
+const RESTART_OFFSETS_MIN: i64 = 100_000_000_000;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Manifest {
     pub(crate) id: String,
     pub(crate) start_time_ms: i64,
+    /// The digest of the cluster's id, which may itself be a secret. None before format 4, or if the node did not tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<String>,
     /// The topics that were asked for, in ascending order. None: the whole cluster.
     pub(crate) selection: Vec<String>,
     pub(crate) topics: Vec<Topic>,
@@ -57,6 +66,9 @@ pub(crate) struct Partition {
     pub(crate) end_offset: i64,
     /// In ascending order. The first may begin before the log start. Offsets in none of them were damaged.
     pub(crate) segments: Vec<Segment>,
+    /// The id of the backup since which the log has lost records only at its start. Empty before format 4.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) since: String,
 }
 
 /// Records that a backup lacks.
@@ -117,7 +129,10 @@ impl Manifest {
 
     /// The lowest format that holds it, so that earlier versions can read as many backups as possible.
     fn format(&self) -> u32 {
-        if !self.descriptor_sets.is_empty() || self.groups.iter().any(|it| it.has_filter) {
+        let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
+        if self.cluster.is_some() || partitions.any(|it| !it.since.is_empty()) {
+            4
+        } else if !self.descriptor_sets.is_empty() || self.groups.iter().any(|it| it.has_filter) {
             3
         } else if !self.access.is_empty() {
             2
@@ -146,6 +161,12 @@ impl Manifest {
             return Err(Damage::Malformed.of(&object));
         }
         Ok(manifest)
+    }
+
+    /// False only if both clusters are known, and differ.
+    pub(crate) fn may_be_of(&self, cluster: Option<&str>) -> bool {
+        let both = self.cluster.as_deref().zip(cluster);
+        both.is_none_or(|(own, other)| own == other)
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
@@ -211,6 +232,29 @@ impl Partition {
         let visible =
             |it: &Segment| it.end_offset.min(end) - it.start_offset.max(self.log_start_offset);
         self.segments.iter().map(|it| visible(it).max(0)).sum()
+    }
+
+    /// Whether it has no records, or retention or a trim has deleted them all in a log that now begins at `log_start_offset`.
+    pub(crate) fn has_aged_out(&self, log_start_offset: i64) -> bool {
+        self.segments.last().is_none_or(|last| {
+            last.end_offset <= log_start_offset
+                && log_start_offset - self.end_offset < RESTART_OFFSETS_MIN
+        })
+    }
+
+    /// Whether it has every offset of an older copy of its log, but for those that retention or a trim has deleted.
+    pub(crate) fn covers(&self, older: &Self) -> bool {
+        if older.has_aged_out(self.log_start_offset) {
+            return true;
+        }
+        let had = |hole: &Range<i64>| {
+            let start = hole.start.max(older.log_start_offset);
+            let at = older.segments.partition_point(|it| it.end_offset <= start);
+            let next = older.segments.get(at);
+            next.is_some_and(|it| it.start_offset.max(start) < hole.end)
+        };
+        let lacked = holes(&(self.log_start_offset..i64::MAX), &self.segments);
+        self.log_start_offset < older.end_offset && !lacked.iter().any(had)
     }
 
     fn is_valid(&self) -> bool {

@@ -4,6 +4,8 @@
 //! block ... | index entry ... | block count (4) | checksum of index and count (4) | "KELDASG1"
 //! ```
 
+use std::ops::Range;
+
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kelda_proto::{batch::crc32c, v1::StoredBatch};
 use prost::Message as _;
@@ -29,6 +31,16 @@ pub(crate) struct Segment {
     /// Of the index, which has the checksums of the blocks.
     pub(crate) crc32c: u32,
     pub(crate) bytes: u64,
+}
+
+/// The parts of `range` that none of these ascending segments has.
+pub(crate) fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>> {
+    let starts = [range.start]
+        .into_iter()
+        .chain(segments.iter().map(|it| it.end_offset));
+    let ends = segments.iter().map(|it| it.start_offset).chain([range.end]);
+    let between = starts.zip(ends).map(|(start, end)| start..end);
+    between.filter(|it| !it.is_empty()).collect()
 }
 
 /// The offset after the last record.

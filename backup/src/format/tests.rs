@@ -46,6 +46,7 @@ fn manifest(starts: &[i64]) -> Manifest {
             log_start_offset: 5,
             end_offset: 9,
             segments: segments.collect(),
+            ..Default::default()
         }],
     };
     Manifest {
@@ -109,7 +110,7 @@ fn segments_that_overlap_or_lie_outside_their_log_are_refused() {
 fn nothing_of_a_later_version_is_dropped_in_silence() {
     let today = serde_json::to_string(&manifest(&[5])).unwrap();
     for (format, backup) in [
-        (4, today.clone()),
+        (5, today.clone()),
         (1, today.replace(r#""quotas""#, r#""schemas":[],"quotas""#)),
         // A quota with a field 15.
         (1, today.replace(r#""quotas":[]"#, r#""quotas":["eAE="]"#)),
@@ -162,6 +163,19 @@ fn only_schemas_and_filters_need_format_3() {
     assert!(old.starts_with(r#"{"format":1,"#));
     for field in ["descriptor_sets", "schema_versions", "has_filter"] {
         assert!(!old.contains(field), "{old}");
+    }
+}
+
+/// A version before format 4 then refuses the location, and does not prune the last backup of a cluster or a log.
+#[test]
+fn a_cluster_and_the_history_of_a_log_each_need_format_4() {
+    let (mut with_cluster, mut with_history) = (manifest(&[5]), manifest(&[5]));
+    with_cluster.cluster = Some("ab".to_owned());
+    with_history.topics[0].partitions[0].since = ID.to_owned();
+    for new in [with_cluster, with_history] {
+        let bytes = new.encode();
+        assert!(bytes.starts_with(br#"{"format":4,"#));
+        assert_eq!(Manifest::decode(ID, &bytes).unwrap().encode(), bytes);
     }
 }
 

@@ -26,7 +26,10 @@ pub(super) async fn import(run: &Run<'_>, restored: &mut Restored) -> Result<(),
                 restored.groups.push(name);
                 continue;
             }
-            Err(error @ Error::Damaged { .. }) if run.options.skips_damaged => error.to_string(),
+            Err(error @ Error::Damaged { .. }) if run.options.skips_damaged => {
+                restored.damaged_groups.push(name.clone());
+                error.to_string()
+            }
             Err(Error::Cluster { cause, .. })
                 if cause.reason() == Some(ErrorReason::GroupMismatch) =>
             {

@@ -68,6 +68,8 @@ pub struct Restored {
     pub groups: Vec<String>,
     /// Consumer groups that were left out, each with the reason.
     pub skipped_groups: BTreeMap<String, String>,
+    /// Those of them whose objects are damaged.
+    pub damaged_groups: Vec<String>,
     pub quotas: usize,
     pub tokens: usize,
     pub grants: usize,
@@ -85,6 +87,16 @@ pub struct Restored {
     pub groups_unavailable: bool,
 }
 
+impl Restored {
+    /// Whether the cluster has all that the backup should have had, as far as the options ask for it.
+    pub fn is_complete(&self) -> bool {
+        self.gaps.iter().all(|it| it.cause == GapCause::Settled)
+            && self.damaged_groups.is_empty()
+            && self.damaged_group_partitions.is_empty()
+            && !self.groups_unavailable
+    }
+}
+
 /// A topic that this run has opened.
 #[derive(Serialize)]
 pub struct RestoredTopic {
@@ -94,6 +106,8 @@ pub struct RestoredTopic {
     pub records: i64,
     /// Of each partition.
     pub end_offsets: Vec<i64>,
+    /// Silent nodes that may still have a deleted topic of its name.
+    pub stale_nodes: Vec<String>,
 }
 
 /// What all steps of one run share.
@@ -177,7 +191,14 @@ impl Run<'_> {
             .await?;
         let (targets, finished): (Vec<_>, Vec<_>) =
             targets.into_iter().partition(|it| is_unfinished(&it.topic));
+        // Their run may have been killed before it could tell. With a time, it is not known where it has cut the logs.
+        let uncut = finished.iter().filter(|_| self.options.until_ms.is_none());
+        let gaps = uncut
+            .flat_map(|it| self.gaps_of(it.saved))
+            .cloned()
+            .collect();
         let mut restored = Restored {
+            gaps,
             finished_before: finished.into_iter().map(|it| it.topic.name).collect(),
             damaged_group_partitions: self.manifest.damaged_group_partitions.clone(),
             groups_unavailable: self.manifest.groups_unavailable,
@@ -227,6 +248,12 @@ impl Run<'_> {
         })
     }
 
+    /// The records of its logs that a topic lacks in the backup.
+    fn gaps_of<'a>(&'a self, saved: &'a Topic) -> impl Iterator<Item = &'a Gap> {
+        let gaps = self.manifest.gaps.iter();
+        gaps.filter(move |it| it.topic == saved.name && it.cause != GapCause::Missed)
+    }
+
     async fn import_access(&self, restored: &mut Restored) -> Result<(), Error> {
         (restored.tokens, restored.grants) = access::count(&self.manifest.access);
         access::import(self.client, &self.manifest.access).await
@@ -274,10 +301,17 @@ impl Run<'_> {
             let logs = filled
                 .range((topic.id, 0)..(topic.id, i32::MAX))
                 .map(|it| it.1);
-            let is_lacked = |it: &&Gap| it.topic == saved.name && it.cause != GapCause::Missed;
+            let is_cut_off = |gap: &Gap| {
+                let number = usize::try_from(gap.partition).ok();
+                let whole = number.and_then(|it| saved.partitions.get(it));
+                let log = filled.get(&(topic.id, gap.partition));
+                log.zip(whole).is_some_and(|(log, whole)| {
+                    log.end_offset < whole.end_offset && log.end_offset <= gap.start_offset
+                })
+            };
             restored
                 .gaps
-                .extend(self.manifest.gaps.iter().filter(is_lacked).cloned());
+                .extend(self.gaps_of(saved).filter(|it| !is_cut_off(it)).cloned());
             restored
                 .gaps
                 .extend(logs.clone().flat_map(|it| &it.skipped).cloned());
@@ -287,6 +321,7 @@ impl Run<'_> {
                 replication_factor: topic.replication_factor,
                 records: logs.clone().map(|it| it.records).sum(),
                 end_offsets: logs.map(|it| it.end_offset).collect(),
+                stale_nodes: topic.stale_nodes.clone(),
             });
         }
         restored.copied_bytes = self.meter.progress().bytes;

@@ -6,7 +6,7 @@ use kelda_proto::DEAD_LETTER_SUFFIX;
 use super::{Run, Target, send::Sender};
 use crate::{
     Error, Gap, GapCause,
-    format::{manifest::Partition, names},
+    format::{manifest::Partition, names, segment::Segment},
     task,
 };
 
@@ -32,9 +32,10 @@ pub(super) async fn fill(
     let until_ms = run.options.until_ms.filter(|_| is_cut).unwrap_or(i64::MAX);
 
     let mut sender = Sender::resume(run, &target.topic, number, log.log_start_offset).await?;
-    let done = log
-        .segments
-        .partition_point(|it| it.end_offset <= sender.next_offset());
+    // An earlier run may have skipped segments, and the cluster does not tell which. The sender drops what it has.
+    let is_done =
+        |it: &Segment| !run.options.skips_damaged && it.end_offset <= sender.next_offset();
+    let done = log.segments.partition_point(is_done);
     let folder = names::partition(&target.saved.source.0, number);
     let reading = log.segments[done..].iter().map(|&segment| {
         let (store, object) = (run.store.clone(), names::segment(&folder, &segment));
@@ -48,7 +49,7 @@ pub(super) async fn fill(
                 skipped.push(Gap {
                     topic: name.clone(),
                     partition: number,
-                    start_offset: segment.start_offset.max(sender.next_offset()),
+                    start_offset: segment.start_offset.max(log.log_start_offset),
                     end_offset: segment.end_offset,
                     cause: GapCause::Damaged,
                 });

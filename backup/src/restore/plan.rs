@@ -2,7 +2,7 @@
 
 use kelda_proto::{batch::crc32c, v1};
 
-use super::{RestoreOptions, Run, is_unfinished};
+use super::{RestoreAccess, RestoreOptions, Run, is_unfinished};
 use crate::{
     Error, Store,
     access::is_internal,
@@ -51,10 +51,16 @@ pub(super) async fn backup(
         if is_before && best.is_some() {
             break;
         }
+        // A topic that was deleted and created again is not the one of that time.
+        let existed = |topic: &Topic| names::create_time_ms(&topic.source.0) <= until_ms;
         let fits = match options.topic.as_ref().map(|name| manifest.topic(name)) {
-            None => manifest.selection.is_empty(),
-            // A topic that was deleted and created again is not the one of that time.
-            Some(Some(topic)) => names::create_time_ms(&topic.source.0) <= until_ms,
+            // A timer may have gone on with a cluster that came up empty.
+            None => {
+                manifest.selection.is_empty()
+                    && (options.access == RestoreAccess::Only
+                        || manifest.topics.iter().any(existed))
+            }
+            Some(Some(topic)) => existed(topic),
             Some(None) => continue,
         };
         match (fits, is_before) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
-use kelda_broker::{Error, NodeStatus, Placement, Quotas};
+use kelda_broker::{Error, NodeStatus, Placement, Quotas, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_proto::v1::{
     DeleteQuotaRequest, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse,
@@ -12,7 +12,7 @@ use kelda_proto::v1::{
     ListQuotasRequest, ListQuotasResponse, RebalanceRequest, RebalanceResponse,
     RecoverPartitionRequest, RecoverPartitionResponse, RemoveNodeRequest, RemoveNodeResponse,
     SetQuotaRequest, SetQuotaResponse, TransferLeadershipRequest, TransferLeadershipResponse,
-    WatchClusterRequest, WatchClusterResponse, cluster_service_server::ClusterService,
+    WatchClusterRequest, WatchClusterResponse,
 };
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 use tokio_util::sync::CancellationToken;
@@ -39,22 +39,40 @@ fn answer<T>(answer: Result<T, Error>) -> Result<Response<T>, Status> {
     answer.map(Response::new).map_err(|error| status(&error))
 }
 
-#[tonic::async_trait]
-impl ClusterService for Cluster {
+/// The response of `GetStatus`. Its digest is the one that the legacy port gives for a secret id.
+pub(super) async fn node_status(
+    node: &Arc<NodeStatus>,
+    visible: Visibility,
+) -> Result<GetStatusResponse, Error> {
+    let status = node.get(visible).await?;
+    let id = Some(node.cluster_id()).filter(|it| !it.is_empty());
+    Ok(GetStatusResponse {
+        cluster_digest: id.as_deref().map(kelda_legacy::public_id),
+        ..status
+    })
+}
+
+impl kelda_proto::handlers::ClusterService for Cluster {
     async fn get_status(
         &self,
         request: Request<GetStatusRequest>,
     ) -> Result<Response<GetStatusResponse>, Status> {
-        answer(self.status.get(visibility(&request)).await)
+        match visibility(&request, &[]).await {
+            Ok(visible) => answer(node_status(&self.status, visible).await),
+            // Libraries choose a node by this call, and take a refusal to mean that it serves. Its health is no secret.
+            Err(_) if !self.status.is_ready() => answer(Err(Error::NotReady)),
+            Err(refusal) => Err(refusal),
+        }
     }
 
     async fn list_nodes(
         &self,
         request: Request<ListNodesRequest>,
     ) -> Result<Response<ListNodesResponse>, Status> {
+        let visible = visibility(&request, &[]).await?;
         let nodes = self.catalog.view().nodes().count();
         let list = List::of(&request, nodes).await;
-        let nodes = self.placement.nodes(&visibility(&request)).await;
+        let nodes = self.placement.nodes(&visible).await;
         list.made(Ok(ListNodesResponse { nodes }))
     }
 
@@ -192,9 +210,10 @@ impl ClusterService for Cluster {
         &self,
         request: Request<WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
+        let visible = visibility(&request, &[]).await?;
         answer(watch_stream::events(
             self.placement
-                .watch_cluster(visibility(&request), request.get_ref().only_unwell),
+                .watch_cluster(visible, request.get_ref().only_unwell),
             &self.catalog,
             self.stopping.clone(),
             *request.get_ref(),

@@ -10,13 +10,13 @@ use axum::{
     routing::get,
 };
 use kelda_admission::{Answer, auth::Authorizer, reply::Reply};
-use kelda_broker::{Broker, Error, NodeStatus, Placement, Proof, Visibility, may};
+use kelda_broker::{Broker, Error, NodeStatus, Placement, Proof, Stats, Visibility, may};
 use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::Metrics;
 use serde_json::json;
 use tokio::{sync::watch, time::timeout};
 
-use super::{answers::wait_to_list, metrics_page::MetricsPage};
+use super::{answers::wait_to_list, cluster::node_status, metrics_page::MetricsPage};
 
 /// How long a probe waits for a node that has just begun to serve, and has not checked its replicas yet.
 const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,6 +28,7 @@ pub(super) struct Pages {
     catching_up: watch::Receiver<Option<usize>>,
     status: Arc<NodeStatus>,
     placement: Arc<Placement>,
+    stats: Arc<Stats>,
     metrics: Arc<MetricsPage>,
 }
 
@@ -38,6 +39,7 @@ impl Pages {
             catching_up: broker.catching_up(),
             status: Arc::clone(broker.status()),
             placement: Arc::clone(broker.placement()),
+            stats: Arc::clone(broker.stats()),
             metrics: Arc::new(MetricsPage::new(metrics)),
         }
     }
@@ -114,14 +116,14 @@ async fn metrics(
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",
     )];
-    (text, pages.metrics.text_for(&proof))
+    (text, pages.metrics.text_for(&proof, &pages.stats).await)
 }
 
 async fn cluster_status(
     State(pages): State<Pages>,
     Authorized(proof): Authorized<may::DescribeCluster>,
 ) -> Response {
-    match pages.status.get(proof.visibility()).await {
+    match node_status(&pages.status, proof.visibility()).await {
         Ok(status) => Json(json!(status)).into_response(),
         Err(error) => failed(&error),
     }

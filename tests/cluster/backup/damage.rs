@@ -5,7 +5,10 @@ use std::{fs, path::Path};
 use serde_json::json;
 use support::cluster::Cluster;
 
-use super::operator::{Operator, assert_same, items, number, text};
+use super::{
+    kills::begin_restore,
+    operator::{Operator, assert_same, items, number, text},
+};
 
 fn flip(file: &Path) {
     let mut bytes = fs::read(file).expect("read");
@@ -46,7 +49,8 @@ async fn damaged_segments_are_found_never_restored_and_copied_again() {
     );
     operator.says("backup create other", 0, "lacks topic copy");
 
-    let restored = operator.json(&format!("{restore} --skip-damaged"));
+    let skipping = format!("{restore} --skip-damaged -o json");
+    let restored = operator.says(&skipping, 6, "incomplete").json();
     let mut rest = operator.records("orders");
     assert_eq!(items(&restored["gaps"]).len(), 3);
     for gap in items(&restored["gaps"]) {
@@ -61,6 +65,21 @@ async fn damaged_segments_are_found_never_restored_and_copied_again() {
     fs::remove_file(&segments[2]).unwrap();
     assert!(number(&operator.json(create)["copied_bytes"]) < 200_000);
     operator.ok("backup verify b");
+}
+
+#[tokio::test]
+async fn a_resumed_restore_reports_the_records_that_its_first_run_has_skipped() {
+    let operator = Operator::with_orders().await;
+    operator.ok("backup create b --segment-bytes 50kB");
+    flip(&operator.files("b/segments")[0]);
+    operator.ok("topic delete orders");
+    drop(begin_restore(&operator, "b --skip-damaged").await);
+    operator.speed_up("bytes-in");
+    let ended = operator.says("backup restore b --skip-damaged -o json", 6, "offsets 0 to");
+    assert_eq!(
+        ended.json()["topics"][0]["records"],
+        operator.records("orders").len()
+    );
 }
 
 #[tokio::test]
@@ -87,7 +106,7 @@ async fn a_damaged_manifest_or_consumer_group_is_never_passed_over_in_silence() 
     operator.says(&restore, 6, "groups/");
     operator.says(
         &format!("{restore} --skip-damaged"),
-        0,
+        6,
         "audit was not restored",
     );
 }

@@ -26,7 +26,13 @@ async fn a_backup_that_is_overtaken_says_so_and_has_the_rest() {
         let ended = running.wait().exited(code).said("lacks offsets 0 to 550 ");
         assert_eq!(ended.json()["gaps"], gap(0, 551, cause));
         assert_eq!(operator.json("backup list b")[0]["complete"], settled);
-        assert_same(&operator.restored("b"), &operator.records("orders"));
+        let restore = "backup restore b --topic orders --as copy";
+        operator.says(
+            restore,
+            if settled { 0 } else { 6 },
+            "lacks offsets 0 to 550 ",
+        );
+        assert_same(&operator.records("copy"), &operator.records("orders"));
     }
 }
 
@@ -72,6 +78,12 @@ async fn damaged_records_are_a_gap_unless_an_earlier_backup_has_them() {
     operator.cluster.ready().await;
     operator.ok("backup create early");
     assert_same(&operator.restored("early"), &all);
+    // Without the old segments, a new backup lacks the record.
+    let sound = operator.json("backup list early")[1]["id"].clone();
+    operator.says("backup create early --full", 6, "has lost records");
+    operator.ok("backup create early --full");
+    let pruned = operator.json("backup prune early --keep 1");
+    assert_eq!(pruned["last_backups"][0]["id"], sound);
 
     let ended = operator.says("backup create b -o json", 6, "incomplete");
     assert_eq!(ended.json()["gaps"], gap(1, 2, "damaged"));
@@ -86,8 +98,9 @@ async fn damaged_records_are_a_gap_unless_an_earlier_backup_has_them() {
 
     // The restored topic has a lost batch there, which a backup of it carries on.
     operator.ok("topic delete orders");
-    operator.says("backup restore b", 0, "lacks offsets 1 to 1 ");
+    operator.says("backup restore b", 6, "lacks offsets 1 to 1 ");
     operator.says("consume orders", 1, "offsets 1 to 1 ");
     operator.says("backup create b", 6, "lacks offsets 1 to 1 ");
-    assert_same(&operator.restored("b"), &[all[0].clone(), all[2].clone()]);
+    let rest = [all[0].clone(), all[2].clone()];
+    assert_same(&operator.restored("b --allow-gaps"), &rest);
 }

@@ -35,7 +35,7 @@ async fn a_partition_without_a_leader_stays_as_in_the_previous_backup_and_the_re
     ended.said("lacks offsets 10 to the end in partition 0 ");
 
     operator.cluster = Cluster::single().await;
-    operator.says("backup restore b", 0, "was unavailable");
+    operator.says("backup restore b", 6, "was unavailable");
     assert_same(&operator.records("orders"), &saved);
 }
 
@@ -71,7 +71,7 @@ async fn consumer_groups_without_a_coordinator_stay_as_in_the_previous_backup() 
     assert_eq!(ended.json()["groups_unavailable"], true);
 
     operator.cluster = Cluster::single().await;
-    operator.says("backup restore b", 0, "consumer groups were unavailable");
+    operator.says("backup restore b", 6, "consumer groups were unavailable");
     assert_eq!(
         operator.ok("consume orders -g audit --follow --max 3"),
         "2\n3\n4\n"

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use kelda_backup::{CreateOptions, Created, Error, Meter, Store};
-use kelda_server::telemetry::clock::now_ms;
+use kelda_client::{Client, Code};
+use kelda_server::{rpc::public_id, telemetry::clock::now_ms};
 
 use super::{RateOption, StoreOptions, access, connect, progress, view};
 use crate::{
@@ -19,7 +20,8 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 /// It copies only the records that the location lacks, so it also resumes a run that was killed. If retention overtakes it, or
 /// records are damaged, it saves the rest and exits with 6.
 ///
-/// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused).
+/// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused),
+/// other_cluster_backup, gone_back_topics.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -52,6 +54,7 @@ impl Create {
         // A kill costs the segments that are being filled.
         let default_bytes = SEGMENT_BYTES.min(self.limit.rate.map_or(u64::MAX, u64::from));
         let options = CreateOptions {
+            cluster: cluster_digest(&client).await?,
             topics: self.topic,
             is_full: self.full,
             skips_unavailable: self.skip_unavailable,
@@ -70,6 +73,7 @@ impl Create {
         self.output.output.print(&created, text)?;
 
         let backup = &created.backup;
+        warn_of_last_backups(&created);
         view::warn_of_gaps(&backup.gaps);
         view::warn_of_groups(&backup.damaged_group_partitions, backup.groups_unavailable);
         access::warn_after_create(&client, &created).await;
@@ -84,6 +88,33 @@ impl Create {
         let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
         let message = format!("backup {} is saved, but incomplete: {advice}", backup.id);
         Err(Failure::new(Exit::Damaged, message))
+    }
+}
+
+async fn cluster_digest(client: &Client) -> Result<Option<String>, Failure> {
+    let status = match client.cluster().status().await {
+        // A caller who may read its topics can back them up. The next call judges its credentials.
+        Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+            return Ok(None);
+        }
+        status => status.map_err(|it| Failure::from(it).context("cannot identify the cluster"))?,
+    };
+    // A node of release 0.3 has no digest, and tells the id only if that is no secret.
+    let of_id = status.cluster_id.as_deref().map(public_id);
+    Ok(status.cluster_digest.or(of_id))
+}
+
+fn warn_of_last_backups(created: &Created) {
+    let advice = "see docs/run/backup.md#prune-backups";
+    if let Some(id) = &created.other_cluster_backup {
+        write_stderr(&format!(
+            "warning: the previous backup {id} is of another cluster; prune keeps it, and --backup restores it: {advice}"
+        ));
+    }
+    for topic in &created.gone_back_topics {
+        write_stderr(&format!(
+            "warning: topic {topic} has lost records that its previous backup has; prune keeps that backup: {advice}"
+        ));
     }
 }
 

@@ -11,9 +11,10 @@ use crate::{
 
 /// List the backups of a location, oldest first; needs no broker
 ///
-/// JSON: [{id, start_time, selection, topics, groups, records, size_bytes, complete, gaps [{topic, partition, start_offset,
-/// end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants}]. A gap excludes its end_offset. Its
-/// cause is missed, overtaken, settled, damaged, damaged_before or unavailable.
+/// JSON: [{id, start_time, cluster, selection, topics, topic_ids, groups, records, size_bytes, complete, gaps [{topic,
+/// partition, start_offset, end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants}]. The cluster
+/// is the cluster_digest of cluster status, or null. A gap excludes its end_offset. Its cause is missed, overtaken, settled,
+/// damaged, damaged_before or unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     #[command(flatten)]
@@ -46,6 +47,7 @@ fn table(backups: &[Summary]) -> String {
         "SIZE",
         "COMPLETE",
         "SELECTION",
+        "CLUSTER",
     ]);
     for backup in backups {
         table.row([
@@ -59,6 +61,7 @@ fn table(backups: &[Summary]) -> String {
                 [] => "(all)".to_owned(),
                 topics => topics.join(","),
             },
+            view::cluster(backup.cluster.as_deref()).to_owned(),
         ]);
     }
     table.render()

@@ -6,7 +6,8 @@ use kelda_backup::{Meter, RestoreAccess, RestoreOptions, Restored};
 use super::{RateOption, StoreOptions, access, connect, progress, view};
 use crate::{
     client::ClientOptions,
-    failure::Failure,
+    commands::topic::silent,
+    failure::{Exit, Failure},
     output::{OutputOption, counted, write_stderr},
     parse::start::moment,
 };
@@ -14,16 +15,17 @@ use crate::{
 /// Restore a backup into an empty cluster, or one topic into any cluster
 ///
 /// Records keep their offsets and times. Topics open to clients at the end, and retention deletes nothing in them until
-/// `kelda topic release`. After a failure or a kill, the same command resumes.
+/// `kelda topic release`. After a failure or a kill, the same command resumes. If records or consumer groups are missing or
+/// damaged, it restores the rest and exits with 6.
 ///
-/// JSON: backup, topics [{name, id, replication_factor, records, end_offsets}], finished_before, groups, skipped_groups, quotas,
-/// copied_bytes, gaps, damaged_group_partitions, groups_unavailable, skipped_topics, tokens, grants, access_skipped (null,
-/// auth_off, not_chosen or in_use).
+/// JSON: backup, topics [{name, id, replication_factor, records, end_offsets, stale_nodes}], finished_before, groups,
+/// skipped_groups, damaged_groups, quotas, copied_bytes, gaps, damaged_group_partitions, groups_unavailable, skipped_topics,
+/// tokens, grants, access_skipped (null, auth_off, not_chosen or in_use).
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
     store: StoreOptions,
-    /// Backup to restore [default: the newest that has the topic; with --until, the first after that time]
+    /// Backup to restore [default: the newest that has the topic, or any topics; with --until, the first after that time]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// Only this topic, with its consumer groups and quotas
@@ -41,6 +43,9 @@ pub(crate) struct Restore {
     /// Go on without damaged objects; readers see their records as damaged
     #[arg(long)]
     skip_damaged: bool,
+    /// Exit with 0 although records or consumer groups are left out
+    #[arg(long)]
+    allow_gaps: bool,
     /// Leave out the tokens and grants, as for a copy of the cluster that others use
     #[arg(long)]
     skip_access: bool,
@@ -80,6 +85,9 @@ impl Restore {
         let restored = restored?;
         self.output.output.print(&restored, text)?;
 
+        for topic in &restored.topics {
+            silent::warn_after_create(&topic.name, &topic.stale_nodes);
+        }
         access::warn_after_restore(&restored, options.access);
         view::warn_of_gaps(&restored.gaps);
         view::warn_of_groups(
@@ -103,7 +111,12 @@ impl Restore {
         } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");
         }
-        Ok(())
+        if restored.is_complete() || self.allow_gaps {
+            return Ok(());
+        }
+        let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
+        let message = format!("the restore is finished, but incomplete: {advice}");
+        Err(Failure::new(Exit::Damaged, message))
     }
 }
 

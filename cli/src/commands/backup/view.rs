@@ -1,11 +1,17 @@
 //! Text that several of the commands print.
 
-use kelda_backup::{Gap, GapCause};
+use kelda_backup::{Gap, GapCause, UNKNOWN_CLUSTER};
 
 use crate::{output::write_stderr, parse::size};
 
 /// Retention may overtake thousands of partitions at once.
 const GAPS_SHOWN_MAX: usize = 20;
+/// So many digits of its digest name a cluster.
+pub(super) const CLUSTER_DIGITS: usize = 8;
+
+pub(super) fn cluster(digest: Option<&str>) -> &str {
+    digest.map_or(UNKNOWN_CLUSTER, |it| it.get(..CLUSTER_DIGITS).unwrap_or(it))
+}
 
 pub(super) fn bytes(bytes: u64) -> String {
     size::human(i64::try_from(bytes).unwrap_or(i64::MAX))

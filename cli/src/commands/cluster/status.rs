@@ -13,7 +13,7 @@ use crate::{
 
 /// Show the state of one node, and of the cluster as that node sees it
 ///
-/// JSON: cluster_id, node {as in cluster nodes}, ready, catalog_leader_id, node_count,
+/// JSON: cluster_id, cluster_digest, node {as in cluster nodes}, ready, catalog_leader_id, node_count,
 /// topic_count, partition_count, leaderless_partition_count, storage {used_bytes, free_bytes, reusable_bytes,
 /// floor_bytes, writable}, limits {record_bytes_max, batch_bytes_max, request_bytes_max, batch_records_max,
 /// record_headers_max, decompressed_bytes_max, partition_sessions_max, session_bytes_max,
@@ -44,6 +44,10 @@ fn description(status: &GetStatusResponse, names: &NodeNames) -> String {
     let cluster = status.cluster_id.clone().unwrap_or_else(untold);
     pairs(&[
         ("cluster", cluster),
+        (
+            "cluster digest",
+            status.cluster_digest.as_deref().unwrap_or("-").to_owned(),
+        ),
         (
             "ready",
             yes_or(status.ready, "no: this node knows of no catalog leader"),

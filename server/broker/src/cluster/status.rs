@@ -69,12 +69,22 @@ impl NodeStatus {
         }
     }
 
+    /// Whether this node can serve.
+    pub fn is_ready(&self) -> bool {
+        self.readiness.is_ready()
+    }
+
     /// Id of this node.
     pub fn node_id(&self) -> NodeId {
         self.raft_groups.node()
     }
 
-    /// Status of this node, and of the cluster as it sees it.
+    /// Id of the cluster, also if it is secret. Empty until this node has the catalog.
+    pub fn cluster_id(&self) -> String {
+        self.catalog.view().cluster_id().to_owned()
+    }
+
+    /// Status of this node, and of the cluster as it sees it, without the digest of its id.
     pub async fn get(
         self: &Arc<Self>,
         visible: Visibility,
@@ -121,6 +131,7 @@ impl NodeStatus {
         let cluster_id = tells_cluster_id.then(|| catalog.cluster_id().to_owned());
         Ok(v1::GetStatusResponse {
             cluster_id,
+            cluster_digest: None,
             node: found.node,
             ready,
             catalog_leader_id: self

@@ -5,6 +5,7 @@
 
 mod format;
 mod redrive;
+mod restored;
 mod retry;
 mod store;
 pub(super) mod write;

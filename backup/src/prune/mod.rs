@@ -1,16 +1,25 @@
 //! Deletes old backups: their manifests first, so that a kill leaves only whole backups, and then what no manifest names.
+//!
+//! `choice` decides which backups stay.
 
-use std::collections::{HashMap, HashSet};
+mod choice;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 
 use chrono::TimeDelta;
 use serde::Serialize;
 
+use self::choice::{Choice, Verdict};
 use crate::{
     Damage, Error, Meter, Store,
     format::{manifest::Manifest, names},
     store::lock::{Access, Lock},
 };
 
+/// Stands for the cluster of all backups that do not know theirs.
+pub const UNKNOWN_CLUSTER: &str = "unknown";
 /// How long the objects of a killed run stay, for the run that resumes it.
 const GRACE: TimeDelta = TimeDelta::days(1);
 /// The lock is confirmed before each so many deletions.
@@ -18,8 +27,12 @@ const DELETIONS_AT_ONCE: usize = 1000;
 
 /// Which backups stay.
 pub struct PruneOptions {
-    /// So many of the newest, for each selection of topics. The newest complete one stays in any case.
+    /// So many of the newest, for each selection of topics. Each [`LastBackup`] stays too.
     pub keep: u32,
+    /// No older backup stays for these clusters or their topics: starts of digests, or [`UNKNOWN_CLUSTER`].
+    pub dropped_clusters: Vec<String>,
+    /// No older backup stays for these topics: names, or prefixes that end with `*`.
+    pub dropped_topics: Vec<String>,
     /// Whether only to report.
     pub is_dry_run: bool,
 }
@@ -29,6 +42,8 @@ pub struct PruneOptions {
 pub struct Pruned {
     /// Ids, newest first.
     pub kept: Vec<String>,
+    /// Those of them that are not among the newest.
+    pub last_backups: Vec<LastBackup>,
     /// Ids, newest first.
     pub deleted: Vec<String>,
     /// Segments and consumer groups.
@@ -36,11 +51,15 @@ pub struct Pruned {
     pub deleted_bytes: u64,
 }
 
-/// The kept backups of one selection of topics.
-#[derive(Default)]
-struct Series {
-    count: u32,
-    has_complete: bool,
+/// An older backup that stays, because no newer one has all its data.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct LastBackup {
+    pub id: String,
+    pub cluster: Option<String>,
+    /// Whether it is the newest, or the newest complete one, of its cluster and its selection of topics.
+    pub last_of_cluster: bool,
+    /// Those that have vanished or gone back since.
+    pub topics: Vec<String>,
 }
 
 /// Deletes nothing if another command runs, a manifest cannot be read, or a backup that is to stay lacks an object.
@@ -57,25 +76,28 @@ async fn run(store: &Store, options: &PruneOptions, lock: &Lock<'_>) -> Result<P
     objects.extend(store.list(names::GROUPS).await?);
     let sizes: HashMap<_, _> = objects.iter().map(|it| (&it.name, it.bytes)).collect();
 
-    let (mut pruned, mut needed) = (Pruned::default(), HashSet::new());
-    let mut all_series: HashMap<_, Series> = HashMap::new();
+    let (mut pruned, mut choice) = (Pruned::default(), Choice::new(options));
     for id in store.chosen_ids(None).await?.into_iter().rev() {
         let manifest = store.manifest(&id).await?;
-        let series = all_series.entry(manifest.selection.clone()).or_default();
-        if series.count >= options.keep && (series.has_complete || !manifest.is_complete()) {
-            pruned.deleted.push(id);
-            continue;
+        match choice.judge(&manifest) {
+            Verdict::Recent => {}
+            Verdict::Last(last) => pruned.last_backups.push(last),
+            Verdict::Delete => {
+                pruned.deleted.push(id);
+                continue;
+            }
         }
-        series.count += 1;
-        series.has_complete |= manifest.is_complete();
         pruned.kept.push(id);
         for (name, bytes) in objects_of(&manifest) {
             match sizes.get(&name) {
                 None => return Err(Damage::Missing.of(&name)),
                 Some(size) if *size != bytes => return Err(Damage::Size.of(&name)),
-                Some(_) => needed.insert(name),
-            };
+                Some(_) => {}
+            }
         }
+    }
+    if let Some(wanted) = choice.unmatched() {
+        return Err(store.lacks(format!("backup {wanted}")));
     }
 
     // A finished backup has adopted all that was of use among the objects before it.
@@ -86,7 +108,7 @@ async fn run(store: &Store, options: &PruneOptions, lock: &Lock<'_>) -> Result<P
         .map(|it| it.modified)
         .fold(expired, Ord::max);
     objects.retain(|it| {
-        names::is_data(&it.name) && !needed.contains(&it.name) && it.modified <= useless_until
+        names::is_data(&it.name) && !choice.needs(&it.name) && it.modified <= useless_until
     });
     pruned.deleted_objects = objects.len();
     pruned.deleted_bytes = objects.iter().map(|it| it.bytes).sum();
