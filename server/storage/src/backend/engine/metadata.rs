@@ -73,6 +73,8 @@ pub(super) struct Metadata {
     pub(super) mirror: Mirror,
     pub(super) ledger: Ledger,
     census: Census,
+    /// Bytes of rows that have gone since the files were last checked for a compaction. At a start that is not known.
+    pub(super) freed_bytes: u64,
 }
 
 impl Metadata {
@@ -83,6 +85,7 @@ impl Metadata {
             mirror: Mirror::Stale(MIRROR_FILE),
             ledger,
             census,
+            freed_bytes: u64::MAX,
         })
     }
 
@@ -130,16 +133,28 @@ impl Metadata {
             // The only copy must open after a crash even if a page of it is damaged.
             Mirror::Stale(_) | Mirror::Failed => (Commit::QuickRepair, None),
         };
-        let before = self.census;
+        let (before, freed_bytes) = (self.census, self.freed_bytes);
         for database in std::iter::once(&self.database).chain(mirror) {
             self.census = before;
             let written = database.write(commit, |changes| {
-                write_rows(changes, rows, &mut self.census, self.ledger)
+                write_rows(changes, rows, &mut self.census, self.ledger)?;
+                self.freed_bytes = freed_bytes.saturating_add(changes.freed_bytes);
+                Ok(())
             });
             written.map_err(Error::into_failed)?;
         }
         self.snapshot = self.database.snapshot().map_err(Error::into_failed)?;
         Ok(())
+    }
+
+    /// Reads from the mirror from now on, and returns the database that was read so far; `None` without a current mirror.
+    pub(super) fn swap(&mut self) -> Result<Option<Arc<Database>>, Error> {
+        let Mirror::Current(mirror) = &mut self.mirror else {
+            return Ok(None);
+        };
+        self.snapshot = mirror.snapshot()?;
+        std::mem::swap(&mut self.database, mirror);
+        Ok(Some(mirror.clone()))
     }
 
     /// Writes a stale mirror anew, if the disk has room.

@@ -64,6 +64,7 @@ impl Engine {
     /// whether another is needed.
     pub(crate) fn reclaim(&mut self, bytes_max: u64) -> Result<(), Error> {
         self.metadata.restore_mirror(&self.backend.databases)?;
+        self.compact_metadata()?;
         let pressure = self.pressure();
         let volumes = self.survey()?;
         let empty: Vec<_> = self.empty(&volumes).take(REMOVED_MAX).collect();

@@ -1,5 +1,6 @@
 //! One redb file. Outside of this module, only the trait of its files is used.
 
+mod compact;
 mod file;
 pub(super) mod leaf;
 mod transactions;

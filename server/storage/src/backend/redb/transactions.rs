@@ -112,6 +112,8 @@ pub(in crate::backend) struct Changes<'t> {
     /// Where values of several pieces are joined. redb's `insert_reserve` fills the place with zeros twice before it
     /// hands it out; joining in memory that stays in the processor's cache is cheaper.
     joined: Vec<u8>,
+    /// Bytes by which rows have shrunk, or that deleted rows had.
+    pub(in crate::backend) freed_bytes: u64,
 }
 
 impl<'t> Changes<'t> {
@@ -120,6 +122,7 @@ impl<'t> Changes<'t> {
             transaction,
             tables: Default::default(),
             joined: Vec::new(),
+            freed_bytes: 0,
         }
     }
 
@@ -150,7 +153,12 @@ impl<'t> Changes<'t> {
             Some(value) => open.insert(key, value),
             None => open.remove(key),
         };
-        Ok(old.map_err(storage_error)?.is_some())
+        let Some(old_bytes) = old.map_err(storage_error)?.map(|it| it.value().len()) else {
+            return Ok(false);
+        };
+        let new_bytes = value.map_or(0, |it| key.len() + it.len());
+        self.freed_bytes += (key.len() + old_bytes).saturating_sub(new_bytes) as u64;
+        Ok(true)
     }
 
     /// Sets the row under `key` to `pieces`, back to back.
