@@ -33,8 +33,10 @@ pub const SESSION_RECENT_MAX: usize = 32;
 pub const PARTITION_SESSIONS_MAX: usize = 10_000;
 /// Longest idempotency key.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
-/// An idempotency key is remembered for at least this time.
+/// An idempotency key is remembered for at least this time, unless its topic sets a longer one.
 pub const IDEMPOTENCY_WINDOW_MS: i64 = 120_000;
+/// Longest idempotency window of a topic: 7 days.
+pub const IDEMPOTENCY_WINDOW_MS_MAX: i64 = 7 * 24 * 60 * 60 * 1000;
 /// Idempotency keys that a partition remembers.
 pub const PARTITION_IDEMPOTENCY_KEYS_MAX: u32 = 300_000;
 /// Window of a produce stream without a session.

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use kelda_proto::{
     payload,
-    v1::{ProduceRequest, produce_service_client::ProduceServiceClient},
+    v1::{
+        ProduceRequest, TopicConfig, UpdateTopicRequest,
+        produce_service_client::ProduceServiceClient, topic_service_client::TopicServiceClient,
+    },
 };
 use support::{
     cluster::{Build, Cluster, channel},
@@ -37,6 +40,50 @@ async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_l
     let outcome = Box::pin(run(Kind::Upgrade, plan)).await;
     let outcome = outcome.expect("it needs no root");
     assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
+}
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn keys_hold_throughout_the_upgrade_and_a_longer_window_is_refused_until_its_end() {
+    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    cluster.create_topic("orders", 4, 1).await;
+    let produce = async |cluster: &Cluster, key: usize| {
+        let request = ProduceRequest {
+            topic: "orders".to_owned(),
+            partition: Some(0),
+            payload: payload::records(vec![record("order")]),
+            idempotency_key: key.to_string(),
+            ..Default::default()
+        };
+        let service = ProduceServiceClient::new(channel(cluster[key % 2].address()));
+        let stored = async || service.clone().produce(request.clone()).await.ok();
+        let response = eventually("the record is stored", stored).await;
+        assert_eq!(
+            response.get_ref().partitions[0].base_offset,
+            Some(key as i64)
+        );
+    };
+    let update = UpdateTopicRequest {
+        name: "orders".to_owned(),
+        config: Some(TopicConfig {
+            idempotency_window_ms: Some(3_600_000),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    produce(&cluster, 0).await;
+    for (at, expected) in [(0, Err(tonic::Code::Unimplemented)), (1, Ok(()))] {
+        restart(&mut cluster, at, Build::This).await;
+        eventually("the node answers as its cluster allows", async || {
+            let mut service = TopicServiceClient::new(channel(cluster[at].address()));
+            let updated = service.update_topic(update.clone()).await;
+            (updated.map(drop).map_err(|it| it.code()) == expected).then_some(())
+        })
+        .await;
+        for key in 0..8 * (at + 1) {
+            produce(&cluster, key).await;
+        }
+    }
 }
 
 #[ignore = "needs the build of tomorrow: make rolling"]

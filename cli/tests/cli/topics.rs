@@ -134,3 +134,20 @@ fn a_cluster_tells_its_state() {
     assert_eq!(nodes[0]["id"], status["node"]["id"]);
     assert!(broker.ok(&["cluster", "nodes"]).starts_with("ID "));
 }
+
+#[test]
+fn the_idempotency_window_is_set_shown_and_reset() {
+    let broker = Broker::ephemeral();
+    for (line, shown) in [
+        ("topic create t --idempotency-window 6h", "6h"),
+        ("topic alter t --retention 1d", "6h"),
+        ("topic alter t --idempotency-window 3d", "3d"),
+        ("topic alter t --reset idempotency-window", "2m"),
+    ] {
+        broker.ok(&Vec::from_iter(line.split(' ')));
+        let described = broker.ok(&["topic", "describe", "t"]);
+        let mut lines = described.lines();
+        let window = lines.find(|it| it.starts_with("idempotency window"));
+        assert!(window.is_some_and(|it| it.ends_with(shown)), "{described}");
+    }
+}

@@ -214,14 +214,18 @@ impl Topics {
 }
 
 /// Whether a configuration says all that was asked for.
-fn has(config: TopicConfig, asked: Option<TopicConfig>) -> bool {
+fn has(mut config: TopicConfig, asked: Option<TopicConfig>) -> bool {
     let asked = asked.unwrap_or_default();
+    // The broker leaves the default window out.
+    let default_ms = kelda_proto::limits::IDEMPOTENCY_WINDOW_MS as i32;
+    config.idempotency_window_ms.get_or_insert(default_ms);
     let with_asked = TopicConfig {
         retention_ms: asked.retention_ms.or(config.retention_ms),
         retention_bytes: asked.retention_bytes.or(config.retention_bytes),
         record_bytes_max: asked.record_bytes_max.or(config.record_bytes_max),
         batch_bytes_max: asked.batch_bytes_max.or(config.batch_bytes_max),
         keep_until_settled: asked.keep_until_settled.or(config.keep_until_settled),
+        idempotency_window_ms: asked.idempotency_window_ms.or(config.idempotency_window_ms),
     };
     config == with_asked
 }

@@ -20,7 +20,7 @@ use kelda_proto::internal::v1::{
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
-    peer_service_server::{PeerService, PeerServiceServer},
+    peer_service_server::PeerServiceServer,
     raft_request,
 };
 use kelda_types::{NodeId, RaftGroupId};
@@ -120,8 +120,7 @@ fn not_read(error: &Error) -> ReadResponse {
     }
 }
 
-#[tonic::async_trait]
-impl PeerService for PeerApi {
+impl kelda_proto::handlers::PeerService for PeerApi {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let answer = self.broker()?.registrar().join(request.into_inner()).await;
         Ok(Response::new(answer))
@@ -188,6 +187,7 @@ impl PeerService for PeerApi {
                 Err(Error::OtherPartitionCount { partition_count }) => {
                     outcome::Outcome::OtherPartitionCount(partition_count)
                 }
+                Err(Error::ClaimsDiverted) => outcome::Outcome::ClaimsDiverted(true),
                 Err(Error::Schema(SchemaError::Changed)) => outcome::Outcome::StaleSchema(true),
                 Err(error) => outcome::Outcome::Error(item(&error)),
             };

@@ -3,7 +3,8 @@
 use std::fmt::Display;
 
 use kelda_proto::limits::{
-    BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, RECORD_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
+    BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX,
+    RECORD_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
 };
 use kelda_proto::v1::TopicConfig;
 
@@ -14,12 +15,13 @@ pub const RETENTION_MS_DEFAULT: i64 = 7 * 24 * 60 * 60 * 1000;
 const UNLIMITED: i64 = -1;
 
 /// Fields of [`TopicConfig`], as an update mask names them.
-const FIELDS: [&str; 5] = [
+const FIELDS: [&str; 6] = [
     "retention_ms",
     "retention_bytes",
     "record_bytes_max",
     "batch_bytes_max",
     "keep_until_settled",
+    "idempotency_window_ms",
 ];
 
 /// An error lists at most so many unknown paths of an update mask: a request can hold millions.
@@ -38,6 +40,8 @@ pub struct Effective {
     pub batch_bytes_max: usize,
     /// Whether consumer groups decide when records go. Then `retention_ms` does not apply, and `retention_bytes` refuses produces.
     pub keep_until_settled: bool,
+    /// How long a repeat with an idempotency key is recognised.
+    pub idempotency_window_ms: i64,
 }
 
 impl Effective {
@@ -51,6 +55,8 @@ impl Effective {
             record_bytes_max: size(config.record_bytes_max, RECORD_BYTES_MAX, RECORD_BYTES_MAX),
             batch_bytes_max: size(config.batch_bytes_max, BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX),
             keep_until_settled: config.keep_until_settled(),
+            idempotency_window_ms: i64::from(config.idempotency_window_ms())
+                .clamp(IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX),
         }
     }
 }
@@ -68,8 +74,11 @@ impl From<Effective> for TopicConfig {
             ),
             record_bytes_max: size(effective.record_bytes_max),
             batch_bytes_max: size(effective.batch_bytes_max),
-            // Absent if it is off: a client may send this back to a cluster that does not know the field yet.
+            // Absent at their defaults: a client may send this back to a cluster that does not know these fields yet.
             keep_until_settled: effective.keep_until_settled.then_some(true),
+            idempotency_window_ms: Some(effective.idempotency_window_ms)
+                .filter(|it| *it != IDEMPOTENCY_WINDOW_MS)
+                .and_then(|it| i32::try_from(it).ok()),
         }
     }
 }
@@ -129,6 +138,13 @@ pub fn validate(config: &TopicConfig) -> Vec<Violation> {
         let valid = value.is_none_or(|value| value > 0 && value.cast_unsigned() as usize <= max);
         check(field, valid, &format_args!("from 1 to {max}"));
     }
+    let (min, max) = (IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX);
+    let window_ms = config.idempotency_window_ms.map(i64::from);
+    check(
+        "idempotency_window_ms",
+        window_ms.is_none_or(|it| (min..=max).contains(&it)),
+        &format_args!("from {min} (2 minutes) to {max} (7 days)"),
+    );
     violations
 }
 
@@ -176,6 +192,12 @@ pub fn merge(
             FIELDS[4],
             current.keep_until_settled,
             update.keep_until_settled,
+        ),
+        idempotency_window_ms: choose(
+            mask,
+            FIELDS[5],
+            current.idempotency_window_ms,
+            update.idempotency_window_ms,
         ),
     };
     violations.extend(validate(&merged));
@@ -249,6 +271,7 @@ mod tests {
             record_bytes_max: Some(1_048_576),
             batch_bytes_max: Some(1_114_112),
             keep_until_settled: None,
+            idempotency_window_ms: None,
         };
         assert_eq!(TopicConfig::from(effective), reported);
         assert_eq!(validate(&reported), []);
@@ -265,6 +288,7 @@ mod tests {
                 record_bytes_max: Some(i32::try_from(bad).unwrap_or(i32::MAX)),
                 batch_bytes_max: Some(i32::try_from(bad).unwrap_or(i32::MAX)),
                 keep_until_settled: None,
+                idempotency_window_ms: Some(i32::try_from(bad).unwrap_or(i32::MAX)),
             };
             assert_eq!(
                 fields(&validate(&config)),
@@ -272,7 +296,8 @@ mod tests {
                     "config.retention_ms",
                     "config.retention_bytes",
                     "config.record_bytes_max",
-                    "config.batch_bytes_max"
+                    "config.batch_bytes_max",
+                    "config.idempotency_window_ms"
                 ]
             );
             let nearest = TopicConfig::from(Effective::of(&config));
@@ -281,9 +306,10 @@ mod tests {
         let one_too_many = TopicConfig {
             record_bytes_max: Some(1 + RECORD_BYTES_MAX as i32),
             batch_bytes_max: Some(1 + BATCH_BYTES_MAX as i32),
+            idempotency_window_ms: Some(1 + IDEMPOTENCY_WINDOW_MS_MAX as i32),
             ..TopicConfig::default()
         };
-        assert_eq!(validate(&one_too_many).len(), 2);
+        assert_eq!(validate(&one_too_many).len(), 3);
         assert_eq!(
             validate(&one_too_many)[0].message,
             "must be from 1 to 1048576"
@@ -347,6 +373,7 @@ mod tests {
             record_bytes_max: Some(3),
             batch_bytes_max: Some(4),
             keep_until_settled: Some(true),
+            idempotency_window_ms: Some(IDEMPOTENCY_WINDOW_MS as i32),
         };
         let mut merged = TopicConfig::default();
         for (field, count) in FIELDS.iter().zip(1..) {
@@ -357,6 +384,7 @@ mod tests {
                 merged.record_bytes_max.map(i64::from),
                 merged.batch_bytes_max.map(i64::from),
                 merged.keep_until_settled.map(i64::from),
+                merged.idempotency_window_ms.map(i64::from),
             ];
             assert_eq!(set.iter().flatten().count(), count, "{field}");
         }

@@ -50,6 +50,13 @@ test("a form shows settings exactly, and sends only the changed ones", () => {
   assert.throws(() => changes(before, { ...before, partitions: "0" }), /at least one/);
 });
 
+test("the idempotency window is a duration, which the broker leaves out at its default", () => {
+  assert.equal(before.idempotencyWindowMs, "2m");
+  const { request, flags } = changes(before, { ...before, idempotencyWindowMs: "6h" });
+  assert.deepEqual(request.config, { idempotencyWindowMs: "21600000" });
+  assert.equal(flags.join(" "), "--idempotency-window 6h");
+});
+
 test("only a change that may delete records asks for the name", () => {
   for (const change of [
     { retentionMs: "9w" },

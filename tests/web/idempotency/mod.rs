@@ -1,6 +1,7 @@
 //! Idempotency keys: a repeat gets the first offsets and stores nothing.
 
 mod cluster;
+mod costs;
 mod node;
 
 use kelda_proto::{

@@ -1,9 +1,15 @@
 //! Options for a topic's configuration, shared by `create` and `alter`.
 
 use clap::{Args, ValueEnum, builder::BoolishValueParser};
-use kelda_proto::v1::TopicConfig;
+use kelda_proto::{
+    limits::{IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX},
+    v1::{Topic, TopicConfig},
+};
 
-use crate::parse::{duration::duration_or_forever, size};
+use crate::{
+    output::write_stderr,
+    parse::{duration::duration_or_forever, size},
+};
 
 /// Options that stand for fields of a topic's configuration.
 #[derive(Debug, Default, Args)]
@@ -25,6 +31,10 @@ pub(crate) struct ConfigOptions {
     #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     keep_until_settled: Option<bool>,
+    /// How long a repeat with an idempotency key is recognised, from 2m to 7d; new topics have 2m. A caller can send each
+    /// partition 192,000 keys in this time
+    #[arg(long, value_name = "DURATION", value_parser = window)]
+    idempotency_window: Option<i32>,
 }
 
 /// A field of a topic's configuration.
@@ -35,6 +45,7 @@ pub(crate) enum Field {
     RecordBytesMax,
     BatchBytesMax,
     KeepUntilSettled,
+    IdempotencyWindow,
 }
 
 impl Field {
@@ -46,6 +57,7 @@ impl Field {
             Self::RecordBytesMax => "record_bytes_max",
             Self::BatchBytesMax => "batch_bytes_max",
             Self::KeepUntilSettled => "keep_until_settled",
+            Self::IdempotencyWindow => "idempotency_window_ms",
         }
     }
 }
@@ -59,6 +71,7 @@ impl ConfigOptions {
             record_bytes_max: self.record_bytes_max,
             batch_bytes_max: self.batch_bytes_max,
             keep_until_settled: self.keep_until_settled,
+            idempotency_window_ms: self.idempotency_window,
         }
     }
 
@@ -70,15 +83,39 @@ impl ConfigOptions {
             (Field::RecordBytesMax, self.record_bytes_max.is_some()),
             (Field::BatchBytesMax, self.batch_bytes_max.is_some()),
             (Field::KeepUntilSettled, self.keep_until_settled.is_some()),
+            (Field::IdempotencyWindow, self.idempotency_window.is_some()),
         ];
         given
             .into_iter()
             .filter_map(|(field, given)| given.then_some(field))
             .collect()
     }
+
+    /// Warns if a new topic lacks the window that was given. An older node ignores fields that it does not know.
+    pub(crate) fn warn_if_ignored(&self, created: &Topic) {
+        let is_long = self.idempotency_window.map(i64::from) > Some(IDEMPOTENCY_WINDOW_MS);
+        if is_long
+            && created
+                .config
+                .and_then(|it| it.idempotency_window_ms)
+                .is_none()
+        {
+            write_stderr(
+                "warning: the node is too old for --idempotency-window: upgrade all nodes, and set it with kelda topic alter",
+            );
+        }
+    }
 }
 
 fn message_size(text: &str) -> Result<i32, String> {
     let bytes = size::size_at_least_one(text)?;
     i32::try_from(bytes).map_err(|_| "the size is too large".to_owned())
+}
+
+fn window(text: &str) -> Result<i32, String> {
+    let window_ms = Some(duration_or_forever(text)?);
+    window_ms
+        .filter(|it| (IDEMPOTENCY_WINDOW_MS..=IDEMPOTENCY_WINDOW_MS_MAX).contains(it))
+        .and_then(|it| i32::try_from(it).ok())
+        .ok_or_else(|| "the window must be from 2m to 7d".to_owned())
 }

@@ -17,7 +17,8 @@ use crate::{
 /// Show a topic's configuration and partitions
 ///
 /// JSON: name, id, partition_count, replication_factor, config {retention_ms, retention_bytes, record_bytes_max,
-/// batch_bytes_max, keep_until_settled} with -1 for no limit, create_time, partitions [{partition, leader_id, replicas
+/// batch_bytes_max, keep_until_settled, idempotency_window_ms} with -1 for no limit and null for the default window,
+/// create_time, partitions [{partition, leader_id, replicas
 /// [{node_id, state, behind_bytes, behind_ms}], log_start_offset, end_offset, size_bytes}]. Unknown values are null. The
 /// state is in_sync, behind, closed, damaged, silent or unspecified. For a topic from a backup, restore_state is restoring,
 /// held or released. A typed topic has schema {version, message_name, validation, allow_unknown_fields}, and here also

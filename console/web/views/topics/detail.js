@@ -22,6 +22,7 @@ import {
 } from "../../kit.js";
 import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
+import { WINDOW_MS_DEFAULT } from "./settings.js";
 import { measure } from "./rates.js";
 import { trimTopic } from "./trim.js";
 
@@ -155,6 +156,7 @@ function settingsCard({ id, name, createTime, config = {} }) {
       ["Retention", retention({ name, config })],
       ["Largest record", format.bytes(config.recordBytesMax)],
       ["Largest batch", format.bytes(config.batchBytesMax)],
+      ["Idempotency window", format.duration(config.idempotencyWindowMs ?? WINDOW_MS_DEFAULT)],
       createTime && ["Created", format.time(Date.parse(createTime))],
       ["Topic id", id],
     ]),

@@ -27,27 +27,34 @@ export const SETTINGS = /** @type {const} */ ([
     preset: "1088KiB",
     endless: "",
   },
+  {
+    name: "idempotencyWindowMs",
+    flag: "idempotency-window",
+    label: "Idempotency window",
+    preset: "2m",
+    endless: "",
+  },
 ]);
+
+/** The broker leaves the default window out. */
+export const WINDOW_MS_DEFAULT = 120_000;
 
 /** @param {(typeof SETTINGS)[number]} setting @param {bigint} amount */
 function write({ name, endless }, amount) {
-  return amount < 0n
-    ? endless
-    : name === "retentionMs"
-      ? exactDuration(amount)
-      : exactBytes(amount);
+  return amount < 0n ? endless : name.endsWith("Ms") ? exactDuration(amount) : exactBytes(amount);
 }
 
 /** @param {(typeof SETTINGS)[number]} setting @param {string} text */
 function read({ name, endless }, text) {
   if (endless && [endless, "-1"].includes(text.toLowerCase())) return -1n;
-  return name === "retentionMs" ? parseDuration(text) : parseBytes(text);
+  return name.endsWith("Ms") ? parseDuration(text) : parseBytes(text);
 }
 
 /** @param {v1.TopicJson} topic @returns {Values} */
 export function valuesOf({ partitionCount, replicationFactor, config = {} }) {
+  const all = { idempotencyWindowMs: WINDOW_MS_DEFAULT, ...config };
   return {
-    ...Object.fromEntries(SETTINGS.map((it) => [it.name, write(it, big(config[it.name]))])),
+    ...Object.fromEntries(SETTINGS.map((it) => [it.name, write(it, big(all[it.name]))])),
     partitions: String(partitionCount),
     replicas: String(replicationFactor),
     keep: config.keepUntilSettled ? "on" : "",

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use kelda_machine::catalog::{Topic, TopicRange};
 use kelda_proto::{
-    DEAD_LETTER_SUFFIX, GROUPS_TOPIC, internal::v1::MachineKind, v1::UpdateTopicRequest,
+    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, internal::v1::MachineKind,
+    v1::UpdateTopicRequest,
 };
 use kelda_types::access::AUDIT_TOPIC;
 use tokio::time::{Duration, sleep, timeout};
@@ -82,16 +83,16 @@ impl GroupsTopic {
     pub(super) async fn replicate(self: Arc<Self>) {
         let mut directory = self.lookup.watch();
         for name in self.lacking_replicas() {
-            let what = if name == AUDIT_TOPIC {
-                "the audit log has"
-            } else {
-                "consumer groups have"
+            let what = match name.as_str() {
+                AUDIT_TOPIC => "the audit log has",
+                CLAIMS_TOPIC => "the claims of idempotency keys have",
+                _ => "consumer groups have",
             };
             tracing::warn!("{what} only one replica: raise the replication factor of {name}");
         }
         // The topics count, too: the cluster may grow while one is created.
         let wanted = || {
-            [GROUPS_TOPIC, AUDIT_TOPIC].map(|name| {
+            [GROUPS_TOPIC, AUDIT_TOPIC, CLAIMS_TOPIC].map(|name| {
                 let exists = self.lookup.catalog().topic(name).is_some();
                 exists.then(|| self.topics.default_replication_factor())
             })
@@ -137,7 +138,9 @@ impl GroupsTopic {
             after: "",
         });
         let own = all.filter(|it| {
-            !it.has_records() || it.name == AUDIT_TOPIC || it.name.ends_with(DEAD_LETTER_SUFFIX)
+            !it.has_records()
+                || [AUDIT_TOPIC, CLAIMS_TOPIC].contains(&it.name.as_str())
+                || it.name.ends_with(DEAD_LETTER_SUFFIX)
         });
         own.filter(|it| it.replication_factor.cast_signed() < wanted)
             .map(|it| it.name.clone())

@@ -129,7 +129,7 @@ pub enum Error {
     )]
     IdempotencyKeyReused,
     #[error(
-        "partition {partition} of topic {topic} has reached its limit of {limit} idempotency keys: try again when some have expired, send more records with each key, or use a producer session"
+        "partition {partition} of topic {topic} has reached its limit of {limit} idempotency keys for this caller: try again when some have expired, send more records with each key, or use a producer session"
     )]
     TooManyIdempotencyKeys {
         topic: String,
@@ -140,6 +140,8 @@ pub enum Error {
         "the idempotency key was first used when the topic had {partition_count} partitions, and this node knows another number: try again"
     )]
     OtherPartitionCount { partition_count: u32 },
+    #[error("the partition has just diverted the claims of its idempotency keys: try again")]
+    ClaimsDiverted,
     #[error("{}", out_of_order(session, *sequence, *expected_sequence))]
     SequenceOutOfOrder {
         session: String,

@@ -42,7 +42,9 @@ impl Error {
             Self::NoLeader { .. } | Self::AddedWithoutLeader { .. } => ErrorReason::NoLeader,
             Self::NoCatalogLeader => ErrorReason::NoCatalogLeader,
             Self::ChangeUnknown => ErrorReason::ChangeUnknown,
-            Self::NotReady | Self::OtherPartitionCount { .. } => ErrorReason::NotReady,
+            Self::NotReady | Self::OtherPartitionCount { .. } | Self::ClaimsDiverted => {
+                ErrorReason::NotReady
+            }
             Self::Overloaded { .. } => ErrorReason::Overloaded,
             Self::DiskFull { .. } => ErrorReason::DiskFull,
             Self::ReplicasFull { .. } => ErrorReason::ReplicasFull,

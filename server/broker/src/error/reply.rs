@@ -273,6 +273,7 @@ impl Error {
             | Self::IdempotencyKeyReused
             | Self::NotReady
             | Self::OtherPartitionCount { .. }
+            | Self::ClaimsDiverted
             | Self::NotUpgraded { .. }
             | Self::DeadlineExceeded
             | Self::UnknownToken { .. }

@@ -15,35 +15,44 @@ const RECORD_OVERHEAD: usize = 24;
 #[derive(Default)]
 struct Hasher(Sha256);
 
+/// Takes the call and returns it, so that another thread can hash it without a copy.
 pub(super) async fn stamp(
     principal: &str,
     key: &[u8],
-    call: &Produce,
+    call: Produce,
     partition_count: u32,
-) -> Result<IdempotencyStamp, Error> {
-    let bytes = match &call.content {
-        Content::Batch(batch) => batch.records.len(),
-        Content::Records(records) => {
-            let lengths = records.iter().map(prost::Message::encoded_len);
-            lengths.sum::<usize>() + records.len() * RECORD_OVERHEAD
-        }
-    };
-    let fingerprint = if bytes > INLINE_BYTES_MAX {
-        let call = call.clone();
-        run_blocking(move || fingerprint(&call)).await?
+) -> Result<(IdempotencyStamp, Produce), Error> {
+    let (fingerprint, call) = if takes_long(&call.content) {
+        run_blocking(move || (fingerprint(&call), call)).await?
     } else {
-        fingerprint(call)
+        (fingerprint(&call), call)
     };
     let mut hasher = Hasher::default();
     hasher.field(Some(principal.as_bytes()));
     hasher.field(Some(key));
     let [key_high, key_low] = hasher.finish();
-    Ok(IdempotencyStamp {
+    let stamp = IdempotencyStamp {
         key_high,
         key_low,
         fingerprint,
         partition_count,
-    })
+        ..IdempotencyStamp::default()
+    };
+    Ok((stamp, call))
+}
+
+/// Whether a pass over the records would hold up a thread of the runtime.
+pub(super) fn takes_long(content: &Content) -> bool {
+    match content {
+        Content::Batch(batch) => batch.records.len() > INLINE_BYTES_MAX,
+        Content::Records(records) => {
+            let mut bytes = 0;
+            records.iter().any(|record| {
+                bytes += prost::Message::encoded_len(record) + RECORD_OVERHEAD;
+                bytes > INLINE_BYTES_MAX
+            })
+        }
+    }
 }
 
 /// ProtoJSON counts as it was sent: its binary form depends on the schema, which may change between two attempts.
@@ -113,7 +122,9 @@ mod tests {
             key_low: 0x356f_70c5_3257_699f,
             fingerprint: 0x033d_d00c_6c20_bc95,
             partition_count: 3,
+            ..IdempotencyStamp::default()
         };
-        assert_eq!(stamp("token:app", b"key", &call, 3).await, Ok(expected));
+        let stamped = stamp("token:app", b"key", call, 3).await;
+        assert_eq!(stamped.map(|(stamp, _)| stamp), Ok(expected));
     }
 }

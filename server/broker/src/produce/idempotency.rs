@@ -2,20 +2,23 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use kelda_admission::Client;
-use kelda_machine::protocol::SECOND;
-use kelda_proto::{batch, internal::v1::IdempotencyStamp, v1};
+use kelda_machine::{
+    partition::{Outcome, PROBE_OFFSET},
+    protocol::{SECOND, THIRD},
+};
+use kelda_proto::internal::v1::IdempotencyStamp;
 use kelda_telemetry::Trace;
-use kelda_types::{PartitionNumber, access::Principal};
+use kelda_types::access::Principal;
 use tokio::time::timeout;
 
 use super::{
-    ProduceOptions, Producer, check,
+    ProduceOptions, Producer, Target, check,
     fingerprint::stamp,
     outcome::{Conditions, PendingBatch},
-    pending::{Checked, Origin, placed},
+    pending::{Origin, placed},
+    spare::Spare,
     validate::PartitionBatch,
 };
 use crate::{
@@ -44,29 +47,30 @@ impl Producer {
             let principal = proof
                 .principal()
                 .map_or(Principal::ANONYMOUS, Principal::as_str);
-            let stamp = stamp(principal, key, &call, topic.partition_count()).await?;
-            let attempt = |partition_count| {
-                self.attempt(
-                    &call,
-                    IdempotencyStamp {
-                        partition_count,
-                        ..stamp
-                    },
-                    client,
-                )
+            let (mut stamp, mut call) =
+                stamp(principal, key, call, topic.partition_count()).await?;
+            if self.lookup.catalog().protocol() >= THIRD {
+                stamp.window_ms = topic.config.idempotency_window_ms as u32;
+                stamp.owner = self.session_owner(proof) as u32;
+            }
+            // The first attempt of a repeat can have known fewer partitions only if the topic has grown.
+            let spare = match topic.topic.growths.is_empty() {
+                true => None,
+                false => Some(Spare::of(&mut call).await?),
             };
-            match attempt(stamp.partition_count).await {
-                Err(Error::OtherPartitionCount { partition_count }) => {
-                    attempt(partition_count).await
+            match (self.attempt(call, stamp, client).await, spare) {
+                (Err(Error::OtherPartitionCount { partition_count }), Some(spare)) => {
+                    stamp.partition_count = partition_count;
+                    self.attempt(spare.into_call().await?, stamp, client).await
                 }
-                result => result,
+                (result, _) => result,
             }
         })
     }
 
     async fn attempt(
         &self,
-        call: &Produce,
+        call: Produce,
         stamp: IdempotencyStamp,
         client: &Client,
     ) -> Result<Produced, Error> {
@@ -74,12 +78,13 @@ impl Producer {
             idempotency: Some(stamp),
             ..ProduceOptions::CLIENT
         };
+        let demands_topic = call.topic_id.is_some();
         let producing = async {
-            let begun = self.begin(call.clone(), options, client);
+            let begun = self.begin(call, options, client);
             begun.await?.wait().await
         };
         match timeout(TIMEOUT, producing).await {
-            Ok(Err(error)) if call.topic_id.is_none() => Err(undemanded(error)),
+            Ok(Err(error)) if !demands_topic => Err(undemanded(error)),
             Ok(result) => result,
             Err(_) => Err(Error::DeadlineExceeded),
         }
@@ -96,56 +101,24 @@ impl Producer {
     ) -> BoxFuture<'a, Result<Vec<PendingBatch>, Error>> {
         Box::pin(async move {
             // The Raft group would refuse a whole entry, with the batches of other producers.
-            if self.lookup.catalog().protocol() < SECOND {
-                return Err(match origin {
-                    Origin::Client => Error::NotUpgraded { protocol: SECOND },
-                    // The sender knows the newer catalog.
-                    Origin::Node => Error::NotReady,
-                });
+            let protocol = if stamp.window_ms > 0 { THIRD } else { SECOND };
+            match (origin, self.lookup.catalog().protocol() >= protocol) {
+                (Origin::Client, false) => Err(Error::NotUpgraded { protocol }),
+                // The sender knows the newer catalog.
+                (Origin::Node, false) => Err(Error::NotReady),
+                (Origin::Client, true) => {
+                    self.claim_and_queue(topic, batches, (stamp, conditions), trace)
+                        .await
+                }
+                (Origin::Node, true) => {
+                    self.queue_unknown(topic, batches, conditions, origin, trace)
+                        .await
+                }
             }
-            if origin == Origin::Client {
-                self.claim(topic, stamp, &batches, &trace).await?;
-            }
-            self.queue_unknown(topic, batches, conditions, origin, trace)
-                .await
         })
     }
 
-    /// Binds the key to this request in its homes, one after the other.
-    async fn claim(
-        &self,
-        topic: &TopicHandle,
-        stamp: IdempotencyStamp,
-        batches: &[PartitionBatch],
-        trace: &Trace,
-    ) -> Result<(), Error> {
-        let partition_count = stamp.partition_count;
-        if partition_count > topic.partition_count() {
-            return Err(Error::OtherPartitionCount { partition_count });
-        }
-        let now_ms = self.raft_groups.peers().clocks().now_ms();
-        let mut homes = topic.topic.homes(&stamp, now_ms);
-        if let [only] = batches {
-            // The batch is its own claim, which saves a commit.
-            homes.pop_if(|home| *home == only.partition);
-        }
-        let conditions = Conditions {
-            idempotency: Some(stamp),
-            schema_revision: topic.topic.schema_revision(),
-            ..Conditions::default()
-        };
-        for home in homes {
-            let claim = vec![PartitionBatch::claim(home)];
-            let queued =
-                self.queue_unknown(topic, claim, &conditions, Origin::Client, trace.clone());
-            for mut claim in queued.await? {
-                claim.wait(&conditions).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Answers repeats from the state of the partitions here, so that they need no space, and queues the other batches.
+    /// Answers repeats and refusals from the state of the partitions here, so that they need no space, and queues the other batches.
     pub(super) async fn queue_unknown(
         &self,
         topic: &TopicHandle,
@@ -157,14 +130,7 @@ impl Producer {
         let (mut pending, mut unknown) = (Vec::new(), Vec::new());
         for batch in batches {
             let target = self.target(topic, batch.partition, origin)?;
-            let known = target
-                .here()
-                .zip(conditions.idempotency)
-                .and_then(|(log, stamp)| {
-                    log.raft_group
-                        .known_outcome(&stamp, batch.batch.summary.record_count)
-                });
-            match known {
+            match self.decided(&target, &batch, conditions) {
                 Some(outcome) => {
                     pending.push(PendingBatch::answered(topic, &batch, placed(outcome, 0)));
                 }
@@ -180,25 +146,32 @@ impl Producer {
         }
         Ok(pending)
     }
-}
 
-impl PartitionBatch {
-    /// A claim is a batch without records, so it is queued, forwarded and committed as any other.
-    pub(super) fn claim(partition: PartitionNumber) -> Self {
-        let batch = Checked {
-            compression: v1::Compression::None,
-            crc32c: batch::crc32c(&[]),
-            records: Bytes::new(),
-            summary: super::validate::no_records(),
+    /// The outcome of a batch, if its partition is led here and can tell without its log.
+    fn decided(
+        &self,
+        target: &Target,
+        batch: &PartitionBatch,
+        conditions: &Conditions,
+    ) -> Option<Outcome> {
+        let (Target::Here(log, _) | Target::Cluster(Some(log))) = target else {
+            return None;
         };
-        Self {
-            partition,
-            batch,
-            record_indexes: Vec::new(),
+        let stamp = conditions.idempotency.filter(|_| target.here().is_some())?;
+        let raft_group = &log.raft_group;
+        let known = raft_group.known_outcome(&stamp, batch.batch.summary.record_count);
+        // A probe takes no key, and must set its fence.
+        if known.is_some() || conditions.expected_offset == Some(PROBE_OFFSET) {
+            return known;
         }
-    }
-
-    pub(super) fn is_claim(&self) -> bool {
-        self.batch.summary.record_count == 0
+        let refusal = raft_group.refusal_of_key(&stamp);
+        let has_chore = match refusal {
+            Some(_) => raft_group.is_key_expiry_due(),
+            None => batch.is_claim() && raft_group.has_too_many_claims(),
+        };
+        if has_chore {
+            self.key_chores.add(log);
+        }
+        refusal.map(Outcome::Rejected)
     }
 }

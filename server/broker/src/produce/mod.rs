@@ -3,16 +3,19 @@
 pub(super) mod accumulator;
 pub(super) mod backlog;
 pub(super) mod capacity;
+pub(super) mod claims;
 mod fields;
 mod fingerprint;
 pub(super) mod forward;
 mod idempotency;
+pub(super) mod key_chores;
 mod options;
 pub(super) mod outcome;
 mod owner;
 pub(super) mod pending;
 mod repeat;
 pub(super) mod restore;
+mod spare;
 mod streams;
 mod traced;
 mod typed;
@@ -94,6 +97,7 @@ pub struct Producer {
     decompression: Decompression,
     pacer: Pacer,
     pub(super) backlog: Arc<BacklogGate>,
+    pub(super) key_chores: Arc<key_chores::KeyChores>,
 }
 
 impl Producer {
@@ -114,6 +118,7 @@ impl Producer {
         Self {
             pacer: Pacer::default(),
             backlog: Arc::default(),
+            key_chores: Arc::default(),
             lookup,
             forwarder,
             capacity,

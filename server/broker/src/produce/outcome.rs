@@ -15,7 +15,7 @@ use super::{
 use crate::{Error, Produce, SchemaError, directory::TopicHandle, log::unavailable};
 
 /// What a partition checks before it appends a batch of a produce.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Conditions {
     pub(super) session: Option<SessionStamp>,
     pub(super) expected_offset: Option<i64>,
@@ -145,6 +145,7 @@ fn explain(
         Rejection::OtherPartitionCount { partition_count } => {
             Error::OtherPartitionCount { partition_count }
         }
+        Rejection::ClaimsDiverted => Error::ClaimsDiverted,
         Rejection::TooManyKeys { limit } => Error::TooManyIdempotencyKeys {
             topic: place.0.to_owned(),
             partition: place.1,

@@ -1,4 +1,4 @@
-//! The owner of a producer session.
+//! The owner of a producer session or an idempotency key.
 
 use kelda_admission::auth::Mode;
 use kelda_machine::protocol::SECOND;

@@ -1,9 +1,14 @@
 //! What a partition's group knows about its idempotency keys.
 
-use kelda_machine::partition::{Outcome, idempotency::KEY_BYTES};
+use kelda_machine::partition::{Outcome, Rejection, idempotency::KEY_BYTES};
 use kelda_proto::internal::v1::IdempotencyStamp;
 
 use crate::PartitionGroup;
+
+/// Claims that any log may hold after its first record.
+const CLAIMS_MIN: u64 = 64;
+/// It may hold one more for so many bytes of its batches, which is twice the disk space of a claim.
+const BYTES_PER_CLAIM: u64 = 400;
 
 impl PartitionGroup {
     /// The outcome of a batch, if committed entries have decided it.
@@ -30,8 +35,24 @@ impl PartitionGroup {
         self.machine.partition().is_key_expiry_due(now_ms)
     }
 
-    /// Its share of the node's keys: `None` if the node has enough memory for them.
-    pub fn idempotency_keys_max(&self) -> Option<u32> {
-        u32::try_from(self.machine.keys().bytes_max()? / KEY_BYTES).ok()
+    /// Why a batch with this key is not to be proposed.
+    pub fn refusal_of_key(&self, stamp: &IdempotencyStamp) -> Option<Rejection> {
+        // The node is short of memory if there is a limit.
+        let keys_max = self.machine.keys().bytes_max().map(|bytes| {
+            let left = bytes.saturating_sub(self.machine.point_key_bytes());
+            u32::try_from(left / KEY_BYTES).unwrap_or(u32::MAX)
+        });
+        self.machine.partition().refusal_of_key(stamp, keys_max)
+    }
+
+    /// Whether it should divert its claims: a log is deleted only from its front, so a few old records keep all later claims.
+    pub fn has_too_many_claims(&self) -> bool {
+        let Some(claims) = self.machine.partition().claim_count() else {
+            return false;
+        };
+        let held = claims.saturating_sub(self.machine.retention_point().claim_count);
+        let view = self.view();
+        let bytes = view.end_bytes.saturating_sub(self.machine.start_bytes());
+        view.log_start < view.end && held > CLAIMS_MIN + bytes / BYTES_PER_CLAIM
     }
 }

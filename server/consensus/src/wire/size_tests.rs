@@ -72,6 +72,7 @@ fn topic(number: usize) -> CatalogTopic {
             retention_bytes: Some(i64::MAX),
             record_bytes_max: Some(i32::MAX),
             batch_bytes_max: Some(i32::MAX),
+            idempotency_window_ms: Some(i32::MAX),
         }),
         create_time_ms: i64::MAX,
         partitions: (0..each).map(partition).collect(),
@@ -193,6 +194,9 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         key_low: 1,
         fingerprint: 1,
         partition_count: u32::MAX,
+        window_ms: u32::MAX,
+        owner: 1,
+        is_claimed: true,
     };
     let key = IdempotencyState {
         stamp: Some(stamp),

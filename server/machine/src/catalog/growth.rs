@@ -1,16 +1,13 @@
 //! The home partitions of an idempotency key, which all nodes must agree on while a topic grows (ADR 0046).
 
-use kelda_proto::{
-    internal::v1::{IdempotencyStamp, TopicGrowth},
-    limits::IDEMPOTENCY_WINDOW_MS,
-};
+use kelda_proto::internal::v1::{IdempotencyStamp, TopicGrowth};
 use kelda_types::PartitionNumber;
 
 use super::{Catalog, Topic};
-use crate::protocol::SECOND;
+use crate::{partition::idempotency::kept_ms, protocol::SECOND, topic_config::Effective};
 
-/// How long keys also keep their former home. Beyond the window, it allows for nodes that hear of the growth late.
-const TRANSITION_MS: i64 = 5 * IDEMPOTENCY_WINDOW_MS;
+/// Keys keep their former home so much longer than a key lasts, for nodes that hear of the growth late.
+const LATE_MS: i64 = 450_000;
 
 impl Catalog {
     /// Notes that a topic is about to get more partitions.
@@ -18,7 +15,7 @@ impl Catalog {
         if self.protocol < SECOND {
             return;
         }
-        topic.growths.retain(|it| is_recent(it, time_ms));
+        topic.growths = topic.recent_growths(time_ms).copied().collect();
         topic.growths.push(TopicGrowth {
             partition_count_before: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
             time_ms,
@@ -29,7 +26,7 @@ impl Catalog {
 impl Topic {
     /// The partitions that must accept a key, in this order, before its records are stored. The last is its [`home`].
     pub fn homes(&self, stamp: &IdempotencyStamp, now_ms: i64) -> Vec<PartitionNumber> {
-        let recent = self.growths.iter().filter(|it| is_recent(it, now_ms));
+        let recent = self.recent_growths(now_ms);
         let mut homes: Vec<_> = recent
             .map(|it| it.partition_count_before)
             .filter(|count| *count < stamp.partition_count)
@@ -44,13 +41,15 @@ impl Topic {
         homes.dedup();
         homes
     }
+
+    fn recent_growths(&self, now_ms: i64) -> impl Iterator<Item = &TopicGrowth> {
+        let transition_ms = kept_ms(Effective::of(&self.config).idempotency_window_ms) + LATE_MS;
+        let all = self.growths.iter();
+        all.filter(move |it| now_ms.saturating_sub(it.time_ms) <= transition_ms)
+    }
 }
 
 /// The partition that decides which request an idempotency key belongs to. It also gets the records that may go anywhere.
 pub fn home(stamp: &IdempotencyStamp) -> PartitionNumber {
     PartitionNumber((stamp.key_high % u64::from(stamp.partition_count.max(1))) as i32)
-}
-
-fn is_recent(growth: &TopicGrowth, now_ms: i64) -> bool {
-    now_ms.saturating_sub(growth.time_ms) <= TRANSITION_MS
 }

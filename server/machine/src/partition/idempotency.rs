@@ -1,14 +1,10 @@
 //! The idempotency keys of a partition (ADR 0046). A key leaves only by its age: a full partition refuses new ones.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
-use kelda_proto::internal::v1::{
-    BatchHeader, IdempotencyStamp, IdempotencyState, PartitionState, RecentAppend,
-};
+use kelda_proto::internal::v1::{BatchHeader, IdempotencyStamp, IdempotencyState, PartitionState};
 use kelda_proto::limits::{IDEMPOTENCY_WINDOW_MS, PARTITION_IDEMPOTENCY_KEYS_MAX};
-use prost::Message as _;
 
+use super::keys::{Request, key_of};
 use super::{Outcome, Partition, Rejection};
 use crate::{Invalid, ensure};
 
@@ -16,38 +12,25 @@ use crate::{Invalid, ensure};
 pub const ROW_PREFIX: &[u8] = &[0xfe];
 /// Memory of a key, about.
 pub const KEY_BYTES: u64 = 128;
-/// The most that one step of a leader's clock adds to the age of keys.
-pub(super) const STEP_MAX_MS: i64 = 30_000;
-/// One step more than the window, so that the window holds when a clock jumps, or a new leader's clock is ahead.
-pub(super) const KEPT_MS: i64 = IDEMPOTENCY_WINDOW_MS + STEP_MAX_MS;
-/// An entry forgets at most so many keys more than it has batches, so that no append pays for a whole burst.
-pub(super) const EXPIRED_AT_ONCE: usize = 1024;
+/// An owner may have so many times as many keys as are free, so one alone takes at most four fifths of a partition.
+const SHARE_FACTOR: u32 = 4;
+/// Keys that expire one after the other in an idle partition get at most one append in this time.
+const EXPIRY_PAUSE_MS: i64 = 1000;
 
 // A thousand requests a second, each with a claim and a batch.
-const _: () = assert!(PARTITION_IDEMPOTENCY_KEYS_MAX as i64 >= 2 * KEPT_MS);
+const _: () = assert!(PARTITION_IDEMPOTENCY_KEYS_MAX as i64 >= 2 * kept_ms(IDEMPOTENCY_WINDOW_MS));
 
 /// A stored row with an `IdempotencyState`; `None` deletes it.
 pub type Row = (Bytes, Option<Bytes>);
 
-type Key = (u64, u64);
-
-/// Every key of a partition, and the order in which they expire.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Keys {
-    by_key: BTreeMap<Key, Request>,
-    by_age: BTreeSet<(i64, Key)>,
+/// The most that one step of a leader's clock adds to the age of a key with this window.
+pub(super) const fn step_max_ms(window_ms: i64) -> i64 {
+    window_ms / 4
 }
 
-/// An `IdempotencyState` in half of its memory.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Request {
-    fingerprint: u64,
-    partition_count: u32,
-    clock_ms: i64,
-    /// 0 for a claim.
-    record_count: u32,
-    base_offset: i64,
-    append_time_ms: i64,
+/// One step more than the window, so that the window holds when a clock jumps, or a new leader's clock is ahead.
+pub(crate) const fn kept_ms(window_ms: i64) -> i64 {
+    window_ms + step_max_ms(window_ms)
 }
 
 impl Partition {
@@ -59,6 +42,7 @@ impl Partition {
         mut self,
         stored: impl IntoIterator<Item = IdempotencyState>,
     ) -> Result<Self, Invalid> {
+        let mut all = Vec::new();
         for key in stored {
             let stamp = key
                 .stamp
@@ -68,19 +52,21 @@ impl Partition {
                 "idempotency key does not fit its partition",
             )?;
             ensure(
-                self.keys.by_key.len() < PARTITION_IDEMPOTENCY_KEYS_MAX as usize,
+                all.len() < PARTITION_IDEMPOTENCY_KEYS_MAX as usize,
                 "too many idempotency keys",
             )?;
             let request = Request::new(&stamp, key.clock_ms, key.append);
-            let before = self.keys.insert(key_of(&stamp), request);
-            ensure(before.is_none(), "two equal idempotency keys")?;
+            all.push((key_of(&stamp), request));
         }
+        let count = all.len();
+        self.keys = all.into_iter().collect();
+        ensure(self.keys.len() == count, "two equal idempotency keys")?;
         Ok(self)
     }
 
     /// The outcome of a batch whose key already decides it. Such a batch need not go through the log.
     pub fn known_outcome(&self, stamp: &IdempotencyStamp, record_count: u32) -> Option<Outcome> {
-        let first = self.keys.by_key.get(&key_of(stamp))?;
+        let first = self.keys.get(stamp)?;
         let partition_count = first.partition_count;
         if first.fingerprint != stamp.fingerprint {
             Some(Outcome::Rejected(Rejection::KeyReused))
@@ -95,23 +81,68 @@ impl Partition {
         }
     }
 
+    /// Why a leader does not propose a batch with a new key. A refused batch in the log would take room that no limit counts.
+    /// `keys_max` is the limit of a node that is short of memory.
+    pub fn refusal_of_key(
+        &self,
+        stamp: &IdempotencyStamp,
+        keys_max: Option<u32>,
+    ) -> Option<Rejection> {
+        if self.keys.get(stamp).is_some() {
+            return None;
+        }
+        if self.diverts(stamp) {
+            return Some(Rejection::ClaimsDiverted);
+        }
+        let limit = PARTITION_IDEMPOTENCY_KEYS_MAX.min(keys_max.unwrap_or(u32::MAX));
+        let count = self.keys.len() as u32;
+        if stamp.owner == 0 || count >= PARTITION_IDEMPOTENCY_KEYS_MAX {
+            return (count >= limit).then_some(Rejection::TooManyKeys { limit });
+        }
+        // An owner may have taken more while the node had memory to spare. That must not shut the others out.
+        let alone_max = limit * SHARE_FACTOR / (SHARE_FACTOR + 1);
+        let excess = match count > alone_max {
+            true => self.keys.largest_count().saturating_sub(alone_max),
+            false => 0,
+        };
+        let free = limit.saturating_sub(count - excess);
+        let own = self.keys.count_of(stamp.owner);
+        (own >= alone_max.min(free * SHARE_FACTOR)).then_some(Rejection::TooManyKeys { limit: own })
+    }
+
+    /// Number of idempotency keys.
+    pub fn key_count(&self) -> u64 {
+        self.keys.len() as u64
+    }
+
     /// Memory that the idempotency keys take, about.
     pub fn idempotency_bytes(&self) -> u64 {
-        self.keys.by_key.len() as u64 * KEY_BYTES
+        self.key_count() * KEY_BYTES
     }
 
     /// The rows of all idempotency keys.
     pub fn idempotency_rows(&self) -> impl Iterator<Item = Row> {
-        self.keys
-            .by_key
-            .iter()
-            .map(|(key, request)| request.row(*key))
+        self.keys.iter().map(|(key, request)| request.row(key))
+    }
+
+    /// Number of claims that the log has ever taken; `None` once they are diverted.
+    pub fn claim_count(&self) -> Option<u64> {
+        (!self.state.diverts_claims).then_some(self.state.claim_count)
     }
 
     /// Whether the keys need an append without batches: they age and expire only with appends.
     pub fn is_key_expiry_due(&self, now_ms: i64) -> bool {
-        let is_idle = now_ms.saturating_sub(self.state.append_time_ms) >= STEP_MAX_MS / 2;
-        (is_idle && !self.keys.is_empty()) || self.keys.has_expired(self.state.idempotency_clock_ms)
+        let Some(step_max_ms) = self.keys.step_max_ms() else {
+            return false;
+        };
+        let idle_ms = now_ms.saturating_sub(self.state.append_time_ms);
+        let step_ms = if idle_ms < EXPIRY_PAUSE_MS {
+            0
+        } else {
+            idle_ms
+        };
+        let clock_ms = self.state.idempotency_clock_ms.saturating_add(step_ms);
+        idle_ms >= step_max_ms / 2 || self.keys.has_expired(clock_ms)
     }
 
     /// Decides a batch by its key, and carries out a claim. `None`: the batch may be appended.
@@ -121,126 +152,33 @@ impl Partition {
         rows: &mut Vec<Row>,
     ) -> Option<Outcome> {
         let stamp = batch.idempotency.as_ref()?;
+        // Only nodes that know the count set a window.
+        if batch.record_count == 0 && stamp.window_ms > 0 {
+            self.state.claim_count = self.state.claim_count.saturating_add(1);
+        }
         if let Some(outcome) = self.known_outcome(stamp, batch.record_count) {
             return Some(outcome);
         }
+        let is_new = self.keys.get(stamp).is_none();
+        if is_new && self.diverts(stamp) {
+            return Some(Outcome::Rejected(Rejection::ClaimsDiverted));
+        }
         let limit =
             PARTITION_IDEMPOTENCY_KEYS_MAX.min(batch.idempotency_keys_max.unwrap_or(u32::MAX));
-        let keys = &mut self.keys;
-        if keys.by_key.len() >= limit as usize && !keys.by_key.contains_key(&key_of(stamp)) {
+        if is_new && self.keys.len() >= limit as usize {
             return Some(Outcome::Rejected(Rejection::TooManyKeys { limit }));
         }
         if batch.record_count > 0 {
             return None;
         }
-        keys.remember(stamp, self.state.idempotency_clock_ms, None, rows);
+        let clock_ms = self.state.idempotency_clock_ms;
+        self.keys.remember(stamp, clock_ms, None, rows);
         Some(Outcome::Claimed)
     }
-}
 
-impl Keys {
-    pub(super) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
+    fn diverts(&self, stamp: &IdempotencyStamp) -> bool {
+        self.state.diverts_claims && !stamp.is_claimed
     }
-
-    pub(super) fn stored(&self) -> Vec<IdempotencyState> {
-        self.by_key
-            .iter()
-            .map(|(key, request)| request.stored(*key))
-            .collect()
-    }
-
-    /// Remembers a claim, or an append, which replaces its claim.
-    pub(super) fn remember(
-        &mut self,
-        stamp: &IdempotencyStamp,
-        clock_ms: i64,
-        append: Option<RecentAppend>,
-        rows: &mut Vec<Row>,
-    ) {
-        let (key, request) = (key_of(stamp), Request::new(stamp, clock_ms, append));
-        if let Some(claim) = self.insert(key, request) {
-            rows.push((row_key(claim.clock_ms, key), None));
-        }
-        rows.push(request.row(key));
-    }
-
-    /// Forgets the oldest expired keys, for an entry with so many batches.
-    pub(super) fn expire(&mut self, clock_ms: i64, batches: usize, rows: &mut Vec<Row>) {
-        let mut left = EXPIRED_AT_ONCE + batches;
-        while left > 0
-            && self.has_expired(clock_ms)
-            && let Some((written_ms, key)) = self.by_age.pop_first()
-        {
-            self.by_key.remove(&key);
-            rows.push((row_key(written_ms, key), None));
-            left -= 1;
-        }
-    }
-
-    fn has_expired(&self, clock_ms: i64) -> bool {
-        let oldest = self.by_age.first();
-        oldest.is_some_and(|(written_ms, _)| clock_ms - written_ms > KEPT_MS)
-    }
-
-    fn insert(&mut self, key: Key, request: Request) -> Option<Request> {
-        let before = self.by_key.insert(key, request);
-        if let Some(before) = before {
-            self.by_age.remove(&(before.clock_ms, key));
-        }
-        self.by_age.insert((request.clock_ms, key));
-        before
-    }
-}
-
-impl Request {
-    fn new(stamp: &IdempotencyStamp, clock_ms: i64, append: Option<RecentAppend>) -> Self {
-        let append = append.unwrap_or_default();
-        Self {
-            fingerprint: stamp.fingerprint,
-            partition_count: stamp.partition_count,
-            clock_ms,
-            record_count: append.record_count,
-            base_offset: append.base_offset,
-            append_time_ms: append.append_time_ms,
-        }
-    }
-
-    fn append(&self) -> Option<RecentAppend> {
-        (self.record_count > 0).then_some(RecentAppend {
-            base_offset: self.base_offset,
-            record_count: self.record_count,
-            append_time_ms: self.append_time_ms,
-        })
-    }
-
-    fn stored(&self, (key_high, key_low): Key) -> IdempotencyState {
-        IdempotencyState {
-            stamp: Some(IdempotencyStamp {
-                key_high,
-                key_low,
-                fingerprint: self.fingerprint,
-                partition_count: self.partition_count,
-            }),
-            clock_ms: self.clock_ms,
-            append: self.append(),
-        }
-    }
-
-    fn row(&self, key: Key) -> Row {
-        let value = self.stored(key).encode_to_vec();
-        (row_key(self.clock_ms, key), Some(value.into()))
-    }
-}
-
-fn key_of(stamp: &IdempotencyStamp) -> Key {
-    (stamp.key_high, stamp.key_low)
-}
-
-/// The time comes first, so that rows come at one end of their table and go at the other. Hashes would touch all its pages.
-fn row_key(clock_ms: i64, (high, low): Key) -> Bytes {
-    let numbers = [clock_ms.cast_unsigned(), high, low].map(u64::to_be_bytes);
-    [ROW_PREFIX, numbers.as_flattened()].concat().into()
 }
 
 fn fits(state: &PartitionState, key: &IdempotencyState) -> bool {

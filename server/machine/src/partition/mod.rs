@@ -11,7 +11,9 @@
 
 mod fence;
 pub mod idempotency;
+mod keys;
 mod outcome;
+pub mod shedding;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use kelda_proto::internal::v1::{
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
 pub use self::fence::PROBE_OFFSET;
-use self::idempotency::Keys;
+use self::keys::Keys;
 pub use self::outcome::{Outcome, Rejection};
 use super::sessions::Sessions;
 use super::{Invalid, ensure, times};
@@ -117,7 +119,7 @@ impl Partition {
         PartitionSnapshot {
             state: Some(self.state.clone()),
             sessions: self.sessions.iter().map(session).collect(),
-            idempotency_keys: self.keys.stored(),
+            idempotency_keys: self.keys.iter().map(|(key, it)| it.stored(key)).collect(),
         }
     }
 
@@ -221,6 +223,10 @@ impl Partition {
             Some(Command::Append(append)) => self.append(index, append, part_bytes),
             Some(Command::Trim(trim)) => self.trim(trim.log_start_offset),
             Some(Command::StartAt(offset)) => self.start_at(*offset),
+            Some(Command::DivertClaims(_)) => {
+                self.state.diverts_claims = true;
+                Effects::default()
+            }
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Effects::default(),
             None => Effects::default(),
@@ -304,8 +310,8 @@ impl Partition {
         let step = now_ms.saturating_sub(newest).clamp(0, ACTIVE_STEP_MAX_MS);
         state.active_ms = state.active_ms.saturating_add(step);
         // Otherwise it stays unset, for nodes that do not know it.
-        if !self.keys.is_empty() {
-            let step = step.min(idempotency::STEP_MAX_MS);
+        if let Some(step_max_ms) = self.keys.step_max_ms() {
+            let step = now_ms.saturating_sub(newest).clamp(0, step_max_ms);
             state.idempotency_clock_ms = state.idempotency_clock_ms.saturating_add(step);
         }
         state.append_time_ms = now_ms;

@@ -67,10 +67,13 @@ pub enum Rejection {
         /// That number.
         partition_count: u32,
     },
+    /// The partition takes no more claims of idempotency keys.
+    #[error("the partition diverts its claims: claim the key in the topic of claims")]
+    ClaimsDiverted,
     /// There is no room for a new idempotency key.
     #[error("the partition has {limit} idempotency keys: wait until some expire")]
     TooManyKeys {
-        /// Keys that it may have now.
+        /// Keys that it may have now, or that the owner of the key may have in it.
         limit: u32,
     },
     /// A newer schema than the one that passed the batch may have refused its repeat.

@@ -54,14 +54,13 @@ impl Entry {
         taken: Vec<Pending>,
         append_time_ms: i64,
         session_bytes_max: Option<u64>,
-        keys_max: Option<u32>,
     ) -> Self {
         let span = span_of(&taken);
         let mut open: Vec<Open> = Vec::new();
         let mut proposed = Vec::with_capacity(taken.len());
         for pending in taken {
             if !open.last().is_some_and(|last| last.takes(&pending)) {
-                open.push(Open::new(&pending, keys_max));
+                open.push(Open::new(&pending));
             }
             let part = open.len() - 1;
             let records_before = open[part].add(&pending, append_time_ms);
@@ -112,7 +111,7 @@ struct Open {
 
 impl Open {
     /// An empty one that `first` may be added to.
-    fn new(first: &Pending, keys_max: Option<u32>) -> Self {
+    fn new(first: &Pending) -> Self {
         Self {
             header: BatchHeader {
                 compression: first.batch.compression.into(),
@@ -123,7 +122,7 @@ impl Open {
                 lost: false,
                 append_time_ms: None,
                 idempotency: first.idempotency,
-                idempotency_keys_max: first.idempotency.and(keys_max),
+                idempotency_keys_max: None,
                 schema_revision: first.schema_revision,
             },
             parts: Vec::new(),

@@ -183,14 +183,7 @@ impl Inner {
             .log()
             .proposed(since.elapsed());
         let session_bytes_max = self.raft_group.session_bytes_max();
-        let keys_max = self.raft_group.idempotency_keys_max();
-        Some(Entry::build(
-            term,
-            taken,
-            append_time_ms,
-            session_bytes_max,
-            keys_max,
-        ))
+        Some(Entry::build(term, taken, append_time_ms, session_bytes_max))
     }
 }
 

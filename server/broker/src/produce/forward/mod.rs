@@ -369,6 +369,9 @@ fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -
             let rejection = Rejection::OtherPartitionCount { partition_count };
             Verdict::Done(Err(Failure::Rejected(rejection)))
         }
+        Some(Outcome::ClaimsDiverted(_)) => {
+            Verdict::Done(Err(Failure::Rejected(Rejection::ClaimsDiverted)))
+        }
         Some(Outcome::StaleSchema(_)) => {
             Verdict::Done(Err(Failure::Rejected(Rejection::StaleSchema)))
         }

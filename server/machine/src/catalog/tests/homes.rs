@@ -48,3 +48,29 @@ fn a_key_passes_its_former_homes_for_ten_minutes() {
     catalog.apply(&later).unwrap();
     assert_eq!(catalog.topic("a").unwrap().growths.len(), 1);
 }
+
+#[test]
+fn a_longer_window_keeps_the_former_homes_for_longer() {
+    let mut catalog = three_nodes();
+    catalog.protocol = crate::protocol::THIRD;
+    apply(&mut catalog, create("a", &[&[1]])).unwrap();
+    let change = UpdateTopic {
+        name: "a".to_owned(),
+        topic_id: 1,
+        partition_count_before: 1,
+        partitions: sets(&[&[1]]),
+        config: Some(TopicConfig {
+            idempotency_window_ms: Some(4_000_000),
+            ..TopicConfig::default()
+        }),
+        ..UpdateTopic::default()
+    };
+    apply(&mut catalog, Command::UpdateTopic(change)).unwrap();
+    let stamp = IdempotencyStamp {
+        key_high: 1,
+        partition_count: 2,
+        ..IdempotencyStamp::default()
+    };
+    let homes = |now_ms| catalog.topic("a").unwrap().homes(&stamp, now_ms).len();
+    assert_eq!([5_451_000, 5_451_001].map(homes), [2, 1]);
+}

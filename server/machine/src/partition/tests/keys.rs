@@ -8,31 +8,36 @@ use proptest::{collection::vec, option::weighted, prelude::*};
 use prost::Message as _;
 
 use super::*;
-use crate::partition::idempotency::{EXPIRED_AT_ONCE, KEPT_MS, KEY_BYTES, STEP_MAX_MS};
+use crate::partition::idempotency::{KEY_BYTES, kept_ms, step_max_ms};
+use crate::partition::keys::EXPIRED_AT_ONCE;
 use crate::protocol;
 
-fn stamp(key: u64) -> IdempotencyStamp {
+const STEP_MAX_MS: i64 = step_max_ms(IDEMPOTENCY_WINDOW_MS);
+const KEPT_MS: i64 = kept_ms(IDEMPOTENCY_WINDOW_MS);
+
+pub(super) fn stamp(key: u64) -> IdempotencyStamp {
     IdempotencyStamp {
         key_high: key / 2,
         key_low: key % 2,
         fingerprint: 0,
         partition_count: 1,
+        ..IdempotencyStamp::default()
     }
 }
 
-fn keyed(key: u64) -> BatchHeader {
+pub(super) fn keyed(key: u64) -> BatchHeader {
     BatchHeader {
         idempotency: Some(stamp(key)),
         ..batch(1)
     }
 }
 
-fn apply(partition: &mut Partition, time_ms: i64, batches: Vec<BatchHeader>) -> Effects {
+pub(super) fn apply(partition: &mut Partition, time_ms: i64, batches: Vec<BatchHeader>) -> Effects {
     let bytes = vec![10; batches.len()];
     partition.apply(LogIndex(1), &command(time_ms, batches), &bytes)
 }
 
-fn is_repeat(outcome: Outcome) -> bool {
+pub(super) fn is_repeat(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::Duplicate { .. })
 }
 
@@ -183,7 +188,7 @@ impl Model {
     }
 }
 
-fn any_batch() -> impl Strategy<Value = BatchHeader> {
+pub(super) fn any_batch() -> impl Strategy<Value = BatchHeader> {
     let stamps =
         (0..6_u64, 0..6_u64, 0..6_u32).prop_map(|(key, content, count)| IdempotencyStamp {
             fingerprint: content / 5,

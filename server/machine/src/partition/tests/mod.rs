@@ -2,10 +2,12 @@
 
 mod fences;
 mod format_2;
+mod key_limits;
 mod keys;
 mod model;
 mod properties;
 mod restore;
+mod shedding;
 
 use kelda_proto::internal::v1::SessionStamp;
 use kelda_proto::internal::v1::partition_command::Trim;
