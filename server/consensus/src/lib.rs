@@ -24,6 +24,7 @@ mod quiet;
 mod room;
 mod runtime;
 mod session_memory;
+mod shedding;
 mod stand_ins;
 mod state_machine;
 #[cfg(test)]

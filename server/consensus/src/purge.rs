@@ -3,8 +3,9 @@
 //! Crash order: the trim is committed first, so readers no longer see the records; then the snapshot at the retention
 //! point and the purge go to disk in one transaction; the rows go last. A crash in between is finished by the next run.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, ops::ControlFlow, sync::Arc, time::Duration};
 
+use kelda_machine::partition::Partition;
 use kelda_proto::internal::v1::PartitionCommand;
 use kelda_storage::{self as storage, EntryHead, EntryKind, Search};
 use kelda_types::{LogIndex, Offset};
@@ -23,6 +24,10 @@ const STEP_ENTRIES: usize = 64;
 const FIRST_ENTRIES_KEPT: u64 = 16;
 /// Trimmed entries after the last saved state stay while they are at most this part of the retained bytes.
 const REMAINDER_PART: u64 = 16;
+/// A snapshot has all idempotency keys. So trimmed entries also stay while there are this many keys for each of them,
+const KEYS_PER_ENTRY: u64 = 64;
+/// and while their batches have at most so many bytes for each key.
+const BYTES_PER_KEY: u64 = 4;
 /// Reads of all purges of a node at a time: thousands of partitions may be trimmed together.
 pub(super) const READS_AT_ONCE: usize = 8;
 /// How long a snapshot and a purge may take.
@@ -41,9 +46,9 @@ impl PartitionGroup {
     ///
     /// Storage is not asked again as long as nothing was applied since: most partitions are idle most of the time.
     pub async fn purge(&self) -> Result<bool, io::Error> {
-        let mut done_at = self.machine().purging.lock().await;
+        let mut purged = self.machine().purging.lock().await;
         let now = self.extent();
-        if *done_at == Some(now) {
+        if purged.done_at == Some(now) {
             return Ok(false);
         }
         let trimmed = self.trimmed(&now).await?;
@@ -60,14 +65,16 @@ impl PartitionGroup {
         }
         self.machine()
             .note_purge(at.filter(|_| upto.is_some()), start_bytes);
-        *done_at = Some(now);
+        self.shed_keys(&now, &mut purged.shed_at).await?;
+        self.machine().count_keys();
+        purged.done_at = Some(now);
         Ok(upto.is_some())
     }
 
     /// Whether [`PartitionGroup::purge`] has anything to check; `None` while it runs.
     pub fn is_purge_due(&self) -> Option<bool> {
-        let done_at = self.machine().purging.try_lock().ok()?;
-        Some(*done_at != Some(self.extent()))
+        let purged = self.machine().purging.try_lock().ok()?;
+        Some(purged.done_at != Some(self.extent()))
     }
 
     /// Where the log is now.
@@ -86,11 +93,7 @@ impl PartitionGroup {
     /// The entry, the end offset and the bytes of the retention point.
     fn point(&self) -> (Option<LogId>, Offset, u64) {
         let point = self.machine().retention_point();
-        (
-            point.at,
-            point.partition.next_offset(),
-            point.partition.end_bytes(),
-        )
+        (point.at, point.end, point.end_bytes)
     }
 
     async fn trimmed(&self, now: &Extent) -> Result<Trimmed, storage::Error> {
@@ -134,16 +137,21 @@ impl PartitionGroup {
         else {
             return Ok(());
         };
+        let remainder = trimmed.bytes.saturating_sub(end_bytes);
+        let keys = machine.partition().key_count();
+        let entries = last - at.map_or(0, |id| id.index);
+        if !now.is_urgent && entries < keys / KEYS_PER_ENTRY && remainder <= keys * BYTES_PER_KEY {
+            return Ok(());
+        }
         if start == now.view.end {
             let newest = self.newest_state().await?;
-            if newest.partition.next_offset() == start {
+            if newest.end == start {
                 machine.advance(newest);
                 return Ok(());
             }
         }
         let retained = now.view.end_bytes.saturating_sub(trimmed.bytes);
-        let may_stay =
-            !now.is_urgent && trimmed.bytes.saturating_sub(end_bytes) <= retained / REMAINDER_PART;
+        let may_stay = !now.is_urgent && remainder <= retained / REMAINDER_PART;
         // Twice, since a read error may pass, and the way around damage holds up new replicas.
         if may_stay || self.replay(last).await? || self.replay(last).await? {
             return Ok(());
@@ -169,67 +177,86 @@ impl PartitionGroup {
         // Nothing is applied meanwhile.
         let taking = self.group().raft.with_state_machine(move |applying| {
             let (at, membership) = applying.position();
-            let partition = machine.partition().clone();
-            Box::pin(async move {
-                RetentionPoint {
-                    at,
-                    membership,
-                    partition,
-                }
-            })
+            let point = RetentionPoint::new(at, membership, &machine.partition());
+            Box::pin(async move { point })
         });
         taking.await.map_err(io::Error::other)
     }
 
     /// Moves the retention point to an entry, by applying the heads in between again. Returns false if it stops at damage.
     async fn replay(&self, last: u64) -> Result<bool, io::Error> {
-        let mut point = self.machine().retention_point().clone();
-        let is_whole = loop {
-            let next = point.at.map_or(0, |at| at.index + 1);
-            if next > last {
-                break true;
-            }
+        let point = self.machine().retention_point().clone();
+        let mut partition = point.partition()?;
+        let (mut at, mut membership) = (point.at, point.membership);
+        let walking = self.walk(point.at, last, |head| {
+            let id = encode::log_id(head.id)?;
+            replay_entry(&mut partition, &mut membership, id, head)?;
+            at = Some(id);
+            Ok(ControlFlow::Continue(()))
+        });
+        let is_whole = walking.await?;
+        let point = RetentionPoint::new(at, membership, &partition);
+        self.machine().advance(point);
+        Ok(is_whole)
+    }
+
+    /// Visits the heads of the entries after one, up to and with `last`. Returns false if it stops at damage.
+    pub(super) async fn walk(
+        &self,
+        after: Option<LogId>,
+        last: u64,
+        mut visit: impl FnMut(&EntryHead) -> Result<ControlFlow<()>, Invalid>,
+    ) -> Result<bool, io::Error> {
+        let mut next = after.map_or(0, |at| at.index + 1);
+        while next <= last {
             let _reading = self.purge_reads.acquire().await;
             let heads = self
                 .store()
                 .read_heads(LogIndex(next), LogIndex(last + 1), STEP_ENTRIES);
             let heads = match heads.await {
-                Err(error) if error.is_corrupt() => break false,
+                Err(error) if error.is_corrupt() => return Ok(false),
                 heads => heads?,
             };
             if heads.is_empty() {
                 return Err(Invalid::new("log in front of the retention point").into());
             }
-            for head in heads {
-                replay_entry(&mut point, &head)?;
+            for head in &heads {
+                if visit(head)?.is_break() {
+                    return Ok(true);
+                }
             }
+            next += heads.len() as u64;
             tokio::task::yield_now().await;
-        };
-        self.machine().advance(point);
-        Ok(is_whole)
+        }
+        Ok(true)
     }
 }
 
-fn replay_entry(point: &mut RetentionPoint, head: &EntryHead) -> Result<(), Invalid> {
-    let id = encode::log_id(head.id)?;
+fn replay_entry(
+    partition: &mut Partition,
+    membership: &mut StoredMembership,
+    id: LogId,
+    head: &EntryHead,
+) -> Result<(), Invalid> {
     match head.kind {
         EntryKind::Blank => {}
         EntryKind::Membership => {
-            let membership = encode::decode_membership(&head.header)?;
-            point.membership = StoredMembership::new(Some(id), membership);
+            let members = encode::decode_membership(&head.header)?;
+            *membership = StoredMembership::new(Some(id), members);
         }
         EntryKind::Command => {
-            let command: PartitionCommand = encode::whole(&head.header, "command")?;
-            let part_bytes: Vec<_> = head
-                .part_lengths
-                .iter()
-                .map(|length| u64::from(*length))
-                .collect();
-            point.partition.apply(head.id.index, &command, &part_bytes);
+            let (command, part_bytes) = command_of(head)?;
+            partition.apply(head.id.index, &command, &part_bytes);
         }
     }
-    point.at = Some(id);
     Ok(())
+}
+
+/// The command of an entry, and the sizes of its parts.
+pub(super) fn command_of(head: &EntryHead) -> Result<(PartitionCommand, Vec<u64>), Invalid> {
+    let part_bytes = head.part_lengths.iter().copied().map(u64::from);
+    let command = encode::whole(&head.header, "command")?;
+    Ok((command, part_bytes.collect()))
 }
 
 impl Group {
@@ -275,13 +302,17 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use bytes::Bytes;
+    use kelda_machine::{catalog::Catalog, protocol::PROTOCOL};
     use kelda_proto::internal::v1::{
-        BatchHeader,
+        BatchHeader, CatalogState, IdempotencyStamp,
         partition_command::{Append, Command as Kind, Trim},
     };
     use kelda_storage::{Config, Hooks, Part, Storage};
     use kelda_types::RaftGroupId;
+    use tokio::sync::watch;
 
     use super::*;
     use crate::{Groups, peers::Peers};
@@ -335,6 +366,65 @@ mod tests {
             nothing().await;
         }
         assert!(partition.purge().await.expect("purged"));
+    }
+
+    async fn append_keys(partition: &PartitionGroup, append_time_ms: i64, keys: Range<u64>) {
+        let keyed = |key_high| BatchHeader {
+            record_count: 1,
+            idempotency: Some(IdempotencyStamp {
+                key_high,
+                ..IdempotencyStamp::default()
+            }),
+            ..BatchHeader::default()
+        };
+        let part = |_| Part {
+            bytes: Bytes::from_static(b"record"),
+            crc32c: 0,
+        };
+        let append = Append {
+            append_time_ms,
+            batches: keys.clone().map(keyed).collect(),
+            ..Append::default()
+        };
+        propose(partition, Kind::Append(append), keys.map(part).collect()).await;
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_gives_up_the_keys_that_have_expired_although_the_log_keeps_its_start() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+        let groups = Groups::new(storage, Peers::alone());
+        let speaking = CatalogState {
+            protocol: PROTOCOL,
+            ..Catalog::new().state()
+        };
+        let catalog = Arc::new(Catalog::restore(speaking).expect("it is valid"));
+        groups.home.inbox.set_catalog(watch::channel(catalog).1);
+        let founders = [groups.node()];
+        let open = || groups.open_partition(RaftGroupId(1), &founders);
+        let partition = open().await.expect("opened");
+        let stored_bytes = async || {
+            let state = partition.store().load().await.expect("loaded");
+            state.snapshot.expect("a snapshot").len()
+        };
+        append_keys(&partition, 1, 0..1000).await;
+        // One is a repeat.
+        append_keys(&partition, 2, 999..1002).await;
+        let log_start_offset = 1000;
+        let trim = Kind::Trim(Trim { log_start_offset });
+        propose(&partition, trim, Vec::new()).await;
+        assert!(partition.purge().await.expect("purged"));
+        assert!(stored_bytes().await > 10_000);
+        assert_eq!(groups.idempotency_bytes(), 1002 * 128 + 1000 * 64);
+
+        for step in 1..=6 {
+            append_keys(&partition, step * 30_000, 0..0).await;
+            partition.purge().await.expect("looked");
+        }
+        assert!(stored_bytes().await < 200);
+        assert_eq!(groups.idempotency_bytes(), 0);
+        partition.group().stop().await;
+        let view = open().await.expect("opened again").view();
+        assert_eq!((view.log_start.0, view.end.0), (1000, 1002));
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use super::{
     LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig,
     encode::{self, AppliedState},
     log_store::SnapshotSlot,
-    machines::Machine,
+    machines::{Machine, RetentionPoint},
     observer::Observer,
 };
 
@@ -61,7 +61,31 @@ impl StateMachine {
     }
 
     fn set_snapshot(&self, snapshot: Bytes) {
+        if let Some(partition) = self.machine.as_partition() {
+            partition.share_snapshot(&snapshot);
+        }
         *self.snapshot.locked() = Some(snapshot);
+    }
+
+    /// Replaces a partition's stored snapshot by an equivalent one, unless its retention point has moved meanwhile. The log must be
+    /// purged up to that point.
+    pub(super) async fn replace_snapshot(
+        &mut self,
+        point: RetentionPoint,
+    ) -> Result<(), io::Error> {
+        let (Some(at), Some(partition)) = (point.at, self.machine.as_partition()) else {
+            return Ok(());
+        };
+        let meta = SnapshotMeta {
+            last_log_id: point.at,
+            last_membership: point.membership.clone(),
+        };
+        let snapshot = encode::encode_snapshot(&meta, &point.machine);
+        if partition.replace_point(point) {
+            self.set_snapshot(snapshot.clone());
+            self.store.purge(encode::entry_id(&at), snapshot).await?;
+        }
+        Ok(())
     }
 
     async fn save(&mut self, mut applied: Applied) -> Result<(), io::Error> {

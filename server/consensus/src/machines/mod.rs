@@ -6,6 +6,7 @@ mod catalog;
 #[cfg(any(test, feature = "testing"))]
 mod counter;
 mod partition;
+mod retention_point;
 mod saved_states;
 mod table;
 #[cfg(test)]
@@ -21,7 +22,7 @@ pub(super) use catalog::CatalogMachine;
 pub use catalog::CatalogView;
 pub use partition::PartitionView;
 pub(super) use partition::{Extent, PartitionMachine};
-pub(super) use saved_states::RetentionPoint;
+pub(super) use retention_point::RetentionPoint;
 pub use table::TableGroup;
 
 use super::{

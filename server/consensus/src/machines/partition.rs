@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Command, LogId, Reply, StoredMembership,
-    encode::{AppliedState, Invalid, whole},
+    encode::{AppliedState, Invalid, decode_snapshot, whole},
     half_installed,
     session_memory::SessionShare,
 };
@@ -46,6 +46,15 @@ pub(crate) struct Extent {
     pub(crate) is_urgent: bool,
 }
 
+/// What earlier purges have done.
+#[derive(Debug, Default)]
+pub(crate) struct Purged {
+    /// Where the log was at the last one.
+    pub(crate) done_at: Option<Extent>,
+    /// The last retention point that has shed the idempotency keys that it can.
+    pub(crate) shed_at: Option<LogId>,
+}
+
 /// A partition's machine, shared between the group's worker, which applies, and readers of its sessions.
 #[derive(Debug)]
 pub(crate) struct PartitionMachine {
@@ -54,8 +63,10 @@ pub(crate) struct PartitionMachine {
     saved: Mutex<SavedStates>,
     /// Bytes of all batches before the log start, as of the last purge.
     start_bytes: AtomicU64,
-    /// Where the log was at the last purge. Each purge holds it.
-    pub(crate) purging: tokio::sync::Mutex<Option<Extent>>,
+    /// See [`RetentionPoint::key_bytes`].
+    point_key_bytes: AtomicU64,
+    /// Each purge holds it.
+    pub(crate) purging: tokio::sync::Mutex<Purged>,
     view: watch::Sender<PartitionView>,
     sessions: SessionShare,
     keys: SessionShare,
@@ -71,12 +82,13 @@ impl PartitionMachine {
     ) -> Arc<Self> {
         let (view, _) = watch::channel(view_of(&partition));
         sessions.set(partition.session_bytes());
-        keys.set(partition.idempotency_bytes());
+        keys.set(partition.idempotency_bytes() + retention_point.key_bytes());
         Arc::new(Self {
             opened_with: view_of(&partition),
             partition: Mutex::new(partition),
             saved: Mutex::default(),
-            start_bytes: retention_point.partition.end_bytes().into(),
+            start_bytes: retention_point.end_bytes.into(),
+            point_key_bytes: retention_point.key_bytes().into(),
             retention_point: Mutex::new(retention_point),
             purging: tokio::sync::Mutex::default(),
             view,
@@ -97,8 +109,44 @@ impl PartitionMachine {
     pub(crate) fn advance(&self, to: RetentionPoint) {
         let mut point = self.retention_point();
         if to.at > point.at {
-            *point = to;
+            self.set_point(&mut point, to);
         }
+    }
+
+    /// Replaces the retention point by an equivalent one, unless it has moved meanwhile. Returns whether it has done so.
+    pub(crate) fn replace_point(&self, by: RetentionPoint) -> bool {
+        let mut point = self.retention_point();
+        let is_same = point.at == by.at;
+        if is_same {
+            self.set_point(&mut point, by);
+        }
+        is_same
+    }
+
+    fn set_point(&self, point: &mut RetentionPoint, to: RetentionPoint) {
+        self.point_key_bytes.store(to.key_bytes(), Relaxed);
+        *point = to;
+    }
+
+    /// Lets the retention point use the memory of its encoded snapshot.
+    pub(crate) fn share_snapshot(&self, snapshot: &Bytes) {
+        let mut point = self.retention_point();
+        if let Ok((_, machine)) = decode_snapshot(snapshot)
+            && machine == point.machine
+        {
+            point.machine = machine;
+        }
+    }
+
+    /// Counts the memory of the idempotency keys in the node's budget.
+    pub(crate) fn count_keys(&self) {
+        let partition = self.partition();
+        self.keys
+            .set(partition.idempotency_bytes() + self.point_key_bytes());
+    }
+
+    pub(crate) fn point_key_bytes(&self) -> u64 {
+        self.point_key_bytes.load(Relaxed)
     }
 
     /// See [`SavedStates::before`].
@@ -123,7 +171,7 @@ impl PartitionMachine {
 
     /// The end of the retention point, if that includes visible records. A replica that started from it would lack them.
     pub(crate) fn point_ahead(&self) -> Option<Offset> {
-        let end = self.retention_point().partition.next_offset();
+        let end = self.retention_point().end;
         let applied_start = self.partition().log_start();
         (end > applied_start.max(self.view().log_start)).then_some(end)
     }
@@ -194,17 +242,13 @@ impl Machine for Arc<PartitionMachine> {
         let partition = saved_partition(state, applied)?;
         let point = if half_installed::ahead(state, applied).is_some() {
             // The log will continue after the state.
-            RetentionPoint {
-                at: applied.applied,
-                membership: applied.membership.clone(),
-                partition: partition.clone(),
-            }
+            RetentionPoint::new(applied.applied, applied.membership.clone(), &partition)
         } else {
             let saved = state.snapshot.as_ref().map(RetentionPoint::decode);
             saved.transpose()?.unwrap_or_default()
         };
         let shares = [&home.sessions, &home.keys].map(|it| SessionShare::of(Arc::clone(it)));
-        let (at, end) = (point.at, point.partition.next_offset());
+        let (at, end) = (point.at, point.end);
         let machine = PartitionMachine::new(partition, point, shares);
         let mut saved = SavedStates::restore(&state.state_rows);
         saved.forget(at);
@@ -241,12 +285,9 @@ impl Machine for Arc<PartitionMachine> {
         let partition = self.partition();
         let end = partition.next_offset();
         // A trim has left nothing. The next record may come before the purge.
-        if partition.log_start() == end && self.retention_point().partition.next_offset() < end {
-            self.advance(RetentionPoint {
-                at: Some(at),
-                membership: membership.clone(),
-                partition: partition.clone(),
-            });
+        if partition.log_start() == end && self.retention_point().end < end {
+            let point = RetentionPoint::new(Some(at), membership.clone(), &partition);
+            self.advance(point);
         }
         self.saved
             .locked()
@@ -265,7 +306,8 @@ impl Machine for Arc<PartitionMachine> {
         let mut view = {
             let partition = self.partition();
             self.sessions.set(partition.session_bytes());
-            self.keys.set(partition.idempotency_bytes());
+            self.keys
+                .set(partition.idempotency_bytes() + self.point_key_bytes());
             view_of(&partition)
         };
         self.view.send_if_modified(|old| {
@@ -283,14 +325,10 @@ impl Machine for Arc<PartitionMachine> {
         let mut point = self.retention_point();
         if partition.log_start() == partition.next_offset() && point.at.as_ref() < applied {
             // No record is retained, so no reader needs anything up to the newest entry.
-            *point = RetentionPoint {
-                at: applied.copied(),
-                membership: membership.clone(),
-                partition: partition.clone(),
-            };
+            let newest = RetentionPoint::new(applied.copied(), membership.clone(), &partition);
+            self.set_point(&mut point, newest);
         }
-        let state = point.partition.snapshot().encode_to_vec().into();
-        (point.at, point.membership.clone(), state)
+        (point.at, point.membership.clone(), point.machine.clone())
     }
 
     fn install(
@@ -313,6 +351,8 @@ impl Machine for Arc<PartitionMachine> {
         applied.state_rows.extend(kept);
         let partition =
             Partition::from_snapshot(snapshot).map_err(|_| Invalid::new("partition snapshot"))?;
+        let point =
+            RetentionPoint::encoded(at.copied(), membership.clone(), &partition, state.clone());
         let state = partition.state().encode_to_vec().into();
         let old = std::mem::replace(&mut *self.partition(), partition.clone());
         let gone = old.idempotency_rows().map(|(key, _)| (key, None));
@@ -325,11 +365,7 @@ impl Machine for Arc<PartitionMachine> {
             log_start: partition.next_offset(),
             ..view_of(&partition)
         });
-        *self.retention_point() = RetentionPoint {
-            at: at.copied(),
-            membership: membership.clone(),
-            partition,
-        };
+        self.set_point(&mut self.retention_point(), point);
         Ok(state)
     }
 }

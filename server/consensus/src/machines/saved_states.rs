@@ -6,15 +6,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use kelda_machine::partition::Partition;
-use kelda_proto::internal::v1::PartitionSnapshot;
 use kelda_storage::Applied;
 use kelda_types::Offset;
 use prost::Message as _;
 
-use crate::{
-    LogId, SnapshotMeta, StoredMembership,
-    encode::{self, Invalid, whole},
-};
+use super::RetentionPoint;
+use crate::{LogId, SnapshotMeta, StoredMembership, encode};
 
 /// First byte of their keys. The key of a session is UTF-8, which never has it.
 pub(super) const KEY_PREFIX: &[u8] = &[0xff];
@@ -26,17 +23,6 @@ const LOG_PART: u64 = 32;
 const SESSIONS_FACTOR: u64 = 512;
 /// No state is saved while those of the partition take so much memory.
 const BYTES_MAX: usize = 4 << 20;
-
-/// A partition's state after one entry, up to which its log is purged or could be.
-///
-/// A snapshot is of such a point and not of the newest entry, because a replica that starts from a snapshot must still
-/// get every retained record from the log after it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RetentionPoint {
-    pub(crate) at: Option<LogId>,
-    pub(crate) membership: StoredMembership,
-    pub(crate) partition: Partition,
-}
 
 /// Those of one partition.
 #[derive(Debug, Default)]
@@ -56,19 +42,6 @@ struct Saved {
     snapshot: Bytes,
 }
 
-impl RetentionPoint {
-    pub(super) fn decode(snapshot: &Bytes) -> Result<Self, Invalid> {
-        let (meta, machine) = encode::decode_snapshot(snapshot)?;
-        let machine: PartitionSnapshot = whole(&machine, "partition snapshot")?;
-        Ok(Self {
-            at: meta.last_log_id,
-            membership: meta.last_membership,
-            partition: Partition::from_snapshot(machine)
-                .map_err(|_| Invalid::new("partition snapshot"))?,
-        })
-    }
-}
-
 impl SavedStates {
     /// Finds them among the rows of a partition, which are in the order of their keys.
     pub(super) fn restore(rows: &[(Bytes, Bytes)]) -> Self {
@@ -77,9 +50,10 @@ impl SavedStates {
             match RetentionPoint::decode(row) {
                 Ok(RetentionPoint {
                     at: Some(at),
-                    partition,
+                    end,
+                    end_bytes,
                     ..
-                }) => saved.push(at.index, &partition, row.clone()),
+                }) => saved.push(at.index, (end, end_bytes), row.clone()),
                 _ => saved.obsolete.push(key.clone()),
             }
         }
@@ -114,15 +88,16 @@ impl SavedStates {
         applied
             .state_rows
             .push((key(at.index), Some(snapshot.clone())));
-        self.push(at.index, partition, snapshot);
+        let ends = (partition.next_offset(), partition.end_bytes());
+        self.push(at.index, ends, snapshot);
     }
 
-    fn push(&mut self, index: u64, partition: &Partition, snapshot: Bytes) {
+    fn push(&mut self, index: u64, (end, end_bytes): (Offset, u64), snapshot: Bytes) {
         self.bytes += snapshot.len();
         self.states.push_back(Saved {
             index,
-            end: partition.next_offset(),
-            end_bytes: partition.end_bytes(),
+            end,
+            end_bytes,
             snapshot,
         });
     }
