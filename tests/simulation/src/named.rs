@@ -97,15 +97,22 @@ const SEEDS: u64 = 40;
 
 /// The first violation that a mistake of the writers leads to.
 fn found(mistake: Mistake, faults: Faults) -> String {
+    found_with(Plan {
+        mistake,
+        ..faults.into()
+    })
+}
+
+fn found_with(plan: Plan) -> String {
     panics::record();
     let violations = (1..=SEEDS).flat_map(|seed| {
-        let outcome = run(seed, Plan { faults, mistake }, false);
+        let outcome = run(seed, plan, false);
         let violations = outcome.violations.into_iter();
         violations.map(move |violation| format!("seed {seed}: {violation}"))
     });
     let found = violations.into_iter().next();
-    let found = found.unwrap_or_else(|| panic!("{mistake:?} was not found"));
-    println!("{mistake:?}: {found}");
+    let found = found.unwrap_or_else(|| panic!("nothing was found with {plan:?}"));
+    println!("{plan:?}: {found}");
     found
 }
 
@@ -121,4 +128,15 @@ fn an_answer_before_the_sync_is_found() {
 fn a_vote_that_is_not_stored_is_found() {
     let violation = found(Mistake::LostVotes, Faults::Mixed);
     assert!(violation.contains("its vote went back"), "{violation}");
+}
+
+/// A start replayed a frame whose sync had failed, and the power cut after it left a hole in the log.
+#[test]
+fn a_start_after_a_failed_sync_trusts_only_the_disk() {
+    let failed_syncs = (1..=3).map(|seed| holds(seed, Faults::Sync).counts.failed_syncs);
+    assert!(failed_syncs.sum::<u64>() > 0);
+    found_with(Plan {
+        trusts_cache: true,
+        ..Faults::Sync.into()
+    });
 }

@@ -19,7 +19,7 @@ use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use tokio::{task::AbortHandle, time::sleep};
 
 use crate::{
-    disk::{Disk, Fault, Image, Random},
+    disk::{Disk, Fault, Random},
     healing, keeper, watching,
     world::{World, locked},
 };
@@ -288,19 +288,19 @@ fn did_not_open(world: &World, life: &Life, group: RaftGroupId, error: &OpenErro
 pub(crate) enum End {
     /// The machine loses its power: what was not synced may be lost.
     PowerCut,
-    /// The process is killed: the operating system keeps what was written.
+    /// The process ends: the page cache keeps what was written, whether the disk has it or not.
     Kill,
 }
 
 impl Life {
-    /// Ends it now, and gives what is found on the disk.
-    pub(crate) fn end(&self, end: End, random: &mut Random) -> Image {
+    /// Ends it now, and gives the disk of the next life.
+    pub(crate) fn end(&self, end: End, random: &mut Random) -> Disk {
         self.pulse.stop();
-        let image = match end {
-            End::PowerCut => self.disk.after_power_loss(random),
-            End::Kill => self.disk.after_kill(),
+        let disk = match end {
+            End::PowerCut => Disk::new(self.disk.after_power_loss(random), None),
+            End::Kill => self.disk.after_kill_in_place(),
         };
         self.disk.plan(Fault::Power(0));
-        image
+        disk
     }
 }

@@ -88,6 +88,7 @@ impl Report {
             ("simulated_s", self.sum(|it| it.simulated_ms) / 1000),
             ("power_cuts", self.sum(|it| it.counts.power_cuts)),
             ("kills", self.sum(|it| it.counts.kills)),
+            ("failed_syncs", self.sum(|it| it.counts.failed_syncs)),
             ("network_cuts", self.sum(|it| it.counts.partitions)),
             ("slow_disks", self.sum(|it| it.counts.slow_disks)),
             ("hand_overs", self.sum(|it| it.counts.hand_overs)),
@@ -121,6 +122,7 @@ impl Report {
         match self.faults {
             Faults::Mixed => "mixed",
             Faults::Power => "power",
+            Faults::Sync => "sync",
             Faults::Busy => "busy",
             Faults::Far => "far",
             Faults::Rows => "rows",

@@ -116,7 +116,12 @@ pub(crate) fn run(seed: u64, plan: impl Into<Plan>, echo: bool) -> Outcome {
 async fn life_of_a_cluster(world: &Arc<World>) {
     let mut random = Random::new(world.seed ^ (1 << 52));
     let (nodes, replicas) = match world.plan.faults {
-        Faults::Power | Faults::Busy | Faults::Far | Faults::Rows | Faults::Storm => (3, 3),
+        Faults::Power
+        | Faults::Sync
+        | Faults::Busy
+        | Faults::Far
+        | Faults::Rows
+        | Faults::Storm => (3, 3),
         Faults::Large => (large::NODES, 3),
         Faults::Mixed => [
             (1, 1),

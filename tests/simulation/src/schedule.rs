@@ -22,6 +22,8 @@ pub(crate) enum Faults {
     Mixed,
     /// Power cuts of all nodes at once.
     Power,
+    /// Syncs that fail, each with a restart on the same page cache, and a power cut soon after.
+    Sync,
     /// Nodes that get a tenth of their time, and nothing else.
     Busy,
     /// Nodes that are far from each other, or one from all others, and nothing else.
@@ -38,7 +40,7 @@ impl Faults {
     /// Partitions that a run with them has.
     pub(crate) fn partitions(self) -> i32 {
         match self {
-            Self::Mixed | Self::Power | Self::Busy | Self::Far => 1,
+            Self::Mixed | Self::Power | Self::Sync | Self::Busy | Self::Far => 1,
             // Damage in one must not touch the other.
             Self::Rows => 2,
             // For each survivor several times as many as it may elect leaders for at a time.
@@ -48,9 +50,9 @@ impl Faults {
     }
 }
 
-/// Latest write or sync from now at which a power cut comes.
+/// Latest write or sync from now at which a disk fails.
 const CALLS_MAX: u64 = 60;
-/// How long a power cut waits for that call.
+/// How long a fault waits for that call.
 const CALL_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long a leader with a bad link may go on.
@@ -80,6 +82,7 @@ impl Schedule {
             self.pause(300, 3000).await;
             match faults {
                 Faults::Power => self.cut_power_of_all().await,
+                Faults::Sync => self.fail_syncs().await,
                 Faults::Busy => self.starve().await,
                 Faults::Far => {
                     self.part().await;
@@ -106,7 +109,7 @@ impl Schedule {
         if self.world.retains && self.random.chance(40) {
             return self.cut_power_while_catching_up().await;
         }
-        match self.random.below(100) {
+        match self.random.below(110) {
             0..15 => self.cut_power_of_all().await,
             15..33 => self.end_some(End::PowerCut).await,
             33..43 => self.end_some(End::Kill).await,
@@ -115,7 +118,8 @@ impl Schedule {
             72..79 => self.slow_disk().await,
             79..86 => self.hand_over().await,
             86..93 => self.change_members().await,
-            _ => self.cut_and_move_majority().await,
+            93..100 => self.cut_and_move_majority().await,
+            _ => self.fail_syncs().await,
         }
     }
 
@@ -153,19 +157,39 @@ impl Schedule {
         self.world.leader(0).unwrap_or(some)
     }
 
-    /// Lets the power of a node fail at some write or sync from now, and waits for that.
-    async fn arm(&mut self, node: NodeId) {
+    /// Lets the disk of a node fail at some write or sync from now, and waits for that. Says whether it did.
+    async fn arm(&mut self, node: NodeId, fault: fn(u64) -> Fault) -> bool {
         let Some(life) = self.world.life(node) else {
-            return;
+            return false;
         };
-        life.disk
-            .plan(Fault::Power(1 + self.random.below(CALLS_MAX)));
+        life.disk.plan(fault(1 + self.random.below(CALLS_MAX)));
         let failed = async {
             while life.pulse.beats() {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        let _ = tokio::time::timeout(CALL_PATIENCE, failed).await;
+        tokio::time::timeout(CALL_PATIENCE, failed).await.is_ok()
+    }
+
+    /// A failed sync ends a process. The next one has the same page cache, and only a power cut shows what the disk has.
+    async fn fail_syncs(&mut self) {
+        let nodes = self.some_nodes();
+        for node in &nodes {
+            let has_failed = self.arm(*node, Fault::Sync).await;
+            self.world
+                .count(|counts| counts.failed_syncs += u64::from(has_failed));
+            self.world.end(*node, End::Kill);
+            while self.random.chance(20) {
+                let fault = Fault::Sync(1 + self.random.below(CALLS_MAX));
+                self.world.start(*node, Some(fault));
+                self.pause(1, 1000).await;
+                self.world.end(*node, End::Kill);
+            }
+            self.world.start(*node, None);
+            self.arm(*node, Fault::Power).await;
+            self.world.end(*node, End::PowerCut);
+        }
+        self.restart(&nodes).await;
     }
 
     /// A node misses so much that its log is to begin anew behind a snapshot, and loses its power on the way.
@@ -184,7 +208,7 @@ impl Schedule {
             }
         };
         let _ = tokio::time::timeout(CALL_PATIENCE, begun).await;
-        self.arm(late).await;
+        self.arm(late, Fault::Power).await;
         self.world.end(late, End::PowerCut);
         self.restart(&[late]).await;
     }
@@ -264,7 +288,7 @@ impl Schedule {
         let nodes = self.shuffled();
         // In the middle of what one of them writes, or between.
         if self.random.chance(80) {
-            self.arm(nodes[0]).await;
+            self.arm(nodes[0], Fault::Power).await;
         }
         for node in &nodes {
             self.world.end(*node, End::PowerCut);
@@ -279,7 +303,7 @@ impl Schedule {
         }
         for node in &nodes {
             if self.random.chance(60) {
-                self.arm(*node).await;
+                self.arm(*node, Fault::Power).await;
             }
             self.world.end(*node, end);
         }
@@ -399,7 +423,7 @@ impl Schedule {
         self.pause(1000, 5000).await;
         let witness = rest[0];
         if self.random.chance(50) {
-            self.arm(witness).await;
+            self.arm(witness, Fault::Power).await;
         }
         self.world.end(witness, End::PowerCut);
         self.cut(between(&rest[1..], &nodes));

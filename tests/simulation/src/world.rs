@@ -34,6 +34,8 @@ pub(crate) struct Counts {
     pub(crate) power_cuts: u64,
     /// Lives that ended by a kill.
     pub(crate) kills: u64,
+    /// Syncs that failed.
+    pub(crate) failed_syncs: u64,
     /// Times that the network was cut.
     pub(crate) partitions: u64,
     /// Changes of a group's members that were asked for.
@@ -59,9 +61,19 @@ pub(crate) struct Counts {
 struct Machine {
     life: Option<Arc<Life>>,
     lives: u64,
-    disk: Image,
+    disk: Disk,
     /// Whether a database was ever made: a file gets its name only then, so half a one is never opened.
     has_database: bool,
+}
+
+impl Machine {
+    /// Changes the files of a node that is down.
+    fn change_files<T>(&mut self, change: impl FnOnce(&mut Image) -> T) -> T {
+        let mut image = self.disk.after_kill();
+        let result = change(&mut image);
+        self.disk = Disk::new(image, None);
+        result
+    }
 }
 
 /// What kind of run it is.
@@ -70,6 +82,8 @@ pub(crate) struct Plan {
     pub(crate) faults: Faults,
     /// A mistake of the writers that is to be found.
     pub(crate) mistake: Mistake,
+    /// Another one: a start trusts the page cache.
+    pub(crate) trusts_cache: bool,
 }
 
 impl From<Faults> for Plan {
@@ -77,6 +91,7 @@ impl From<Faults> for Plan {
         Self {
             faults,
             mistake: Mistake::None,
+            trusts_cache: false,
         }
     }
 }
@@ -174,7 +189,7 @@ impl World {
         *locked(&self.replicas) = replicas;
     }
 
-    /// Starts a node that does not run. With a fault its power fails again at that write or sync, perhaps before it is
+    /// Starts a node that does not run. With a fault its disk fails again at that write or sync, perhaps before it is
     /// open.
     pub(crate) fn start(self: &Arc<Self>, node: NodeId, fault: Option<Fault>) {
         if self.life(node).is_some() {
@@ -187,20 +202,26 @@ impl World {
             let machine = machines.entry(node).or_default();
             machine.lives += 1;
             if !machine.has_database {
-                machine.disk.clear();
+                machine.disk = Disk::default();
             }
-            (
-                Disk::new(std::mem::take(&mut machine.disk), fault),
-                machine.lives,
-            )
+            (std::mem::take(&mut machine.disk), machine.lives)
         };
+        if let Some(fault) = fault {
+            disk.plan(fault);
+        }
+        if self.plan.trusts_cache {
+            disk.ignore_evictions();
+        }
         self.trace.note(format_args!("{node} starts life {number}"));
         let life = Life::begin(self, node, number, disk.clone());
         let mut machines = locked(&self.machines);
         let machine = machines.entry(node).or_default();
         machine.has_database |= life.is_some();
         if life.is_none() {
-            machine.disk = disk.after_power_loss(&mut locked(&self.luck));
+            machine.disk = match fault {
+                Some(Fault::Sync(_)) => disk.after_kill_in_place(),
+                _ => Disk::new(disk.after_power_loss(&mut locked(&self.luck)), None),
+            };
         }
         machine.life = life;
     }
@@ -215,7 +236,7 @@ impl World {
             return;
         };
         machine.disk = life.end(end, &mut locked(&self.luck));
-        let bytes: usize = machine.disk.values().map(Vec::len).sum();
+        let bytes: usize = machine.disk.after_kill().values().map(Vec::len).sum();
         drop(machines);
         self.trace
             .note(format_args!("{node} {end:?}, {bytes} bytes are left"));
@@ -231,7 +252,7 @@ impl World {
         let row = {
             let mut machines = locked(&self.machines);
             let machine = machines.entry(node).or_default();
-            rows::damage(&mut machine.disk, group, random)
+            machine.change_files(|image| rows::damage(image, group, random))
         };
         self.trace
             .note(format_args!("{node} has damage in {row} of group {group}"));
@@ -244,7 +265,8 @@ impl World {
     pub(crate) fn ruin_volumes(&self, node: NodeId, random: &mut Random) {
         let groups = {
             let mut machines = locked(&self.machines);
-            rows::ruin_volumes(&mut machines.entry(node).or_default().disk, random)
+            let machine = machines.entry(node).or_default();
+            machine.change_files(|image| rows::ruin_volumes(image, random))
         };
         self.trace
             .note(format_args!("{node} has lost the volumes of {groups:?}"));
