@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, body::Body};
 
 use crate::{
-    Encoding,
+    Encoding, Gathered,
     error::{internal, malformed, refusal, too_large},
 };
 
@@ -111,7 +111,7 @@ pub async fn read_body(
     if announced > bytes_max {
         return Err(too_large(announced, bytes_max));
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Gathered::default();
     let (mut goal, mut deadline) = (PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
     while !body.is_end_stream()
         && let Some(frame) = timeout_at(deadline, body.frame())
@@ -125,12 +125,12 @@ pub async fn read_body(
             return Err(too_large(size, bytes_max));
         }
         room.take(data.len())?;
-        bytes.extend_from_slice(&data);
+        bytes.extend(&data, announced);
         if size >= goal {
             (goal, deadline) = (size + PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
         }
     }
-    encoding.decompress(bytes.into(), bytes_max, room).await
+    encoding.decompress(bytes.take(), bytes_max, room).await
 }
 
 fn stalled() -> Status {

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::{
-    Room,
+    Gathered, Room,
     error::{internal, malformed, refusal, too_large},
 };
 
@@ -115,7 +115,7 @@ pub(crate) fn gunzip(
 ) -> Result<Bytes, Status> {
     let invalid = |error| malformed(&format!("the request is not valid gzip: {error}"));
     let mut compressed = BufReader::new(compressed);
-    let (mut bytes, mut piece) = (Vec::new(), [0; 32 << 10]);
+    let (mut bytes, mut piece) = (Gathered::default(), [0; 32 << 10]);
     for _ in 0..GZIP_MEMBERS_MAX {
         let mut member = GzDecoder::new(&mut compressed);
         while let count @ 1.. = member.read(&mut piece).map_err(invalid)? {
@@ -123,10 +123,10 @@ pub(crate) fn gunzip(
                 return Err(too_large(bytes.len() + count, bytes_max));
             }
             room.take(count)?;
-            bytes.extend_from_slice(&piece[..count]);
+            bytes.extend(&piece[..count], 0);
         }
         if member.into_inner().fill_buf().map_err(invalid)?.is_empty() {
-            return Ok(bytes.into());
+            return Ok(bytes.take());
         }
     }
     Err(malformed(&format!(

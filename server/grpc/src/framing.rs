@@ -4,13 +4,12 @@
 //! a buffer of its own. tonic also decodes a single request before it waits for the end of the body: see [`Single`].
 
 use std::{
-    mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -19,6 +18,7 @@ use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use kelda_admission::{Received, reply::Reply, too_large, undecodable};
+use kelda_connect::Gathered;
 use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX, shape::Shape, v1::ErrorReason};
 use tonic::{Status, body::Body, codec::Codec, server::Grpc};
 
@@ -43,7 +43,7 @@ pub(super) struct Requests {
     /// The part of the last frame that is not in `begun`.
     rest: Bytes,
     /// The next message with its prefix, as far as it has come.
-    begun: BytesMut,
+    begun: Gathered,
     /// The room that a decoded message takes until the next one is asked for.
     counted: Option<(Arc<Received>, Shape)>,
 }
@@ -53,7 +53,7 @@ impl Requests {
         Self {
             body,
             rest: Bytes::new(),
-            begun: BytesMut::new(),
+            begun: Gathered::default(),
             counted: None,
         }
     }
@@ -84,13 +84,13 @@ impl Requests {
     /// As [`Requests::message`], without decoding it.
     pub(super) async fn encoded(&mut self) -> Result<Option<Bytes>, Status> {
         let is_there = self.read_up_to(usize::MAX).await?;
-        Ok(is_there.then(|| mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..)))
+        Ok(is_there.then(|| self.begun.take().slice(PREFIX_BYTES..)))
     }
 
     /// The length of the next message, which stays unread; `None` after the last. Safe to cancel.
     pub(super) async fn announced(&mut self) -> Result<Option<usize>, Status> {
         self.read_up_to(PREFIX_BYTES).await?;
-        Ok(length(&self.begun))
+        Ok(length(self.begun.front()))
     }
 
     /// Reads until the next message is whole or has `bytes` with its prefix. Answers whether there is one.
@@ -105,19 +105,18 @@ impl Requests {
                     None => return Err(undecodable("it ends in a message").into_status()),
                 }
             }
-            self.begun.reserve(missing);
             let came = self.rest.split_to(missing.min(self.rest.len()));
-            self.begun.extend_from_slice(&came);
+            self.begun.extend(&came, self.begun.len() + missing);
         }
         Ok(true)
     }
 
     /// Bytes that the prefix lacks, and after that the message.
     fn missing(&self) -> Result<usize, Status> {
-        if self.begun.first().is_some_and(|flag| *flag != 0) {
+        if self.begun.front().first().is_some_and(|flag| *flag != 0) {
             return Err(undecodable("its compression flag is set").into_status());
         }
-        let length = length(&self.begun).unwrap_or(0);
+        let length = length(self.begun.front()).unwrap_or(0);
         if length > REQUEST_BYTES_MAX {
             return Err(too_large(Some(length), REQUEST_BYTES_MAX).into_status());
         }
@@ -254,7 +253,7 @@ mod tests {
             for topic in [Some("ab"), Some(""), Some("ab"), None] {
                 let request: Option<ProduceRequest> = block_on(requests.message()).unwrap();
                 assert_eq!(request.map(|it| it.topic).as_deref(), topic);
-                assert!(!requests.begun.try_reclaim(1));
+                assert_eq!(requests.begun.capacity(), 0);
             }
         }
     }

@@ -1,17 +1,17 @@
 //! Measures a single request before tonic decodes it. Decoded, it can take sixty times its bytes, and a long time.
 
 use std::{
-    mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use http::Request;
 use http_body::Frame;
 use kelda_admission::{ReceiveBody, Received, undecodable};
+use kelda_connect::Gathered;
 use kelda_proto::shape::{Shape, Stopped};
 use tonic::{Status, body::Body};
 
@@ -32,7 +32,7 @@ pub(super) struct Measured {
     shape: Option<Shape>,
     bytes_max: usize,
     /// The request with its prefix, as far as it has come.
-    begun: BytesMut,
+    begun: Gathered,
     measuring: Option<BoxFuture<'static, Result<Bytes, Status>>>,
 }
 
@@ -68,7 +68,7 @@ impl Measured {
             body: Single::new(body),
             shape,
             bytes_max,
-            begun: BytesMut::new(),
+            begun: Gathered::default(),
             measuring: None,
         }
     }
@@ -76,7 +76,7 @@ impl Measured {
     /// Ends the collection of the request, and returns what has come.
     fn finish(&mut self) -> Bytes {
         self.shape = None;
-        mem::take(&mut self.begun).freeze()
+        self.begun.take()
     }
 
     /// Takes the next bytes, and returns those that pass unmeasured.
@@ -85,18 +85,16 @@ impl Measured {
             self.shape = None;
             return Some(data);
         }
-        self.begun.extend_from_slice(&data);
-        let length = length(&self.begun)?;
+        let announced = length(self.begun.front()).map_or(0, |it| PREFIX_BYTES + it);
+        self.begun.extend(&data, announced);
+        let length = length(self.begun.front())?;
         // tonic refuses these by their prefix.
-        if length > self.bytes_max || self.begun[0] != 0 {
+        if length > self.bytes_max || self.begun.front()[0] != 0 {
             return Some(self.finish());
         }
-        match (PREFIX_BYTES + length).saturating_sub(self.begun.len()) {
-            0 => {
-                let measuring = measure(Arc::clone(&self.room), shape, self.finish());
-                self.measuring = Some(measuring.boxed());
-            }
-            missing => self.begun.reserve(missing),
+        if self.begun.len() >= PREFIX_BYTES + length {
+            let measuring = measure(Arc::clone(&self.room), shape, self.finish());
+            self.measuring = Some(measuring.boxed());
         }
         None
     }

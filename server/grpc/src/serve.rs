@@ -166,6 +166,8 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
     protocol
         .http1()
         .timer(TokioTimer::new())
+        // As large as a frame of HTTP/2: each connection keeps it, and hyper's default is three times that.
+        .max_buf_size(128 << 10)
         .header_read_timeout(HEADERS_WAIT);
     protocol
         .http2()
