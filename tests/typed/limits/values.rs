@@ -139,7 +139,7 @@ async fn json_values_are_counted_first_and_reserved_names_cost_little() {
         };
         produce(&node.channel, request)
     };
-    send(r#"{"removedField3000":1}"#, 10_000).await.unwrap();
+    send(r#"{"removedField3000":1}"#, 30_000).await.unwrap();
     let result = send("no JSON", BATCH_RECORDS_MAX + 1).await;
     node.assert_refused("too many", result, ErrorReason::TooManyRecords)
         .await;
