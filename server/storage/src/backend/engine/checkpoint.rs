@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Engine, METADATA_FILE};
+use super::{Engine, METADATA_FILE, MIRROR_FILE};
 use crate::Error;
 use crate::backend::Transaction;
 use crate::backend::transaction::LogRow;
@@ -76,7 +76,10 @@ impl Engine {
     /// Makes a checkpoint that the log does not need yet, unless the disk is short of space.
     pub(crate) fn checkpoint_early(&mut self, may_spawn: bool) -> Result<(), Error> {
         self.finish_checkpoint()?;
-        if !self.has_changes() || self.spare_bytes() == 0 {
+        // In a directory that was deleted it would save nothing, and end the process.
+        let directory = &self.backend.databases.directory;
+        let is_deleted = [METADATA_FILE, MIRROR_FILE].map(|it| directory.size(it).is_err());
+        if !self.has_changes() || self.spare_bytes() == 0 || is_deleted == [true; 2] {
             Ok(())
         } else if self.metadata.is_mirrored() && self.has_room_for_checkpoint() {
             self.begin_checkpoint(may_spawn)
