@@ -150,8 +150,8 @@ impl Stored {
                         let found = found(answer.into_inner(), offset as i64);
                         assert_eq!(found.as_ref(), Some(expected), "{topic} {offset}");
                     }
-                    Err(status) if status.details().is_empty() => {
-                        // The connection is gone, so the process must be.
+                    Err(it) if it.details().is_empty() || it.code() == Code::Unavailable => {
+                        // The connection is gone or the node is stopping, so the process must end.
                         let ended = node.end().await;
                         assert!(ended.by_storage(), "{ended:?}");
                         return Outcome::Ended;
