@@ -188,10 +188,8 @@ async fn a_node_that_has_agreed_to_a_founder_waits_for_it_and_says_what_to_do() 
     cluster[2].start();
     assert!(!cluster[1].ended().await.success());
     let agreed = cluster[2].directory().join("kelda.founder");
-    assert_eq!(
-        std::fs::read_to_string(&agreed).expect("written"),
-        "node2\n"
-    );
+    let founder = kelda_server::storage::read_founder(cluster[2].directory());
+    assert_eq!(founder.expect("read").as_deref(), Some("node2"));
     // One with a smaller name comes, and node3 does not remember but by what it wrote.
     cluster[2].kill();
     cluster[0].start();

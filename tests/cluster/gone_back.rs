@@ -67,6 +67,7 @@ async fn a_copy_waits_for_the_only_node_that_knows_it_to_be_old() {
     let copy = cluster[1].copy();
     cluster[0].start();
     cluster[1].start();
+    cluster[0].ready(3).await;
     write(&cluster, 0, "of two").await;
     cluster[0].kill();
     cluster[1].kill();
@@ -109,7 +110,8 @@ async fn a_cluster_that_has_moved_comes_up_and_an_operator_can_vouch_for_a_copy(
     cluster[1].options.arguments = vec!["--allow-copied-storage".to_owned()];
     cluster[0].start();
     cluster[1].start();
-    write(&cluster, 0, "after").await;
+    cluster[1].ready(3).await;
+    write(&cluster, 1, "after").await;
     let values = ask::all_values(cluster.addresses()[1], 2).await;
     assert_eq!(values[..2], ["first", "after"]);
 }
