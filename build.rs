@@ -1,5 +1,8 @@
 //! Compiles `proto/` with protox, so a fresh machine needs no protoc.
 
+#[path = "proto/build_handlers.rs"]
+mod handlers;
+
 use std::{
     collections::BTreeSet,
     env,
@@ -8,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use protox::prost_reflect::DescriptorPool;
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
 const FILES: [&str; 29] = [
     "kelda/v1/record.proto",
@@ -54,6 +57,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptors.bin"), encoded)?;
     fs::write(out.join("guards.rs"), guards(&descriptors))?;
     fs::write(out.join("requests.rs"), requests(&descriptors))?;
+    fs::write(out.join("shapes.rs"), shapes(&compiler.descriptor_pool()))?;
+    let traits = handlers::traits(&compiler.descriptor_pool());
+    fs::write(out.join("handlers.rs"), traits)?;
     let errors = errors(&compiler.descriptor_pool());
     fs::write(
         out.join("errors.rs"),
@@ -83,6 +89,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".kelda.v1.Topic.schema",
             r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
         )
+        .field_attribute(
+            ".kelda.v1.Topic.stale_nodes",
+            r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
+        )
         // Only streams have it.
         .field_attribute(".kelda.v1.Limits.validates_records", "#[serde(skip)]")
         // It has a secret: see proto/v1.rs.
@@ -97,7 +107,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 25] = [
+const JSON: [&str; 26] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -119,6 +129,7 @@ const JSON: [&str; 25] = [
     ".kelda.v1.QueueConfig",
     ".kelda.v1.RebalanceResponse",
     ".kelda.v1.Replica",
+    ".kelda.v1.RetentionHold",
     ".kelda.v1.StorageStatus",
     ".kelda.v1.Topic",
     ".kelda.v1.TopicConfig",
@@ -239,6 +250,35 @@ fn requests(descriptors: &prost_types::FileDescriptorSet) -> String {
         "#[macro_export]\nmacro_rules! client_requests {{ ($macro:ident) => {{ $macro!({}) }} }}\n",
         types.join(", ")
     )
+}
+
+/// The body of `Shape::of_method` in `proto/shape.rs`.
+fn shapes(pool: &DescriptorPool) -> String {
+    let mut arms = String::new();
+    for service in pool.services().filter(|it| it.package_name() == "kelda.v1") {
+        for method in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            arms += &format!("{path:?} => Some({}),\n", shape(&method.input()));
+        }
+    }
+    format!("match path {{\n{arms}_ => None,\n}}\n")
+}
+
+fn shape(message: &MessageDescriptor) -> String {
+    let entry = |field: FieldDescriptor| {
+        let kind = match (field.kind(), field.is_list() || field.is_map()) {
+            (Kind::Message(inner), true) => format!("Messages({})", shape(&inner)),
+            (Kind::Message(inner), false) => format!("Message({})", shape(&inner)),
+            (Kind::String, true) => "Texts".to_owned(),
+            (Kind::String, false) => "Text".to_owned(),
+            (Kind::Bytes, true) => "Slices".to_owned(),
+            (_, true) => "Numbers".to_owned(),
+            (_, false) => return None,
+        };
+        Some(format!("({}, Field::{kind})", field.number()))
+    };
+    let entries: Vec<_> = message.fields().filter_map(entry).collect();
+    format!("Shape(&[{}])", entries.join(", "))
 }
 
 /// An empty guard for every other message that a service takes or gives.
