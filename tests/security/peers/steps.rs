@@ -68,4 +68,5 @@ async fn a_step_is_refused_while_a_node_has_other_keys_or_is_silent() {
     assert!(unreachable.contains("cannot check"), "{unreachable}");
     let warned = operator.run(0, "secrets rotate-key s use");
     assert!(warned.starts_with("warning: cannot check"), "{warned}");
+    assert!(warned.contains("copy the new file only after"), "{warned}");
 }

@@ -44,15 +44,19 @@ pub(super) async fn check(
     keys: &[Key],
 ) -> Result<(), Failure> {
     let is_named = options.typed.iter().any(|it| it != "timeout");
+    let wanted = Vec::from_iter(keys.iter().map(Key::fingerprint));
     let unchecked = |cause: Failure| {
         let what = format!("cannot check that all nodes have loaded {CLUSTER_KEY}");
         if is_named {
             return Err(cause.context(what));
         }
         write_stderr(&format!("warning: {what}: {cause}"));
+        write_stderr(&format!(
+            "note: copy the new file only after every node has logged the fingerprints {}",
+            wanted.join(",")
+        ));
         Ok(())
     };
-    let wanted = Vec::from_iter(keys.iter().map(Key::fingerprint));
     let nodes = match Box::pin(wait_for(&mut options, ca_file, &wanted)).await {
         Ok(nodes) => nodes,
         Err(failure) => return unchecked(failure),
