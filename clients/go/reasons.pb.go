@@ -127,7 +127,7 @@ const (
 	ErrCredentialsInvalid Reason = "CREDENTIALS_INVALID"
 	// The token or the client certificate has expired. It also ends a stream.
 	ErrCredentialsExpired Reason = "CREDENTIALS_EXPIRED"
-	// The token was revoked. It also ends a stream.
+	// The token or the client certificate was revoked. It also ends a stream.
 	ErrCredentialsRevoked Reason = "CREDENTIALS_REVOKED"
 	// The call came without TLS to a node that requires it.
 	ErrTlsRequired Reason = "TLS_REQUIRED"
@@ -151,7 +151,7 @@ const (
 	ErrOriginNotAllowed Reason = "ORIGIN_NOT_ALLOWED"
 	// The caller has used the idempotency key for other records, or another partition, of this topic.
 	ErrIdempotencyKeyReused Reason = "IDEMPOTENCY_KEY_REUSED"
-	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
+	// A partition has no room for another idempotency key of this caller until older ones expire. Repeats are still recognised.
 	ErrTooManyIdempotencyKeys Reason = "TOO_MANY_IDEMPOTENCY_KEYS"
 	// The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce.
 	ErrInvalidSchema Reason = "INVALID_SCHEMA"

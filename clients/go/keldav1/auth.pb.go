@@ -223,7 +223,8 @@ type Grant struct {
 	//   - cert:NAME, cert-group:ORGANIZATION: callers with a client certificate
 	//   - oidc:ISSUER#SUBJECT, oidc-group:ISSUER#GROUP: callers with a JWT of an OIDC issuer
 	//   - k8s:NAMESPACE/NAME, k8s-group:NAMESPACE: Kubernetes service accounts
-	//   - anonymous: every caller, with or without credentials
+	//   - anonymous: every caller, with or without credentials. Without them, a call that needs no grant needs DESCRIBE on the
+	//     cluster, or on all names and prefixes that it asks about
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// MUST be given.
 	Permission    *Permission `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`

@@ -157,7 +157,10 @@ type GetStatusResponse struct {
 	// Limits of the broker.
 	Limits *Limits `protobuf:"bytes,10,opt,name=limits,proto3" json:"limits,omitempty"`
 	// When the answering node was started.
-	StartTime     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// Identifies the cluster without giving its id away, as in a backup: the first 32 hex digits of the SHA-256 of
+	// "public cluster id " and the id. Absent: the node does not know the id yet, or is of release 0.3 or older.
+	ClusterDigest *string `protobuf:"bytes,12,opt,name=cluster_digest,json=clusterDigest,proto3,oneof" json:"cluster_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +270,13 @@ func (x *GetStatusResponse) GetStartTime() *timestamppb.Timestamp {
 		return x.StartTime
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetClusterDigest() string {
+	if x != nil && x.ClusterDigest != nil {
+		return *x.ClusterDigest
+	}
+	return ""
 }
 
 // Storage of a node.
@@ -1843,6 +1853,8 @@ type PartitionAssignment struct {
 	// Without leader_id: most of its replicas are alive, so it may have a leader that the answering node has not heard of.
 	// Otherwise it has none that this node could reach.
 	LeaderUnknown bool `protobuf:"varint,8,opt,name=leader_unknown,json=leaderUnknown,proto3" json:"leader_unknown,omitempty"`
+	// Set while a consumer group keeps records that retention would delete. Never with keep_until_settled.
+	RetentionHold *RetentionHold `protobuf:"bytes,9,opt,name=retention_hold,json=retentionHold,proto3" json:"retention_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1933,6 +1945,69 @@ func (x *PartitionAssignment) GetLeaderUnknown() bool {
 	return false
 }
 
+func (x *PartitionAssignment) GetRetentionHold() *RetentionHold {
+	if x != nil {
+		return x.RetentionHold
+	}
+	return nil
+}
+
+// A consumer group for which retention waits.
+type RetentionHold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name; "(hidden)" if the caller may not describe it.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// True: a record waits for its delivery, within retention_bytes. False: a lease, the filter or unwritten dead letters are in the
+	// way, and the consumer group loses the records if that lasts.
+	Waiting       bool `protobuf:"varint,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetentionHold) Reset() {
+	*x = RetentionHold{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionHold) ProtoMessage() {}
+
+func (x *RetentionHold) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionHold.ProtoReflect.Descriptor instead.
+func (*RetentionHold) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RetentionHold) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RetentionHold) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
 // Nothing has changed.
 type ClusterHeartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1944,7 +2019,7 @@ type ClusterHeartbeat struct {
 
 func (x *ClusterHeartbeat) Reset() {
 	*x = ClusterHeartbeat{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2031,7 @@ func (x *ClusterHeartbeat) String() string {
 func (*ClusterHeartbeat) ProtoMessage() {}
 
 func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2044,7 @@ func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeartbeat.ProtoReflect.Descriptor instead.
 func (*ClusterHeartbeat) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClusterHeartbeat) GetCatalogVersion() uint64 {
@@ -1990,7 +2065,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2077,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2090,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -2034,7 +2109,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2121,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2134,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
 }
 
 // Deletes a quota.
@@ -2073,7 +2148,7 @@ type DeleteQuotaRequest struct {
 
 func (x *DeleteQuotaRequest) Reset() {
 	*x = DeleteQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2160,7 @@ func (x *DeleteQuotaRequest) String() string {
 func (*DeleteQuotaRequest) ProtoMessage() {}
 
 func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2173,7 @@ func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteQuotaRequest) GetKey() *QuotaKey {
@@ -2117,7 +2192,7 @@ type DeleteQuotaResponse struct {
 
 func (x *DeleteQuotaResponse) Reset() {
 	*x = DeleteQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2204,7 @@ func (x *DeleteQuotaResponse) String() string {
 func (*DeleteQuotaResponse) ProtoMessage() {}
 
 func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2217,7 @@ func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
 }
 
 // Asks for the quotas.
@@ -2154,7 +2229,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2241,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2254,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
 }
 
 // The quotas.
@@ -2193,7 +2268,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2280,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2293,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*QuotaInfo {
@@ -2233,7 +2308,7 @@ var File_kelda_v1_cluster_service_proto protoreflect.FileDescriptor
 const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1ekelda/v1/cluster_service.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15kelda/v1/limits.proto\x1a\x14kelda/v1/quota.proto\x1a\x14kelda/v1/topic.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x86\x04\n" +
+	"\x10GetStatusRequest\"\xc5\x04\n" +
 	"\x11GetStatusResponse\x12\"\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tH\x00R\tclusterId\x88\x01\x01\x12\"\n" +
@@ -2250,9 +2325,11 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\x06limits\x18\n" +
 	" \x01(\v2\x10.kelda.v1.LimitsR\x06limits\x129\n" +
 	"\n" +
-	"start_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tstartTimeB\r\n" +
+	"start_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12*\n" +
+	"\x0ecluster_digest\x18\f \x01(\tH\x02R\rclusterDigest\x88\x01\x01B\r\n" +
 	"\v_cluster_idB\x14\n" +
-	"\x12_catalog_leader_id\"\xc5\x01\n" +
+	"\x12_catalog_leader_idB\x11\n" +
+	"\x0f_cluster_digest\"\xc5\x01\n" +
 	"\rStorageStatus\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x01 \x01(\x03R\tusedBytes\x12\"\n" +
@@ -2375,7 +2452,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1d.kelda.v1.PartitionAssignmentR\n" +
 	"partitions\x12\x12\n" +
-	"\x04more\x18\x06 \x01(\bR\x04more\"\xa1\x02\n" +
+	"\x04more\x18\x06 \x01(\bR\x04more\"\xe1\x02\n" +
 	"\x13PartitionAssignment\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12 \n" +
@@ -2385,9 +2462,13 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\asettled\x18\x05 \x01(\bR\asettled\x12)\n" +
 	"\x06unwell\x18\x06 \x03(\v2\x11.kelda.v1.ReplicaR\x06unwell\x12\x19\n" +
 	"\btopic_id\x18\a \x01(\x04R\atopicId\x12%\n" +
-	"\x0eleader_unknown\x18\b \x01(\bR\rleaderUnknownB\f\n" +
+	"\x0eleader_unknown\x18\b \x01(\bR\rleaderUnknown\x12>\n" +
+	"\x0eretention_hold\x18\t \x01(\v2\x17.kelda.v1.RetentionHoldR\rretentionHoldB\f\n" +
 	"\n" +
-	"_leader_id\";\n" +
+	"_leader_id\"?\n" +
+	"\rRetentionHold\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\awaiting\x18\x02 \x01(\bR\awaiting\";\n" +
 	"\x10ClusterHeartbeat\x12'\n" +
 	"\x0fcatalog_version\x18\x01 \x01(\x04R\x0ecatalogVersion\"8\n" +
 	"\x0fSetQuotaRequest\x12%\n" +
@@ -2439,7 +2520,7 @@ func file_kelda_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(AssignmentReason)(0),              // 0: kelda.v1.AssignmentReason
 	(*GetStatusRequest)(nil),           // 1: kelda.v1.GetStatusRequest
@@ -2468,26 +2549,27 @@ var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(*WatchClusterResponse)(nil),       // 24: kelda.v1.WatchClusterResponse
 	(*ClusterUpdate)(nil),              // 25: kelda.v1.ClusterUpdate
 	(*PartitionAssignment)(nil),        // 26: kelda.v1.PartitionAssignment
-	(*ClusterHeartbeat)(nil),           // 27: kelda.v1.ClusterHeartbeat
-	(*SetQuotaRequest)(nil),            // 28: kelda.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),           // 29: kelda.v1.SetQuotaResponse
-	(*DeleteQuotaRequest)(nil),         // 30: kelda.v1.DeleteQuotaRequest
-	(*DeleteQuotaResponse)(nil),        // 31: kelda.v1.DeleteQuotaResponse
-	(*ListQuotasRequest)(nil),          // 32: kelda.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),         // 33: kelda.v1.ListQuotasResponse
-	(*Limits)(nil),                     // 34: kelda.v1.Limits
-	(*timestamppb.Timestamp)(nil),      // 35: google.protobuf.Timestamp
-	(*Topic)(nil),                      // 36: kelda.v1.Topic
-	(*Replica)(nil),                    // 37: kelda.v1.Replica
-	(*Quota)(nil),                      // 38: kelda.v1.Quota
-	(*QuotaKey)(nil),                   // 39: kelda.v1.QuotaKey
-	(*QuotaInfo)(nil),                  // 40: kelda.v1.QuotaInfo
+	(*RetentionHold)(nil),              // 27: kelda.v1.RetentionHold
+	(*ClusterHeartbeat)(nil),           // 28: kelda.v1.ClusterHeartbeat
+	(*SetQuotaRequest)(nil),            // 29: kelda.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 30: kelda.v1.SetQuotaResponse
+	(*DeleteQuotaRequest)(nil),         // 31: kelda.v1.DeleteQuotaRequest
+	(*DeleteQuotaResponse)(nil),        // 32: kelda.v1.DeleteQuotaResponse
+	(*ListQuotasRequest)(nil),          // 33: kelda.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),         // 34: kelda.v1.ListQuotasResponse
+	(*Limits)(nil),                     // 35: kelda.v1.Limits
+	(*timestamppb.Timestamp)(nil),      // 36: google.protobuf.Timestamp
+	(*Topic)(nil),                      // 37: kelda.v1.Topic
+	(*Replica)(nil),                    // 38: kelda.v1.Replica
+	(*Quota)(nil),                      // 39: kelda.v1.Quota
+	(*QuotaKey)(nil),                   // 40: kelda.v1.QuotaKey
+	(*QuotaInfo)(nil),                  // 41: kelda.v1.QuotaInfo
 }
 var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
 	6,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
 	3,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
-	34, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
-	35, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	35, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
+	36, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
 	6,  // 4: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
 	9,  // 5: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
 	0,  // 6: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
@@ -2496,45 +2578,46 @@ var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
 	20, // 9: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
 	25, // 10: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
 	25, // 11: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
-	27, // 12: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
+	28, // 12: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
 	6,  // 13: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
-	36, // 14: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
+	37, // 14: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
 	26, // 15: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
-	37, // 16: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
-	38, // 17: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
-	39, // 18: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
-	40, // 19: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
-	1,  // 20: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
-	4,  // 21: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
-	7,  // 22: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
-	10, // 23: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
-	12, // 24: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
-	14, // 25: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
-	16, // 26: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
-	18, // 27: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
-	21, // 28: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
-	23, // 29: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
-	28, // 30: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
-	30, // 31: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
-	32, // 32: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
-	2,  // 33: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
-	5,  // 34: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
-	8,  // 35: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
-	11, // 36: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
-	13, // 37: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
-	15, // 38: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
-	17, // 39: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
-	19, // 40: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
-	22, // 41: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
-	24, // 42: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
-	29, // 43: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
-	31, // 44: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
-	33, // 45: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
-	33, // [33:46] is the sub-list for method output_type
-	20, // [20:33] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	38, // 16: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
+	27, // 17: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
+	39, // 18: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
+	40, // 19: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
+	41, // 20: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
+	1,  // 21: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
+	4,  // 22: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
+	7,  // 23: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
+	10, // 24: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
+	12, // 25: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
+	14, // 26: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
+	16, // 27: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
+	18, // 28: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
+	21, // 29: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
+	23, // 30: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
+	29, // 31: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
+	31, // 32: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
+	33, // 33: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
+	2,  // 34: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
+	5,  // 35: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
+	8,  // 36: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
+	11, // 37: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
+	13, // 38: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
+	15, // 39: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
+	17, // 40: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
+	19, // 41: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
+	22, // 42: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
+	24, // 43: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
+	30, // 44: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
+	32, // 45: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
+	34, // 46: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
+	34, // [34:47] is the sub-list for method output_type
+	21, // [21:34] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_cluster_service_proto_init() }
@@ -2565,7 +2648,7 @@ func file_kelda_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_cluster_service_proto_rawDesc), len(file_kelda_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

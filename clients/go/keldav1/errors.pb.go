@@ -159,7 +159,7 @@ const (
 	ErrorReason_ERROR_REASON_CREDENTIALS_INVALID ErrorReason = 57
 	// The token or the client certificate has expired. It also ends a stream.
 	ErrorReason_ERROR_REASON_CREDENTIALS_EXPIRED ErrorReason = 58
-	// The token was revoked. It also ends a stream.
+	// The token or the client certificate was revoked. It also ends a stream.
 	ErrorReason_ERROR_REASON_CREDENTIALS_REVOKED ErrorReason = 59
 	// The call came without TLS to a node that requires it.
 	ErrorReason_ERROR_REASON_TLS_REQUIRED ErrorReason = 60
@@ -183,7 +183,7 @@ const (
 	ErrorReason_ERROR_REASON_ORIGIN_NOT_ALLOWED ErrorReason = 69
 	// The caller has used the idempotency key for other records, or another partition, of this topic.
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED ErrorReason = 70
-	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
+	// A partition has no room for another idempotency key of this caller until older ones expire. Repeats are still recognised.
 	ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS ErrorReason = 71
 	// The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce.
 	ErrorReason_ERROR_REASON_INVALID_SCHEMA ErrorReason = 72
@@ -499,7 +499,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xbcG\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xc0G\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -624,9 +624,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	" ERROR_REASON_CREDENTIALS_INVALID\x109\x1aE\xa2\xbb\x18A\n" +
 	"\x0fUNAUTHENTICATED\x1a.check the token and the cluster that it is for\x12`\n" +
 	" ERROR_REASON_CREDENTIALS_EXPIRED\x10:\x1a:\xa2\xbb\x186\n" +
-	"\x0fUNAUTHENTICATED\x1a#get new credentials, and call again\x12\\\n" +
-	" ERROR_REASON_CREDENTIALS_REVOKED\x10;\x1a6\xa2\xbb\x182\n" +
-	"\x0fUNAUTHENTICATED\x1a\x1fget a new token, and call again\x12t\n" +
+	"\x0fUNAUTHENTICATED\x1a#get new credentials, and call again\x12`\n" +
+	" ERROR_REASON_CREDENTIALS_REVOKED\x10;\x1a:\xa2\xbb\x186\n" +
+	"\x0fUNAUTHENTICATED\x1a#get new credentials, and call again\x12t\n" +
 	"\x19ERROR_REASON_TLS_REQUIRED\x10<\x1aU\xa2\xbb\x18Q\n" +
 	"\x13FAILED_PRECONDITION\x1a:connect with TLS; replace a token that was sent without it\x12\xa6\x01\n" +
 	"\x1eERROR_REASON_PERMISSION_DENIED\x10=\x1a\x81\x01\xa2\xbb\x18}\n" +

@@ -109,7 +109,7 @@ const (
 	// A reset passed over it.
 	RecordState_RECORD_STATE_DROPPED RecordState = 12
 	// The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
-	// ended otherwise than done.
+	// ended otherwise than done. With a filter, it also stands for DONE and FILTERED if the caller may not consume the topic.
 	RecordState_RECORD_STATE_PASSED RecordState = 13
 	// It was damaged, and the consumer group skipped it.
 	RecordState_RECORD_STATE_DAMAGED RecordState = 14
@@ -611,7 +611,7 @@ type ConsumerGroup struct {
 	//
 	// In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
 	// the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
-	// with THROTTLE_REASON_UNAVAILABLE.
+	// with THROTTLE_REASON_UNAVAILABLE. It is "(hidden)" for a caller that may not describe all topics of the consumer group.
 	Filter        string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -895,7 +895,7 @@ type DescribeGroupResponse struct {
 	Members []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	// Its partitions.
 	Partitions []*GroupPartition `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// What has happened since it was created.
+	// What has happened since it was created. The counts of records are 0 unless the caller may describe all its topics.
 	Counts *GroupCounts `protobuf:"bytes,5,opt,name=counts,proto3" json:"counts,omitempty"`
 	// Why records are held back.
 	Throttles []*GroupThrottle `protobuf:"bytes,6,rep,name=throttles,proto3" json:"throttles,omitempty"`

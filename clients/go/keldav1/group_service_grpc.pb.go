@@ -98,7 +98,7 @@ type GroupServiceClient interface {
 	// Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
 	// and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
 	// and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-	// queue's budget is full.
+	// queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
 	RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
@@ -378,7 +378,7 @@ type GroupServiceServer interface {
 	// Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
 	// and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
 	// and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-	// queue's budget is full.
+	// queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
 	RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.

@@ -177,9 +177,9 @@ type ProduceRequest struct {
 	// Makes a repeat harmless without a session: at most 255 bytes that are unique to this request, such as a UUID. Empty: none.
 	// Over Connect, the header `Idempotency-Key` means the same; gRPC ignores it. Not with `session` or ACKS_NONE.
 	//
-	// For at least 2 minutes after the first attempt, a request of the same principal to the same topic with this key stores
-	// nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition` and records, or it fails
-	// with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
+	// For TopicConfig.idempotency_window_ms after the first attempt, 2 minutes by default, a request of the same principal to the same
+	// topic with this key stores nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition`
+	// and records, or it fails with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
 	// During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
 	IdempotencyKey string `protobuf:"bytes,9,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// The values of the record_set are ProtoJSON. If the topic has a schema, the broker stores them as binary messages, and

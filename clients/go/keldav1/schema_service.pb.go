@@ -737,7 +737,8 @@ func (x *DecodeValuesRequest) GetValues() [][]byte {
 // Values as ProtoJSON.
 type DecodeValuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the request. The list ends early once its values or their JSON reach 1 MiB: ask again for the rest.
+	// In the order of the request. The list ends early once its values or their JSON reach 1 MiB, or have taken very many
+	// steps: ask again for the rest.
 	Values []*DecodedValue `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
 	// The version that was used.
 	Version       int32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`

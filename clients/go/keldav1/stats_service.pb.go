@@ -187,9 +187,12 @@ type NodeStats struct {
 	// Produces by the time until their ack, fastest first.
 	ProduceLatency []*LatencyBucket `protobuf:"bytes,8,rep,name=produce_latency,json=produceLatency,proto3" json:"produce_latency,omitempty"`
 	// Its storage. Absent: the disk does not say.
-	Storage       *StorageStatus `protobuf:"bytes,9,opt,name=storage,proto3" json:"storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Storage *StorageStatus `protobuf:"bytes,9,opt,name=storage,proto3" json:"storage,omitempty"`
+	// Fingerprints of the cluster keys that it has loaded, with the primary first. Empty: it has none, or it or the answering
+	// node runs release 0.3.
+	ClusterKeyFingerprints []string `protobuf:"bytes,10,rep,name=cluster_key_fingerprints,json=clusterKeyFingerprints,proto3" json:"cluster_key_fingerprints,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *NodeStats) Reset() {
@@ -281,6 +284,13 @@ func (x *NodeStats) GetProduceLatency() []*LatencyBucket {
 func (x *NodeStats) GetStorage() *StorageStatus {
 	if x != nil {
 		return x.Storage
+	}
+	return nil
+}
+
+func (x *NodeStats) GetClusterKeyFingerprints() []string {
+	if x != nil {
+		return x.ClusterKeyFingerprints
 	}
 	return nil
 }
@@ -715,7 +725,7 @@ func (x *GetGroupStatsResponse) GetGroupsIncomplete() bool {
 	return false
 }
 
-// Totals of a consumer group over all its topics.
+// Totals of a consumer group over all its topics. lag_records and dead_letters are absent unless the caller may describe all of these.
 type GroupStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name.
@@ -815,7 +825,7 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\vlag_records\x18\x06 \x01(\x03R\n" +
 	"lagRecords\x12!\n" +
 	"\fdead_letters\x18\a \x01(\x03R\vdeadLetters\x12+\n" +
-	"\x11groups_incomplete\x18\b \x01(\bR\x10groupsIncomplete\"\xfe\x02\n" +
+	"\x11groups_incomplete\x18\b \x01(\bR\x10groupsIncomplete\"\xb8\x03\n" +
 	"\tNodeStats\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rstart_time_ms\x18\x02 \x01(\x03R\vstartTimeMs\x12\x1b\n" +
@@ -825,7 +835,9 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\x10consumed_records\x18\x06 \x01(\x03R\x0fconsumedRecords\x12%\n" +
 	"\x0econsumed_bytes\x18\a \x01(\x03R\rconsumedBytes\x12@\n" +
 	"\x0fproduce_latency\x18\b \x03(\v2\x17.kelda.v1.LatencyBucketR\x0eproduceLatency\x121\n" +
-	"\astorage\x18\t \x01(\v2\x17.kelda.v1.StorageStatusR\astorage\"c\n" +
+	"\astorage\x18\t \x01(\v2\x17.kelda.v1.StorageStatusR\astorage\x128\n" +
+	"\x18cluster_key_fingerprints\x18\n" +
+	" \x03(\tR\x16clusterKeyFingerprints\"c\n" +
 	"\rLatencyBucket\x12)\n" +
 	"\x0eupper_bound_us\x18\x01 \x01(\x03H\x00R\fupperBoundUs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05countB\x11\n" +

@@ -221,7 +221,10 @@ type Topic struct {
 	// Only if it comes from a backup. Then create_time is that of the original.
 	Restore *TopicRestore `protobuf:"bytes,8,opt,name=restore,proto3" json:"restore,omitempty"`
 	// Only if it has a schema; see SchemaService.
-	Schema        *SchemaSummary `protobuf:"bytes,9,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema *SchemaSummary `protobuf:"bytes,9,opt,name=schema,proto3" json:"schema,omitempty"`
+	// Only in the responses of CreateTopic and BeginRestore: names of silent nodes that may still have replicas of a deleted topic
+	// of this name. A node that is only cut off acknowledges records for that topic, and they are lost when it returns.
+	StaleNodes    []string `protobuf:"bytes,10,rep,name=stale_nodes,json=staleNodes,proto3" json:"stale_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +322,13 @@ func (x *Topic) GetSchema() *SchemaSummary {
 	return nil
 }
 
+func (x *Topic) GetStaleNodes() []string {
+	if x != nil {
+		return x.StaleNodes
+	}
+	return nil
+}
+
 // How a topic was restored from a backup; see BackupService.
 type TopicRestore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -409,8 +419,12 @@ type TopicConfig struct {
 	// all records stay. retention_ms does not apply, and a partition that has reached retention_bytes refuses produces with
 	// BACKLOG_FULL. Default false.
 	KeepUntilSettled *bool `protobuf:"varint,5,opt,name=keep_until_settled,json=keepUntilSettled,proto3,oneof" json:"keep_until_settled,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// How long a repeat with an idempotency key is recognised: from 120,000, the default, to 604,800,000 (7 days). Responses leave
+	// the default out. A partition remembers 300,000 keys, each for 5/4 of the window, so a longer window allows fewer keys a second.
+	// A longer window applies to keys that are first used after the change.
+	IdempotencyWindowMs *int32 `protobuf:"varint,6,opt,name=idempotency_window_ms,json=idempotencyWindowMs,proto3,oneof" json:"idempotency_window_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TopicConfig) Reset() {
@@ -476,6 +490,13 @@ func (x *TopicConfig) GetKeepUntilSettled() bool {
 		return *x.KeepUntilSettled
 	}
 	return false
+}
+
+func (x *TopicConfig) GetIdempotencyWindowMs() int32 {
+	if x != nil && x.IdempotencyWindowMs != nil {
+		return *x.IdempotencyWindowMs
+	}
+	return 0
 }
 
 // A partition of a topic.
@@ -830,7 +851,7 @@ var File_kelda_v1_topic_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8b\x03\n" +
+	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xac\x03\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
@@ -843,24 +864,29 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"partitions\x18\a \x03(\v2\x17.kelda.v1.PartitionInfoR\n" +
 	"partitions\x120\n" +
 	"\arestore\x18\b \x01(\v2\x16.kelda.v1.TopicRestoreR\arestore\x12/\n" +
-	"\x06schema\x18\t \x01(\v2\x17.kelda.v1.SchemaSummaryR\x06schema\"\xa7\x01\n" +
+	"\x06schema\x18\t \x01(\v2\x17.kelda.v1.SchemaSummaryR\x06schema\x12\x1f\n" +
+	"\vstale_nodes\x18\n" +
+	" \x03(\tR\n" +
+	"staleNodes\"\xa7\x01\n" +
 	"\fTopicRestore\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.kelda.v1.RestoreStateR\x05state\x12\x1d\n" +
 	"\n" +
 	"restore_id\x18\x02 \x01(\x06R\trestoreId\x12&\n" +
 	"\x0fsource_topic_id\x18\x03 \x01(\x04R\rsourceTopicId\x12\"\n" +
-	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xd7\x02\n" +
+	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xaa\x03\n" +
 	"\vTopicConfig\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12-\n" +
 	"\x10record_bytes_max\x18\x03 \x01(\x05H\x02R\x0erecordBytesMax\x88\x01\x01\x12+\n" +
 	"\x0fbatch_bytes_max\x18\x04 \x01(\x05H\x03R\rbatchBytesMax\x88\x01\x01\x121\n" +
-	"\x12keep_until_settled\x18\x05 \x01(\bH\x04R\x10keepUntilSettled\x88\x01\x01B\x0f\n" +
+	"\x12keep_until_settled\x18\x05 \x01(\bH\x04R\x10keepUntilSettled\x88\x01\x01\x127\n" +
+	"\x15idempotency_window_ms\x18\x06 \x01(\x05H\x05R\x13idempotencyWindowMs\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x13\n" +
 	"\x11_record_bytes_maxB\x12\n" +
 	"\x10_batch_bytes_maxB\x15\n" +
-	"\x13_keep_until_settled\"\xb6\x02\n" +
+	"\x13_keep_until_settledB\x18\n" +
+	"\x16_idempotency_window_ms\"\xb6\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12 \n" +
 	"\tleader_id\x18\x02 \x01(\x04H\x00R\bleaderId\x88\x01\x01\x12-\n" +

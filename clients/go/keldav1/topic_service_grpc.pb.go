@@ -49,7 +49,8 @@ type TopicServiceClient interface {
 	// Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
 	// With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.
 	UpdateTopic(ctx context.Context, in *UpdateTopicRequest, opts ...grpc.CallOption) (*UpdateTopicResponse, error)
-	// Deletes a topic and all its records. This cannot be undone. The name is free at once.
+	// Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+	// its replicas until it returns; see Topic.stale_nodes.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
 	// Adds partitions to a topic and waits until they have leaders. If one gets none, the answer is NO_LEADER, but all are
 	// added: they stay, and serve once their replicas are up. A repeated call adds none, and waits until all partitions of the
@@ -169,7 +170,8 @@ type TopicServiceServer interface {
 	// Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
 	// With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.
 	UpdateTopic(context.Context, *UpdateTopicRequest) (*UpdateTopicResponse, error)
-	// Deletes a topic and all its records. This cannot be undone. The name is free at once.
+	// Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+	// its replicas until it returns; see Topic.stale_nodes.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
 	// Adds partitions to a topic and waits until they have leaders. If one gets none, the answer is NO_LEADER, but all are
 	// added: they stay, and serve once their replicas are up. A repeated call adds none, and waits until all partitions of the

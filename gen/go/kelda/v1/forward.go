@@ -296,6 +296,8 @@ type ClusterUpdate = stubs.ClusterUpdate
 
 type PartitionAssignment = stubs.PartitionAssignment
 
+type RetentionHold = stubs.RetentionHold
+
 type ClusterHeartbeat = stubs.ClusterHeartbeat
 
 type SetQuotaRequest = stubs.SetQuotaRequest

@@ -941,9 +941,9 @@ class CredentialsExpiredError(KeldaError):
 class CredentialsRevokedError(KeldaError):
     """CREDENTIALS_REVOKED.
 
-    The token was revoked. It also ends a stream.
+    The token or the client certificate was revoked. It also ends a stream.
 
-    Advice: get a new token, and call again.
+    Advice: get new credentials, and call again.
     """
 
     reason = "CREDENTIALS_REVOKED"
@@ -1107,8 +1107,8 @@ class IdempotencyKeyReusedError(KeldaError):
 class TooManyIdempotencyKeysError(KeldaError):
     """TOO_MANY_IDEMPOTENCY_KEYS.
 
-    A partition has no room for another idempotency key until older ones expire. Repeats are still
-    recognised.
+    A partition has no room for another idempotency key of this caller until older ones expire. Repeats
+    are still recognised.
 
     Advice: wait and repeat the call; send more records with each key, or use a producer session.
 

@@ -101,6 +101,7 @@ class GetStatusResponse(_message.Message):
     STORAGE_FIELD_NUMBER: _builtins.int
     LIMITS_FIELD_NUMBER: _builtins.int
     START_TIME_FIELD_NUMBER: _builtins.int
+    CLUSTER_DIGEST_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster, chosen when it was created. Absent if the node has a --cluster-port and no --gossip-key-file: then
     nodes recognise each other by this id, and keep it secret.
@@ -117,6 +118,10 @@ class GetStatusResponse(_message.Message):
     """Number of partitions of all topics."""
     leaderless_partition_count: _builtins.int
     """Number of partitions that have no leader now."""
+    cluster_digest: _builtins.str
+    """Identifies the cluster without giving its id away, as in a backup: the first 32 hex digits of the SHA-256 of
+    "public cluster id " and the id. Absent: the node does not know the id yet, or is of release 0.3 or older.
+    """
     @_builtins.property
     def node(self) -> Global___Node:
         """The answering node."""
@@ -147,17 +152,22 @@ class GetStatusResponse(_message.Message):
         storage: Global___StorageStatus | None = ...,
         limits: _limits_pb2.Limits | None = ...,
         start_time: _timestamp_pb2.Timestamp | None = ...,
+        cluster_digest: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_id", b"cluster_id", "limits", b"limits", "node", b"node", "start_time", b"start_time", "storage", b"storage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "limits", b"limits", "node", b"node", "start_time", b"start_time", "storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_id", b"cluster_id", "leaderless_partition_count", b"leaderless_partition_count", "limits", b"limits", "node", b"node", "node_count", b"node_count", "partition_count", b"partition_count", "ready", b"ready", "start_time", b"start_time", "storage", b"storage", "topic_count", b"topic_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "leaderless_partition_count", b"leaderless_partition_count", "limits", b"limits", "node", b"node", "node_count", b"node_count", "partition_count", b"partition_count", "ready", b"ready", "start_time", b"start_time", "storage", b"storage", "topic_count", b"topic_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__catalog_leader_id: _TypeAlias = _typing.Literal["catalog_leader_id"]  # noqa: Y015
     _WhichOneofArgType__catalog_leader_id: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id"]  # noqa: Y015
+    _WhichOneofReturnType__cluster_digest: _TypeAlias = _typing.Literal["cluster_digest"]  # noqa: Y015
+    _WhichOneofArgType__cluster_digest: _TypeAlias = _typing.Literal["_cluster_digest", b"_cluster_digest"]  # noqa: Y015
     _WhichOneofReturnType__cluster_id: _TypeAlias = _typing.Literal["cluster_id"]  # noqa: Y015
     _WhichOneofArgType__cluster_id: _TypeAlias = _typing.Literal["_cluster_id", b"_cluster_id"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__catalog_leader_id) -> _WhichOneofReturnType__catalog_leader_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cluster_digest) -> _WhichOneofReturnType__cluster_digest | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__cluster_id) -> _WhichOneofReturnType__cluster_id | None: ...
 
@@ -963,6 +973,7 @@ class PartitionAssignment(_message.Message):
     UNWELL_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     LEADER_UNKNOWN_FIELD_NUMBER: _builtins.int
+    RETENTION_HOLD_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -985,6 +996,10 @@ class PartitionAssignment(_message.Message):
     def unwell(self) -> _containers.RepeatedCompositeFieldContainer[_topic_pb2.Replica]:
         """Replicas that do not run, or have lacked records for a while. Those of silent nodes are not listed."""
 
+    @_builtins.property
+    def retention_hold(self) -> Global___RetentionHold:
+        """Set while a consumer group keeps records that retention would delete. Never with keep_until_settled."""
+
     def __init__(
         self,
         *,
@@ -996,16 +1011,45 @@ class PartitionAssignment(_message.Message):
         unwell: _abc.Iterable[_topic_pb2.Replica] | None = ...,
         topic_id: _builtins.int = ...,
         leader_unknown: _builtins.bool = ...,
+        retention_hold: Global___RetentionHold | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "retention_hold", b"retention_hold"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "leader_unknown", b"leader_unknown", "partition", b"partition", "replica_ids", b"replica_ids", "settled", b"settled", "topic", b"topic", "topic_id", b"topic_id", "unwell", b"unwell"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "leader_unknown", b"leader_unknown", "partition", b"partition", "replica_ids", b"replica_ids", "retention_hold", b"retention_hold", "settled", b"settled", "topic", b"topic", "topic_id", b"topic_id", "unwell", b"unwell"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__leader_id) -> _WhichOneofReturnType__leader_id | None: ...
 
 Global___PartitionAssignment: _TypeAlias = PartitionAssignment  # noqa: Y015
+
+@_typing.final
+class RetentionHold(_message.Message):
+    """A consumer group for which retention waits."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    WAITING_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Its name; "(hidden)" if the caller may not describe it."""
+    waiting: _builtins.bool
+    """True: a record waits for its delivery, within retention_bytes. False: a lease, the filter or unwritten dead letters are in the
+    way, and the consumer group loses the records if that lasts.
+    """
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        waiting: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "waiting", b"waiting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RetentionHold: _TypeAlias = RetentionHold  # noqa: Y015
 
 @_typing.final
 class ClusterHeartbeat(_message.Message):

@@ -161,7 +161,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_CREDENTIALS_EXPIRED: _ErrorReason.ValueType  # 58
     """The token or the client certificate has expired. It also ends a stream."""
     ERROR_REASON_CREDENTIALS_REVOKED: _ErrorReason.ValueType  # 59
-    """The token was revoked. It also ends a stream."""
+    """The token or the client certificate was revoked. It also ends a stream."""
     ERROR_REASON_TLS_REQUIRED: _ErrorReason.ValueType  # 60
     """The call came without TLS to a node that requires it."""
     ERROR_REASON_PERMISSION_DENIED: _ErrorReason.ValueType  # 61
@@ -185,7 +185,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_IDEMPOTENCY_KEY_REUSED: _ErrorReason.ValueType  # 70
     """The caller has used the idempotency key for other records, or another partition, of this topic."""
     ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: _ErrorReason.ValueType  # 71
-    """A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
+    """A partition has no room for another idempotency key of this caller until older ones expire. Repeats are still recognised."""
     ERROR_REASON_INVALID_SCHEMA: _ErrorReason.ValueType  # 72
     """The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce."""
     ERROR_REASON_INCOMPATIBLE_SCHEMA: _ErrorReason.ValueType  # 73
@@ -353,7 +353,7 @@ ERROR_REASON_CREDENTIALS_INVALID: ErrorReason.ValueType  # 57
 ERROR_REASON_CREDENTIALS_EXPIRED: ErrorReason.ValueType  # 58
 """The token or the client certificate has expired. It also ends a stream."""
 ERROR_REASON_CREDENTIALS_REVOKED: ErrorReason.ValueType  # 59
-"""The token was revoked. It also ends a stream."""
+"""The token or the client certificate was revoked. It also ends a stream."""
 ERROR_REASON_TLS_REQUIRED: ErrorReason.ValueType  # 60
 """The call came without TLS to a node that requires it."""
 ERROR_REASON_PERMISSION_DENIED: ErrorReason.ValueType  # 61
@@ -377,7 +377,7 @@ ERROR_REASON_ORIGIN_NOT_ALLOWED: ErrorReason.ValueType  # 69
 ERROR_REASON_IDEMPOTENCY_KEY_REUSED: ErrorReason.ValueType  # 70
 """The caller has used the idempotency key for other records, or another partition, of this topic."""
 ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: ErrorReason.ValueType  # 71
-"""A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
+"""A partition has no room for another idempotency key of this caller until older ones expire. Repeats are still recognised."""
 ERROR_REASON_INVALID_SCHEMA: ErrorReason.ValueType  # 72
 """The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce."""
 ERROR_REASON_INCOMPATIBLE_SCHEMA: ErrorReason.ValueType  # 73

@@ -86,7 +86,7 @@ class _RecordStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RecordSta
     """A reset passed over it."""
     RECORD_STATE_PASSED: _RecordState.ValueType  # 13
     """The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
-    ended otherwise than done.
+    ended otherwise than done. With a filter, it also stands for DONE and FILTERED if the caller may not consume the topic.
     """
     RECORD_STATE_DAMAGED: _RecordState.ValueType  # 14
     """It was damaged, and the consumer group skipped it."""
@@ -124,7 +124,7 @@ RECORD_STATE_DROPPED: RecordState.ValueType  # 12
 """A reset passed over it."""
 RECORD_STATE_PASSED: RecordState.ValueType  # 13
 """The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
-ended otherwise than done.
+ended otherwise than done. With a filter, it also stands for DONE and FILTERED if the caller may not consume the topic.
 """
 RECORD_STATE_DAMAGED: RecordState.ValueType  # 14
 """It was damaged, and the consumer group skipped it."""
@@ -370,7 +370,7 @@ class ConsumerGroup(_message.Message):
 
     In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
     the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
-    with THROTTLE_REASON_UNAVAILABLE.
+    with THROTTLE_REASON_UNAVAILABLE. It is "(hidden)" for a caller that may not describe all topics of the consumer group.
     """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
@@ -525,7 +525,7 @@ class DescribeGroupResponse(_message.Message):
 
     @_builtins.property
     def counts(self) -> Global___GroupCounts:
-        """What has happened since it was created."""
+        """What has happened since it was created. The counts of records are 0 unless the caller may describe all its topics."""
 
     @_builtins.property
     def throttles(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupThrottle]:

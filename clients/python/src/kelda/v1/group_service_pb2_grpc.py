@@ -282,7 +282,7 @@ class GroupServiceServicer:
         """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
         and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
         and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-        queue's budget is full.
+        queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -93,7 +93,7 @@ class GroupServiceStub:
     """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
     and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
     and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-    queue's budget is full.
+    queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
     """
     RedriveDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
@@ -173,7 +173,7 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
     and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
     and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-    queue's budget is full.
+    queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
     """
     RedriveDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]  # type: ignore[assignment]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
@@ -352,7 +352,7 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
         and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
         and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-        queue's budget is full.
+        queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
         """
 
     @_abc_1.abstractmethod

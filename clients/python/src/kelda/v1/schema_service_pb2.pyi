@@ -396,7 +396,9 @@ class DecodeValuesResponse(_message.Message):
     """The version that was used."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___DecodedValue]:
-        """In the order of the request. The list ends early once its values or their JSON reach 1 MiB: ask again for the rest."""
+        """In the order of the request. The list ends early once its values or their JSON reach 1 MiB, or have taken very many
+        steps: ask again for the rest.
+        """
 
     def __init__(
         self,

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from kelda.v1 import cluster_service_pb2 as kelda_dot_v1_dot_cluster__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/stats_service.proto\x12\x08kelda.v1\x1a\x1ekelda/v1/cluster_service.proto\"\x18\n\x16GetClusterStatsRequest\"\xe0\x01\n\x17GetClusterStatsResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.kelda.v1.NodeStats\x12\x18\n\x10missing_node_ids\x18\x02 \x03(\x04\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x13\n\x0bgroup_count\x18\x05 \x01(\x05\x12\x13\n\x0blag_records\x18\x06 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x07 \x01(\x03\x12\x19\n\x11groups_incomplete\x18\x08 \x01(\x08\"\x86\x02\n\tNodeStats\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x02 \x01(\x03\x12\x11\n\tuptime_ms\x18\x03 \x01(\x03\x12\x18\n\x10produced_records\x18\x04 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x05 \x01(\x03\x12\x18\n\x10\x63onsumed_records\x18\x06 \x01(\x03\x12\x16\n\x0e\x63onsumed_bytes\x18\x07 \x01(\x03\x12\x30\n\x0fproduce_latency\x18\x08 \x03(\x0b\x32\x17.kelda.v1.LatencyBucket\x12(\n\x07storage\x18\t \x01(\x0b\x32\x17.kelda.v1.StorageStatus\"N\n\rLatencyBucket\x12\x1b\n\x0eupper_bound_us\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x42\x11\n\x0f_upper_bound_us\"&\n\x14GetTopicStatsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"X\n\x15GetTopicStatsResponse\x12$\n\x06topics\x18\x01 \x03(\x0b\x32\x14.kelda.v1.TopicStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\xde\x01\n\nTopicStats\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x03 \x01(\x05\x12\x0f\n\x07records\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x18\n\x10produced_records\x18\x06 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bgroup_count\x18\x08 \x01(\x05\x12\"\n\x06groups\x18\t \x03(\x0b\x32\x12.kelda.v1.GroupLag\"C\n\x08GroupLag\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"&\n\x14GetGroupStatsRequest\x12\x0e\n\x06groups\x18\x01 \x03(\t\"X\n\x15GetGroupStatsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\x97\x01\n\nGroupStats\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x19\n\x0c\x64\x65\x61\x64_letters\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cmember_count\x18\x04 \x01(\x05\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x42\x0e\n\x0c_lag_recordsB\x0f\n\r_dead_letters2\x99\x02\n\x0cStatsService\x12[\n\x0fGetClusterStats\x12 .kelda.v1.GetClusterStatsRequest\x1a!.kelda.v1.GetClusterStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetTopicStats\x12\x1e.kelda.v1.GetTopicStatsRequest\x1a\x1f.kelda.v1.GetTopicStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetGroupStats\x12\x1e.kelda.v1.GetGroupStatsRequest\x1a\x1f.kelda.v1.GetGroupStatsResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/stats_service.proto\x12\x08kelda.v1\x1a\x1ekelda/v1/cluster_service.proto\"\x18\n\x16GetClusterStatsRequest\"\xe0\x01\n\x17GetClusterStatsResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.kelda.v1.NodeStats\x12\x18\n\x10missing_node_ids\x18\x02 \x03(\x04\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x13\n\x0bgroup_count\x18\x05 \x01(\x05\x12\x13\n\x0blag_records\x18\x06 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x07 \x01(\x03\x12\x19\n\x11groups_incomplete\x18\x08 \x01(\x08\"\xa8\x02\n\tNodeStats\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x02 \x01(\x03\x12\x11\n\tuptime_ms\x18\x03 \x01(\x03\x12\x18\n\x10produced_records\x18\x04 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x05 \x01(\x03\x12\x18\n\x10\x63onsumed_records\x18\x06 \x01(\x03\x12\x16\n\x0e\x63onsumed_bytes\x18\x07 \x01(\x03\x12\x30\n\x0fproduce_latency\x18\x08 \x03(\x0b\x32\x17.kelda.v1.LatencyBucket\x12(\n\x07storage\x18\t \x01(\x0b\x32\x17.kelda.v1.StorageStatus\x12 \n\x18\x63luster_key_fingerprints\x18\n \x03(\t\"N\n\rLatencyBucket\x12\x1b\n\x0eupper_bound_us\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x42\x11\n\x0f_upper_bound_us\"&\n\x14GetTopicStatsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"X\n\x15GetTopicStatsResponse\x12$\n\x06topics\x18\x01 \x03(\x0b\x32\x14.kelda.v1.TopicStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\xde\x01\n\nTopicStats\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x03 \x01(\x05\x12\x0f\n\x07records\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x18\n\x10produced_records\x18\x06 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bgroup_count\x18\x08 \x01(\x05\x12\"\n\x06groups\x18\t \x03(\x0b\x32\x12.kelda.v1.GroupLag\"C\n\x08GroupLag\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"&\n\x14GetGroupStatsRequest\x12\x0e\n\x06groups\x18\x01 \x03(\t\"X\n\x15GetGroupStatsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\x97\x01\n\nGroupStats\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x19\n\x0c\x64\x65\x61\x64_letters\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cmember_count\x18\x04 \x01(\x05\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x42\x0e\n\x0c_lag_recordsB\x0f\n\r_dead_letters2\x99\x02\n\x0cStatsService\x12[\n\x0fGetClusterStats\x12 .kelda.v1.GetClusterStatsRequest\x1a!.kelda.v1.GetClusterStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetTopicStats\x12\x1e.kelda.v1.GetTopicStatsRequest\x1a\x1f.kelda.v1.GetTopicStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetGroupStats\x12\x1e.kelda.v1.GetGroupStatsRequest\x1a\x1f.kelda.v1.GetGroupStatsResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,23 +44,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETCLUSTERSTATSRESPONSE']._serialized_start=101
   _globals['_GETCLUSTERSTATSRESPONSE']._serialized_end=325
   _globals['_NODESTATS']._serialized_start=328
-  _globals['_NODESTATS']._serialized_end=590
-  _globals['_LATENCYBUCKET']._serialized_start=592
-  _globals['_LATENCYBUCKET']._serialized_end=670
-  _globals['_GETTOPICSTATSREQUEST']._serialized_start=672
-  _globals['_GETTOPICSTATSREQUEST']._serialized_end=710
-  _globals['_GETTOPICSTATSRESPONSE']._serialized_start=712
-  _globals['_GETTOPICSTATSRESPONSE']._serialized_end=800
-  _globals['_TOPICSTATS']._serialized_start=803
-  _globals['_TOPICSTATS']._serialized_end=1025
-  _globals['_GROUPLAG']._serialized_start=1027
-  _globals['_GROUPLAG']._serialized_end=1094
-  _globals['_GETGROUPSTATSREQUEST']._serialized_start=1096
-  _globals['_GETGROUPSTATSREQUEST']._serialized_end=1134
-  _globals['_GETGROUPSTATSRESPONSE']._serialized_start=1136
-  _globals['_GETGROUPSTATSRESPONSE']._serialized_end=1224
-  _globals['_GROUPSTATS']._serialized_start=1227
-  _globals['_GROUPSTATS']._serialized_end=1378
-  _globals['_STATSSERVICE']._serialized_start=1381
-  _globals['_STATSSERVICE']._serialized_end=1662
+  _globals['_NODESTATS']._serialized_end=624
+  _globals['_LATENCYBUCKET']._serialized_start=626
+  _globals['_LATENCYBUCKET']._serialized_end=704
+  _globals['_GETTOPICSTATSREQUEST']._serialized_start=706
+  _globals['_GETTOPICSTATSREQUEST']._serialized_end=744
+  _globals['_GETTOPICSTATSRESPONSE']._serialized_start=746
+  _globals['_GETTOPICSTATSRESPONSE']._serialized_end=834
+  _globals['_TOPICSTATS']._serialized_start=837
+  _globals['_TOPICSTATS']._serialized_end=1059
+  _globals['_GROUPLAG']._serialized_start=1061
+  _globals['_GROUPLAG']._serialized_end=1128
+  _globals['_GETGROUPSTATSREQUEST']._serialized_start=1130
+  _globals['_GETGROUPSTATSREQUEST']._serialized_end=1168
+  _globals['_GETGROUPSTATSRESPONSE']._serialized_start=1170
+  _globals['_GETGROUPSTATSRESPONSE']._serialized_end=1258
+  _globals['_GROUPSTATS']._serialized_start=1261
+  _globals['_GROUPSTATS']._serialized_end=1412
+  _globals['_STATSSERVICE']._serialized_start=1415
+  _globals['_STATSSERVICE']._serialized_end=1696
 # @@protoc_insertion_point(module_scope)

@@ -105,6 +105,7 @@ class NodeStats(_message.Message):
     CONSUMED_BYTES_FIELD_NUMBER: _builtins.int
     PRODUCE_LATENCY_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
+    CLUSTER_KEY_FINGERPRINTS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Node."""
     start_time_ms: _builtins.int
@@ -127,6 +128,12 @@ class NodeStats(_message.Message):
     def storage(self) -> _cluster_service_pb2.StorageStatus:
         """Its storage. Absent: the disk does not say."""
 
+    @_builtins.property
+    def cluster_key_fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Fingerprints of the cluster keys that it has loaded, with the primary first. Empty: it has none, or it or the answering
+        node runs release 0.3.
+        """
+
     def __init__(
         self,
         *,
@@ -139,10 +146,11 @@ class NodeStats(_message.Message):
         consumed_bytes: _builtins.int = ...,
         produce_latency: _abc.Iterable[Global___LatencyBucket] | None = ...,
         storage: _cluster_service_pb2.StorageStatus | None = ...,
+        cluster_key_fingerprints: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["consumed_bytes", b"consumed_bytes", "consumed_records", b"consumed_records", "node_id", b"node_id", "produce_latency", b"produce_latency", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "start_time_ms", b"start_time_ms", "storage", b"storage", "uptime_ms", b"uptime_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_key_fingerprints", b"cluster_key_fingerprints", "consumed_bytes", b"consumed_bytes", "consumed_records", b"consumed_records", "node_id", b"node_id", "produce_latency", b"produce_latency", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "start_time_ms", b"start_time_ms", "storage", b"storage", "uptime_ms", b"uptime_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -366,7 +374,7 @@ Global___GetGroupStatsResponse: _TypeAlias = GetGroupStatsResponse  # noqa: Y015
 
 @_typing.final
 class GroupStats(_message.Message):
-    """Totals of a consumer group over all its topics."""
+    """Totals of a consumer group over all its topics. lag_records and dead_letters are absent unless the caller may describe all of these."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

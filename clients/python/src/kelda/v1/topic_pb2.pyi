@@ -123,6 +123,7 @@ class Topic(_message.Message):
     PARTITIONS_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
     SCHEMA_FIELD_NUMBER: _builtins.int
+    STALE_NODES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name: [a-zA-Z0-9._-]{1,249}, not "." or "..".
 
@@ -156,6 +157,12 @@ class Topic(_message.Message):
     def schema(self) -> Global___SchemaSummary:
         """Only if it has a schema; see SchemaService."""
 
+    @_builtins.property
+    def stale_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only in the responses of CreateTopic and BeginRestore: names of silent nodes that may still have replicas of a deleted topic
+        of this name. A node that is only cut off acknowledges records for that topic, and they are lost when it returns.
+        """
+
     def __init__(
         self,
         *,
@@ -168,10 +175,11 @@ class Topic(_message.Message):
         partitions: _abc.Iterable[Global___PartitionInfo] | None = ...,
         restore: Global___TopicRestore | None = ...,
         schema: Global___SchemaSummary | None = ...,
+        stale_nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "restore", b"restore", "schema", b"schema"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor", "restore", b"restore", "schema", b"schema"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor", "restore", b"restore", "schema", b"schema", "stale_nodes", b"stale_nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -222,6 +230,7 @@ class TopicConfig(_message.Message):
     RECORD_BYTES_MAX_FIELD_NUMBER: _builtins.int
     BATCH_BYTES_MAX_FIELD_NUMBER: _builtins.int
     KEEP_UNTIL_SETTLED_FIELD_NUMBER: _builtins.int
+    IDEMPOTENCY_WINDOW_MS_FIELD_NUMBER: _builtins.int
     retention_ms: _builtins.int
     """Records older than this may be deleted. Default 604,800,000 (7 days); -1: never."""
     retention_bytes: _builtins.int
@@ -238,6 +247,11 @@ class TopicConfig(_message.Message):
     all records stay. retention_ms does not apply, and a partition that has reached retention_bytes refuses produces with
     BACKLOG_FULL. Default false.
     """
+    idempotency_window_ms: _builtins.int
+    """How long a repeat with an idempotency key is recognised: from 120,000, the default, to 604,800,000 (7 days). Responses leave
+    the default out. A partition remembers 300,000 keys, each for 5/4 of the window, so a longer window allows fewer keys a second.
+    A longer window applies to keys that are first used after the change.
+    """
     def __init__(
         self,
         *,
@@ -246,13 +260,16 @@ class TopicConfig(_message.Message):
         record_bytes_max: _builtins.int | None = ...,
         batch_bytes_max: _builtins.int | None = ...,
         keep_until_settled: _builtins.bool | None = ...,
+        idempotency_window_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__batch_bytes_max: _TypeAlias = _typing.Literal["batch_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__batch_bytes_max: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max"]  # noqa: Y015
+    _WhichOneofReturnType__idempotency_window_ms: _TypeAlias = _typing.Literal["idempotency_window_ms"]  # noqa: Y015
+    _WhichOneofArgType__idempotency_window_ms: _TypeAlias = _typing.Literal["_idempotency_window_ms", b"_idempotency_window_ms"]  # noqa: Y015
     _WhichOneofReturnType__keep_until_settled: _TypeAlias = _typing.Literal["keep_until_settled"]  # noqa: Y015
     _WhichOneofArgType__keep_until_settled: _TypeAlias = _typing.Literal["_keep_until_settled", b"_keep_until_settled"]  # noqa: Y015
     _WhichOneofReturnType__record_bytes_max: _TypeAlias = _typing.Literal["record_bytes_max"]  # noqa: Y015
@@ -263,6 +280,8 @@ class TopicConfig(_message.Message):
     _WhichOneofArgType__retention_ms: _TypeAlias = _typing.Literal["_retention_ms", b"_retention_ms"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__batch_bytes_max) -> _WhichOneofReturnType__batch_bytes_max | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__idempotency_window_ms) -> _WhichOneofReturnType__idempotency_window_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_until_settled) -> _WhichOneofReturnType__keep_until_settled | None: ...
     @_typing.overload

@@ -119,7 +119,8 @@ class TopicServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteTopic(self, request, context):
-        """Deletes a topic and all its records. This cannot be undone. The name is free at once.
+        """Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+        its replicas until it returns; see Topic.stale_nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -52,7 +52,9 @@ class TopicServiceStub:
     With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.
     """
     DeleteTopic: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.DeleteTopicRequest, _topic_service_pb2.DeleteTopicResponse]
-    """Deletes a topic and all its records. This cannot be undone. The name is free at once."""
+    """Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+    its replicas until it returns; see Topic.stale_nodes.
+    """
     AddPartitions: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.AddPartitionsRequest, _topic_service_pb2.AddPartitionsResponse]
     """Adds partitions to a topic and waits until they have leaders. If one gets none, the answer is NO_LEADER, but all are
     added: they stay, and serve once their replicas are up. A repeated call adds none, and waits until all partitions of the
@@ -87,7 +89,9 @@ class TopicServiceAsyncStub(TopicServiceStub):
     With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.
     """
     DeleteTopic: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.DeleteTopicRequest, _topic_service_pb2.DeleteTopicResponse]  # type: ignore[assignment]
-    """Deletes a topic and all its records. This cannot be undone. The name is free at once."""
+    """Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+    its replicas until it returns; see Topic.stale_nodes.
+    """
     AddPartitions: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.AddPartitionsRequest, _topic_service_pb2.AddPartitionsResponse]  # type: ignore[assignment]
     """Adds partitions to a topic and waits until they have leaders. If one gets none, the answer is NO_LEADER, but all are
     added: they stay, and serve once their replicas are up. A repeated call adds none, and waits until all partitions of the
@@ -149,7 +153,9 @@ class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _topic_service_pb2.DeleteTopicRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_topic_service_pb2.DeleteTopicResponse, _abc.Awaitable[_topic_service_pb2.DeleteTopicResponse]]:
-        """Deletes a topic and all its records. This cannot be undone. The name is free at once."""
+        """Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+        its replicas until it returns; see Topic.stale_nodes.
+        """
 
     @_abc_1.abstractmethod
     def AddPartitions(

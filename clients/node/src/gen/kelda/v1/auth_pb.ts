@@ -26,7 +26,8 @@ export type Grant = Message<"kelda.v1.Grant"> & {
    *   - cert:NAME, cert-group:ORGANIZATION: callers with a client certificate
    *   - oidc:ISSUER#SUBJECT, oidc-group:ISSUER#GROUP: callers with a JWT of an OIDC issuer
    *   - k8s:NAMESPACE/NAME, k8s-group:NAMESPACE: Kubernetes service accounts
-   *   - anonymous: every caller, with or without credentials
+   *   - anonymous: every caller, with or without credentials. Without them, a call that needs no grant needs DESCRIBE on the
+   *     cluster, or on all names and prefixes that it asks about
    *
    * @generated from field: string principal = 1;
    */

@@ -316,7 +316,7 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
    *
    * In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
    * the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
-   * with THROTTLE_REASON_UNAVAILABLE.
+   * with THROTTLE_REASON_UNAVAILABLE. It is "(hidden)" for a caller that may not describe all topics of the consumer group.
    *
    * @generated from field: string filter = 9;
    */
@@ -456,7 +456,7 @@ export type DescribeGroupResponse = Message<"kelda.v1.DescribeGroupResponse"> & 
   partitions: GroupPartition[];
 
   /**
-   * What has happened since it was created.
+   * What has happened since it was created. The counts of records are 0 unless the caller may describe all its topics.
    *
    * @generated from field: kelda.v1.GroupCounts counts = 5;
    */
@@ -1708,7 +1708,7 @@ export enum RecordState {
 
   /**
    * The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
-   * ended otherwise than done.
+   * ended otherwise than done. With a filter, it also stands for DONE and FILTERED if the caller may not consume the topic.
    *
    * @generated from enum value: RECORD_STATE_PASSED = 13;
    */
@@ -1921,7 +1921,7 @@ export const GroupService: GenService<{
    * Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
    * and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
    * and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
-   * queue's budget is full.
+   * queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
    *
    * @generated from rpc kelda.v1.GroupService.RetryDeadLetters
    */

@@ -430,7 +430,8 @@ export const DecodeValuesRequestSchema: GenMessage<DecodeValuesRequest> = /*@__P
  */
 export type DecodeValuesResponse = Message<"kelda.v1.DecodeValuesResponse"> & {
   /**
-   * In the order of the request. The list ends early once its values or their JSON reach 1 MiB: ask again for the rest.
+   * In the order of the request. The list ends early once its values or their JSON reach 1 MiB, or have taken very many
+   * steps: ask again for the rest.
    *
    * @generated from field: repeated kelda.v1.DecodedValue values = 1;
    */

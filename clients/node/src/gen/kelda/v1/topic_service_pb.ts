@@ -666,7 +666,8 @@ export const TopicService: GenService<{
     output: typeof UpdateTopicResponseSchema;
   },
   /**
-   * Deletes a topic and all its records. This cannot be undone. The name is free at once.
+   * Deletes a topic and all its records. This cannot be undone. The name is free at once. A node that is cut off goes on serving
+   * its replicas until it returns; see Topic.stale_nodes.
    *
    * @generated from rpc kelda.v1.TopicService.DeleteTopic
    */
