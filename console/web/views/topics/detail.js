@@ -22,8 +22,8 @@ import {
 } from "../../kit.js";
 import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
-import { WINDOW_MS_DEFAULT } from "./settings.js";
 import { measure } from "./rates.js";
+import { WINDOW_MS_DEFAULT } from "./settings.js";
 import { trimTopic } from "./trim.js";
 
 /** GetTopic and ListNodes cost more the more partitions there are, so an idle topic asks rarely. */
