@@ -11,10 +11,12 @@ async fn a_delete_and_a_new_topic_of_that_name_warn_of_a_silent_replica() {
     operator.ok("topic create orders");
     operator.ok("backup create b");
     operator.cluster[2].kill();
-    let silent = eventually("the node is silent", async || {
+    let silent = json!(operator.cluster[2].options.name);
+    // Gossip takes it for alive much longer.
+    eventually("only that node is not ready", async || {
         let nodes = operator.json("cluster nodes");
-        let node = items(&nodes).iter().find(|it| it["alive"] == false)?;
-        Some(node["name"].clone())
+        let unready = items(&nodes).iter().filter(|it| it["ready"] == false);
+        unready.map(|it| &it["name"]).eq([&silent]).then_some(())
     })
     .await;
 

@@ -1,7 +1,7 @@
 //! Warnings about nodes that miss the deletion of a topic.
 
 use kelda_client::Client;
-use kelda_proto::v1::{Node, ReplicaState};
+use kelda_proto::v1::Node;
 
 use crate::{
     failure::{Exit, Failure},
@@ -16,15 +16,12 @@ pub(super) async fn nodes_with_replicas(client: &Client, name: &str) -> Result<V
         Err(failure) if failure.exit() == Exit::Unreachable => return Err(failure),
         nodes => nodes.unwrap_or_default(),
     };
+    // A silent node counts as alive for up to 30 seconds. One that is heard may still be cut off from the catalog's leader.
     nodes.retain(|it| !it.ready);
     if !nodes.is_empty() {
         let topic = client.topics().get(name).await.unwrap_or_default();
         let replicas = topic.partitions.iter().flat_map(|it| &it.replicas);
-        // The catalog's leader notices a silent node sooner than gossip does.
-        nodes.retain(|node| {
-            let mut its_own = replicas.clone().filter(|it| it.node_id == node.id);
-            its_own.any(|it| !node.alive || it.state() == ReplicaState::Silent)
-        });
+        nodes.retain(|node| replicas.clone().any(|it| it.node_id == node.id));
     }
     Ok(nodes)
 }

@@ -110,9 +110,7 @@ async function silentReplicas(partitions, signal) {
   // A caller who may not list the nodes may still delete the topic.
   const listed = await call("ClusterService/ListNodes", {}, { signal }).catch(() => undefined);
   const silent = (listed?.nodes ?? []).filter(
-    ({ id, alive, ready }) =>
-      !ready &&
-      replicas.some((it) => it.nodeId === id && (!alive || it.state === "REPLICA_STATE_SILENT")),
+    ({ id, ready }) => !ready && replicas.some((it) => it.nodeId === id),
   );
   const names = silent.map((it) => it.name).join(", ");
   return names && notice("warn", `Silent nodes have replicas: ${names}`, h("p", DANGER));
