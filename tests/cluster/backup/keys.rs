@@ -52,4 +52,9 @@ async fn the_window_is_restored_and_the_topic_of_claims_is_left_out() {
     let config = &operator.json("topic describe hooks")["config"];
     assert_eq!(config["idempotency_window_ms"], 21_600_000);
     assert_eq!(operator.records("hooks").len(), 211);
+
+    // A user's topic of 0.3 may have the name.
+    operator.script(&format!("echo mine | kelda produce {CLAIMS_TOPIC} -p 0"));
+    let topics = &operator.json("backup create c")["topics"];
+    assert_eq!(topics, &json!([CLAIMS_TOPIC, "hooks"]));
 }
