@@ -241,6 +241,32 @@ async fn metrics_name_nothing_hidden() {
 }
 
 #[tokio::test]
+async fn a_consumer_group_with_a_hidden_topic_has_no_counts_in_figures_or_metrics() {
+    let node = start().await;
+    let secret = token(&node, &format!("{SEES_ORDERS}, describe group secret")).await;
+    let (app, scraper) = (node.bearer(&secret), node.secrets.bearer(&secret));
+    let lags = async |caller| {
+        let request =
+            message!(GetGroupStatsRequest, groups: ["orders", "secret"].map(str::to_owned));
+        let stats = call::<v1::GetGroupStatsResponse>(caller, "Stats/GetGroupStats", request).await;
+        Vec::from_iter(stats.unwrap().groups.iter().map(|it| it.lag_records))
+    };
+    let series = |name, group| format!("kelda_group_{name}{{group=\"{group}\"}}");
+    let admin = node.admin();
+    eventually("both are measured", || async {
+        node.metric(&series("lag_records", "secret")).await?;
+        node.metric(&series("lag_records", "orders")).await?;
+        (lags(&admin).await == [Some(1); 2]).then_some(())
+    })
+    .await;
+    assert_eq!(lags(&app).await, [Some(1), None]);
+    let page = scraper.get(node.address(), "/metrics").await;
+    let has = |name, group| page.metric(&series(name, group)).is_some();
+    assert!(has("lag_records", "orders") && has("members", "secret"));
+    assert!(!has("lag_records", "secret"));
+}
+
+#[tokio::test]
 async fn quotas_and_refusals_name_nothing_hidden() {
     let node = start().await;
     let secret = token(&node, SEES_ORDERS).await;

@@ -13,7 +13,7 @@ use kelda_machine::{
 };
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    internal::v1::{MeasureRequest, MeasuredTable, TopicReaders},
+    internal::v1::{MeasureRequest, MeasuredTable, TopicReaders, TopicsOfGroup},
     v1,
 };
 use kelda_types::TopicId;
@@ -25,8 +25,9 @@ use tokio::{
 use super::{
     Stats, add,
     gather::{Logs, NODE_TIMEOUT},
+    sees_all,
 };
-use crate::consumer_groups::coordinated_tables;
+use crate::{Visibility, consumer_groups::coordinated_tables};
 
 /// A snapshot is valid for some hundred times the processor time that it took.
 const VALID_PER_GROUP: Duration = Duration::from_millis(10);
@@ -53,6 +54,8 @@ struct TableLag {
     totals: MeasuredTable,
     /// In order of name.
     groups: Vec<v1::GroupStats>,
+    /// One for each of `groups`.
+    topics: Vec<TopicsOfGroup>,
     /// The lag of each reader of a topic, with its index in `groups`.
     readers: BTreeMap<TopicId, Vec<(usize, Option<i64>)>>,
 }
@@ -66,6 +69,18 @@ struct Decoded {
 }
 
 impl Stats {
+    /// The consumer groups of this node whose counts a caller may see: it may describe them, and all topics that they had at the
+    /// last measurement.
+    pub async fn wholly_visible_groups(&self, visible: &Visibility) -> BTreeSet<String> {
+        let snapshot = self.recent_snapshot().await;
+        let tables = snapshot.iter().flat_map(|it| &it.tables);
+        tables
+            .flat_map(|it| it.groups.iter().zip(&it.topics))
+            .filter(|(it, topics)| visible.has_group(&it.group) && sees_all(visible, topics))
+            .map(|(it, _)| it.group.clone())
+            .collect()
+    }
+
     pub(super) async fn recent_snapshot(&self) -> Option<Arc<Snapshot>> {
         let mut snapshots = self.snapshot.subscribe();
         if self.snapshot_within(Duration::ZERO).is_none() {
@@ -168,17 +183,19 @@ impl Snapshot {
             .iter()
             .filter_map(|name| Some(catalog.topic(name)?.id))
             .collect();
-        let select = |table: &TableLag| MeasuredTable {
-            groups: request
-                .groups
-                .iter()
-                .filter_map(|name| table.group(name))
-                .collect(),
-            readers: topics
-                .iter()
-                .filter_map(|id| table.readers_of(*id))
-                .collect(),
-            ..table.totals.clone()
+        let select = |table: &TableLag| {
+            let asked = request.groups.iter().filter_map(|it| table.index_of(it));
+            let asked: Vec<usize> = asked.collect();
+            let with_topics = asked.iter().filter(|_| request.topics_of_groups);
+            MeasuredTable {
+                groups: asked.iter().map(|at| table.groups[*at].clone()).collect(),
+                topics_of_groups: with_topics.map(|at| table.topics[*at].clone()).collect(),
+                readers: topics
+                    .iter()
+                    .filter_map(|id| table.readers_of(*id))
+                    .collect(),
+                ..table.totals.clone()
+            }
         };
         self.tables.iter().map(select).collect()
     }
@@ -214,13 +231,15 @@ impl TableLag {
         add(&mut self.totals.dead_letters, stats.dead_letters());
         self.totals.incomplete |= stats.lag_records.is_none() || stats.dead_letters.is_none();
         self.groups.push(stats);
+        let names: BTreeSet<&str> = group.outline.iter().flat_map(Outline::topics).collect();
+        let names = names.into_iter().map(str::to_owned).collect();
+        self.topics.push(TopicsOfGroup { names });
     }
 
-    fn group(&self, name: &str) -> Option<v1::GroupStats> {
-        let index = self
-            .groups
-            .binary_search_by(|it| it.group.as_str().cmp(name));
-        Some(self.groups[index.ok()?].clone())
+    fn index_of(&self, name: &str) -> Option<usize> {
+        self.groups
+            .binary_search_by(|it| it.group.as_str().cmp(name))
+            .ok()
     }
 
     fn readers_of(&self, topic: TopicId) -> Option<TopicReaders> {

@@ -12,8 +12,13 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 use gather::Gathered;
 use kelda_consensus::{CatalogGroup, Groups};
 use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
-use kelda_proto::{GROUPS_TOPIC, internal::v1::MeasureRequest, v1};
+use kelda_proto::{
+    GROUPS_TOPIC,
+    internal::v1::{MeasureRequest, TopicsOfGroup},
+    v1,
+};
 use kelda_telemetry::Metrics;
+use kelda_types::access::Resource;
 use lag::Snapshot;
 use tokio::{
     sync::{Notify, watch},
@@ -113,7 +118,7 @@ impl Stats {
         }
     }
 
-    /// Those of these consumer groups that exist and are visible.
+    /// Those of these consumer groups that exist and are visible. One with a hidden topic has no counts of records.
     pub async fn groups(
         &self,
         visible: &Visibility,
@@ -125,15 +130,22 @@ impl Stats {
                 .filter(|it| visible.has_group(it))
                 .collect(),
             tables: true,
+            topics_of_groups: !visible.has(Resource::TopicPrefix("")),
             ..MeasureRequest::default()
         };
         let found = self.gather(&request).await;
         let groups_incomplete = self.lacks_tables(&found);
-        let mut groups: Vec<_> = found
-            .tables
-            .into_values()
-            .flat_map(|it| it.groups)
-            .collect();
+        let mut groups = Vec::new();
+        for table in found.tables.into_values() {
+            for (index, mut group) in table.groups.into_iter().enumerate() {
+                // An older node names no topics, so any of them may be hidden.
+                let topics = table.topics_of_groups.get(index);
+                if request.topics_of_groups && !topics.is_some_and(|it| sees_all(visible, it)) {
+                    (group.lag_records, group.dead_letters) = (None, None);
+                }
+                groups.push(group);
+            }
+        }
         groups.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         v1::GetGroupStatsResponse {
             groups,
@@ -175,6 +187,10 @@ fn topic_stats(topic: &Topic, found: &Gathered, visible: &Visibility) -> v1::Top
         add(&mut sum.produced_bytes, log.end_bytes);
     }
     sum
+}
+
+fn sees_all(visible: &Visibility, topics: &TopicsOfGroup) -> bool {
+    topics.names.iter().all(|it| visible.has_topic(it))
 }
 
 /// It saturates, because restored partitions may have huge offsets.
