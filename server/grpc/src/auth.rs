@@ -8,14 +8,14 @@ use futures::{
 };
 use kelda_admission::auth::Authorizer;
 use kelda_broker::{AccessAdmin, Error, Proof, may};
-use kelda_proto::v1::{self, auth_service_server::AuthService};
+use kelda_proto::v1;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::{
     answers::room_of,
     groups::{Answered, respond},
-    proofs::on_cluster,
+    proofs::{identified, on_cluster},
     status::status,
 };
 
@@ -34,8 +34,7 @@ impl Auth {
     }
 }
 
-#[tonic::async_trait]
-impl AuthService for Auth {
+impl kelda_proto::handlers::AuthService for Auth {
     type ExportAccessStream = BoxStream<'static, Result<v1::ExportAccessResponse, Status>>;
 
     async fn create_token(
@@ -89,7 +88,7 @@ impl AuthService for Auth {
     }
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> Answered<v1::WhoAmIResponse> {
-        let caller = Authorizer::of(request.extensions());
+        let caller = identified(&request, &[]).await?;
         held(&request, Ok(self.access.who_am_i(&caller))).await
     }
 
@@ -97,7 +96,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::CheckPermissionRequest>,
     ) -> Answered<v1::CheckPermissionResponse> {
-        let caller = Authorizer::of(request.extensions());
+        let caller = identified(&request, &[]).await?;
         respond(self.access.check(&caller, request.get_ref()).await)
     }
 

@@ -3,12 +3,12 @@
 use std::{convert::Infallible, sync::LazyLock};
 
 use http::{Request, Response};
-use kelda_admission::ReceiveBody;
+use kelda_admission::{ReceiveBody, auth::Authorizer};
 use prost::{DecodeError, Message as _};
 use prost_types::FileDescriptorProto;
 use tonic::body::Body;
 use tonic_reflection::server::{Builder, Error};
-use tower::util::BoxCloneSyncService;
+use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
 
 use super::health_list;
 
@@ -43,9 +43,22 @@ pub(super) fn services(contract: &'static [u8]) -> Result<(Boxed, Boxed), Error>
             .fold(builder, Builder::register_encoded_file_descriptor_set)
     };
     Ok((
-        BoxCloneSyncService::new(builder().build_v1()?),
-        BoxCloneSyncService::new(builder().build_v1alpha()?),
+        with_identity(BoxCloneSyncService::new(builder().build_v1()?)),
+        with_identity(BoxCloneSyncService::new(builder().build_v1alpha()?)),
     ))
+}
+
+/// The library's service checks nothing, and the layer admits strangers while `anonymous` has any grant.
+fn with_identity(service: Boxed) -> Boxed {
+    BoxCloneSyncService::new(service_fn(move |request: Request<ReceiveBody<Body>>| {
+        let (service, caller) = (service.clone(), Authorizer::of(request.extensions()));
+        async move {
+            match caller.require_identity(&[]).await {
+                Ok(()) => service.oneshot(request).await,
+                Err(denied) => Ok(denied.status().into_http()),
+            }
+        }
+    }))
 }
 
 /// Cuts a set into sets of one file. They stay encoded, since prost would drop custom options, such as those of `ErrorReason`.

@@ -5,11 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use kelda_broker::{Error, Stats};
 use kelda_proto::{
     limits::GROUP_REQUEST_BYTES_MAX,
-    v1::{
-        self,
-        stats_service_server::{StatsService, StatsServiceServer},
-    },
+    v1::{self, stats_service_server::StatsServiceServer},
 };
+use kelda_types::access::Resource;
 use tonic::{Request, Status};
 
 use super::{
@@ -36,8 +34,7 @@ impl StatsApi {
     }
 }
 
-#[tonic::async_trait]
-impl StatsService for StatsApi {
+impl kelda_proto::handlers::StatsService for StatsApi {
     async fn get_cluster_stats(
         &self,
         request: Request<v1::GetClusterStatsRequest>,
@@ -52,8 +49,10 @@ impl StatsService for StatsApi {
         request: Request<v1::GetTopicStatsRequest>,
     ) -> Answered<v1::GetTopicStatsResponse> {
         let names = distinct("topics", &request.get_ref().topics, TOPICS_MAX)?;
+        let asked = Vec::from_iter(names.iter().map(|it| Resource::Topic(it)));
+        let visible = visibility(&request, &asked).await?;
         let list = List::of(&request, names.len() * TOPIC_ELEMENTS).await;
-        list.made(Ok(self.0.topics(&visibility(&request), names).await))
+        list.made(Ok(self.0.topics(&visible, names).await))
     }
 
     async fn get_group_stats(
@@ -61,8 +60,10 @@ impl StatsService for StatsApi {
         request: Request<v1::GetGroupStatsRequest>,
     ) -> Answered<v1::GetGroupStatsResponse> {
         let names = distinct("groups", &request.get_ref().groups, GROUPS_MAX)?;
+        let asked = Vec::from_iter(names.iter().map(|it| Resource::ConsumerGroup(it)));
+        let visible = visibility(&request, &asked).await?;
         let list = List::of(&request, names.len()).await;
-        list.made(Ok(self.0.groups(&visibility(&request), names).await))
+        list.made(Ok(self.0.groups(&visible, names).await))
     }
 }
 

@@ -14,10 +14,10 @@ use kelda_proto::{
         DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicRequest, DeleteTopicResponse,
         GetTopicRequest, GetTopicResponse, ListOffsetsRequest, ListOffsetsResponse,
         ListTopicsRequest, ListTopicsResponse, PartitionTrim, UpdateTopicRequest,
-        UpdateTopicResponse, partition_trim, topic_service_server::TopicService,
+        UpdateTopicResponse, partition_trim,
     },
 };
-use kelda_types::{PartitionNumber, TopicId};
+use kelda_types::{PartitionNumber, TopicId, access::Resource};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -181,8 +181,7 @@ impl Topics {
     }
 }
 
-#[tonic::async_trait]
-impl TopicService for Topics {
+impl kelda_proto::handlers::TopicService for Topics {
     async fn create_topic(
         &self,
         request: Request<CreateTopicRequest>,
@@ -216,10 +215,12 @@ impl TopicService for Topics {
         &self,
         request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
+        let asked = [Resource::TopicPrefix(&request.get_ref().prefix)];
+        let visible = visibility(&request, &asked).await?;
         let topics = self.catalog.view().topic_count();
         let size = page_size(request.get_ref().page_size);
         let list = List::of(&request, topics.min(size)).await;
-        list.made(self.listed(&visibility(&request), request.get_ref()))
+        list.made(self.listed(&visible, request.get_ref()))
     }
 
     async fn update_topic(

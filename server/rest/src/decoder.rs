@@ -4,9 +4,14 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use kelda_connect::{Room, offload};
-use kelda_proto::v1::{
-    ConsumedRecord, DecodeValuesRequest, DecodeValuesResponse, DecodedValue, decoded_value::Outcome,
+use kelda_proto::{
+    rpc,
+    v1::{
+        ConsumedRecord, DecodeValuesRequest, DecodeValuesResponse, DecodedValue, ErrorReason,
+        decoded_value::Outcome,
+    },
 };
+use prost::Message as _;
 use serde_json::value::RawValue;
 use tonic::{Code, Status};
 
@@ -125,7 +130,7 @@ impl Decoder {
                     tokio::time::sleep(delay).await;
                 }
                 (Code::NotFound, _) => return Ok(None),
-                (Code::PermissionDenied, _) => {
+                _ if lacks_grant(&status) => {
                     self.hidden.insert(request.topic);
                     return Ok(None);
                 }
@@ -148,6 +153,16 @@ impl Decoder {
         })
         .await
     }
+}
+
+/// A caller without credentials is asked for some instead. Its read must not fail either, or a forged dead letter would tell it
+/// which topics have a schema.
+fn lacks_grant(status: &Status) -> bool {
+    let details = rpc::Status::decode(status.details()).unwrap_or_default();
+    matches!(
+        ErrorReason::of(&details),
+        ErrorReason::PermissionDenied | ErrorReason::CredentialsMissing
+    )
 }
 
 fn outcome(value: DecodedValue) -> Result<Decoded, Status> {

@@ -72,6 +72,19 @@ impl Authorizer {
         Ok(())
     }
 
+    /// Demands credentials, for a call that needs no grant. A grant to `anonymous` opens only what it names, so a caller without
+    /// credentials needs describe on the cluster, or on all that it has `asked` about.
+    ///
+    /// # Errors
+    /// As [`Authorizer::require`].
+    pub async fn require_identity(&self, asked: &[Resource<'_>]) -> Result<(), Denied> {
+        let is_granted = |it: &Resource<'_>| self.allows(Operation::Describe, *it);
+        if self.identity().is_some() || (!asked.is_empty() && asked.iter().all(is_granted)) {
+            return Ok(());
+        }
+        self.require(Operation::Describe, Resource::Cluster).await
+    }
+
     /// Whether [`Authorizer::require`] would pass, for filters. It audits and remembers nothing. Credentials that lapse
     /// during the call do not change it: the call must end with their error, and not with half a list.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {

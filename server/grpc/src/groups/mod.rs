@@ -11,7 +11,8 @@ use kelda_admission::Client;
 use kelda_broker::{
     ConsumerGroupCaller, ConsumerGroups, Error, Proof, Quotas, Reader, Throttle, may,
 };
-use kelda_proto::v1::{self, group_service_server::GroupService};
+use kelda_proto::v1;
+use kelda_types::access::Resource;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -66,8 +67,7 @@ impl ConsumerGroupService {
     }
 }
 
-#[tonic::async_trait]
-impl GroupService for ConsumerGroupService {
+impl kelda_proto::handlers::GroupService for ConsumerGroupService {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answered<v1::ReceiveResponse> {
         let caller = self.caller(&request, &request.get_ref().group).await?;
         let answer = room_of(&request);
@@ -97,15 +97,10 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Answered<v1::ListGroupsResponse> {
+        let asked = [Resource::ConsumerGroupPrefix(&request.get_ref().prefix)];
+        let visible = visibility(&request, &asked).await?;
         let list = List::of(&request, ELEMENTS).await;
-        list.made(
-            admin::list(
-                &self.consumer_groups,
-                &visibility(&request),
-                request.into_inner(),
-            )
-            .await,
-        )
+        list.made(admin::list(&self.consumer_groups, &visible, request.into_inner()).await)
     }
 
     async fn describe_group(
