@@ -67,3 +67,24 @@ async fn each_route_needs_the_grants_of_its_call() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn a_browser_may_neither_keep_nor_run_the_response_to_a_get_or_a_head() {
+    let node = SecureNode::start().await;
+    fill(&node, &["orders"]).await;
+    let (caller, token) = (node.secrets.anonymous(), &node.secrets.admin_token);
+    for verb in ["GET", "HEAD"] {
+        for path in ["/topics/orders", "/topics/orders/0/0"] {
+            let head = format!(
+                "{verb} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\nauthorization: Bearer {token}\r\n\r\n"
+            );
+            let page = Box::pin(caller.exchange(node.address(), head.as_bytes())).await;
+            let headers = ["cache-control", "x-content-type-options"].map(|it| page.header(it));
+            assert_eq!(
+                (page.status, headers),
+                (200, [Some("no-store"), Some("nosniff")]),
+                "{verb} {path}"
+            );
+        }
+    }
+}
