@@ -57,4 +57,6 @@ async fn the_window_is_restored_and_the_topic_of_claims_is_left_out() {
     operator.script(&format!("echo mine | kelda produce {CLAIMS_TOPIC} -p 0"));
     let topics = &operator.json("backup create c")["topics"];
     assert_eq!(topics, &json!([CLAIMS_TOPIC, "hooks"]));
+    operator.ok(&format!("topic delete {CLAIMS_TOPIC}"));
+    operator.ok(&format!("backup restore c --topic {CLAIMS_TOPIC}"));
 }

@@ -8,6 +8,7 @@ use kelda_machine::{
     topic_config,
 };
 use kelda_proto::{
+    CLAIMS_TOPIC,
     internal::v1::{
         CatalogSchema, MachineKind, RestoredLog,
         catalog_command::{AdvanceRestore, BeginRestore, Command, CreateTopic},
@@ -238,5 +239,9 @@ fn check_begin(request: &v1::BeginRestoreRequest) -> Result<&v1::Topic, Error> {
         return Err(Error::InvalidFields(found));
     }
     check_name(&request.name)?;
-    check_not_own(&request.name).map(|()| source)
+    // The command line of 0.3 backs the topic of claims up like any other.
+    if request.name != CLAIMS_TOPIC {
+        check_not_own(&request.name)?;
+    }
+    Ok(source)
 }
