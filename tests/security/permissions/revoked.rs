@@ -102,6 +102,20 @@ async fn a_queue_reads_a_topic_only_for_a_caller_that_may_consume_it() {
 }
 
 #[tokio::test]
+async fn a_receive_with_a_short_wait_gets_a_record_that_was_left_unread() {
+    let (node, _team) = revoked().await;
+    let admin = node.admin();
+    let unfiltered = message!(UpdateGroupRequest, group: "shop.jobs", filter: String::new());
+    succeed(&admin, "Group/UpdateGroup", unfiltered).await;
+    succeed(&admin, "Produce/Produce", produce("secret")).await;
+    // Now the queue knows of the record, but has nobody to read it for.
+    describe(&admin).await;
+    let poll = receive("shop.jobs", "secret");
+    let got: v1::ReceiveResponse = call(&admin, "Group/Receive", poll).await.unwrap();
+    assert_eq!(got.leases.len(), 1);
+}
+
+#[tokio::test]
 async fn retention_makes_no_dead_letters_for_a_team_that_has_lost_its_grant() {
     let (node, team) = revoked().await;
     let admin = node.admin();

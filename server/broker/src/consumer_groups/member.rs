@@ -10,8 +10,8 @@ use kelda_proto::{
         read_request::Question,
     },
     v1::{
-        GroupOffset, GroupOutcome, GroupPosition, GroupTopics, SubscribeRequest, SubscribeWelcome,
-        subscribe_request::Message,
+        GroupOffset, GroupOutcome, GroupPosition, GroupTopics, SettleAction, SubscribeRequest,
+        SubscribeWelcome, subscribe_request::Message,
     },
 };
 use kelda_types::TopicId;
@@ -135,6 +135,9 @@ impl ConsumerGroupCaller {
         let count = |is: fn(&Message) -> bool| messages.iter().filter(|it| is(&it.message)).count();
         let commits = count(|it| matches!(it, Message::Commit(_)));
         let settles = count(|it| matches!(it, Message::Settle(_)));
+        // A worker that was busy for long may give a record up and ask for no other. Its dead letter needs a consumer.
+        let gives_up = self.member.is_none() && count(may_give_up) > 0;
+        let consumer = gives_up.then(|| self.consumer()).flatten();
         let (mut submit, mut causes) = (GroupSubmit::default(), Vec::new());
         for Submitted {
             mut message,
@@ -154,7 +157,8 @@ impl ConsumerGroupCaller {
             });
         }
         submit.unmatched = unmatched;
-        let outcomes = self.call(&submit).await?.outcomes;
+        let submitting = self.call_once(&submit, Duration::ZERO, consumer.as_ref());
+        let outcomes = submitting.await?.outcomes;
         let (metrics, elapsed) = (self.gateway.metrics.consumer_groups(), started.elapsed());
         (0..commits).for_each(|_| metrics.committed(elapsed));
         (0..settles).for_each(|_| metrics.settled(elapsed));
@@ -229,6 +233,11 @@ impl ConsumerGroupCaller {
             .await
             .map(drop)
     }
+}
+
+fn may_give_up(message: &Message) -> bool {
+    matches!(message, Message::Settle(settle)
+        if settle.settlements.iter().any(|it| it.action() != SettleAction::Ack))
 }
 
 fn offered_topics(news: &GroupNews) -> BTreeSet<&String> {

@@ -61,14 +61,18 @@ impl ConsumerGroupCall for GroupTake {
         }
         // A member counts while it waits for news, which it does all the time.
         let terms = self.terms.as_ref().filter(|_| header.member.is_none());
-        let _consumer =
-            terms.and_then(|it| running.add_consumer(header.consumer, it.topics.as_ref()));
-        running.take(header.member, self, header.wait_max()).await
+        let (topics, wait) = (terms.map(|it| it.topics.as_ref()), header.wait_max());
+        let wait = topics.map_or(wait, |it| running.wait_to_catch_up(it, wait));
+        let _consumer = topics.and_then(|it| running.add_consumer(header.consumer, it));
+        running.take(header.member, self, wait).await
     }
 }
 
 impl ConsumerGroupCall for GroupSubmit {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        let _consumer = header
+            .consumer
+            .and_then(|it| running.add_consumer(Some(it), None));
         let (submitted, is_idle) = running.with_state(|state, _| {
             let outcomes = state.group.submit(header.member, self);
             let skips_damaged = state.group.skips_damaged();

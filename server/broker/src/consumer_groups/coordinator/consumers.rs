@@ -7,7 +7,7 @@ use kelda_admission::auth::Mode;
 use kelda_machine::{
     access::Access,
     catalog::Catalog,
-    consumer_group::{Audience, includes},
+    consumer_group::{Audience, PartitionId, includes},
 };
 use kelda_proto::{internal::v1::GroupConsumer, v1::GroupTopics};
 use kelda_types::access::{AUDIT_TOPIC, Identity, Operation, Principal, Resource, TokenId};
@@ -17,6 +17,8 @@ use super::running::{OnEnd, Running, State};
 
 /// A consumer counts for so long after its last call, so that the queue reads ahead between two calls.
 const LINGER: Duration = Duration::from_secs(5);
+/// How long a call may wait for records that the queue has left unread for lack of a consumer.
+const CATCH_UP: Duration = Duration::from_secs(1);
 /// Consumers without a call that are remembered.
 const LINGERING_MAX: usize = 64;
 /// An audience is made anew after this time, since tokens expire without a change of the catalog.
@@ -118,6 +120,28 @@ impl Running {
             let id = self.with_state(|state, _| state.consumers.begin_call(caller, topics));
             OnEnd(self, move |state: &mut State| state.consumers.end_call(id))
         })
+    }
+
+    /// Prolongs a short wait if the queue has not read ahead. Otherwise a worker that polls seldom would get each record one poll
+    /// late. Call this before [`Running::add_consumer`].
+    pub(super) fn wait_to_catch_up(
+        &self,
+        topics: Option<&GroupTopics>,
+        wait: Duration,
+    ) -> Duration {
+        let is_behind = |state: &mut State, catalog: &Catalog| {
+            let state = &*state;
+            let mut unread = state.group.to_read(PartitionId::default());
+            state.is_consumed
+                && unread.any(|(_, topic, _)| {
+                    includes(topics, topic) && !self.may_read(state, catalog, topic)
+                })
+        };
+        if wait < CATCH_UP && self.context.auth != Mode::Off && self.with_state(is_behind) {
+            CATCH_UP
+        } else {
+            wait
+        }
     }
 
     /// Whether the queue may read a topic ahead of its members.
