@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream::BoxStream};
 use kelda_admission::Client;
 use kelda_broker::{Restorer, SchemaAdmin, Throttle, TopicAdmin, may};
-use kelda_proto::v1::{self, backup_service_server::BackupService};
+use kelda_proto::v1;
 use kelda_types::TopicId;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -26,8 +26,7 @@ pub(super) struct Backup {
     pub(super) schemas: Arc<SchemaAdmin>,
 }
 
-#[tonic::async_trait]
-impl BackupService for Backup {
+impl kelda_proto::handlers::BackupService for Backup {
     type ExportGroupStream = BoxStream<'static, Result<v1::ExportGroupResponse, Status>>;
 
     async fn export_group(

@@ -6,10 +6,7 @@ use kelda_admission::{Client, FromRoute};
 use kelda_broker::{DECODED_BYTES_MAX, SchemaAdmin};
 use kelda_proto::{
     limits::{REQUEST_BYTES_MAX, SCHEMA_VERSIONS_MAX},
-    v1::{
-        self,
-        schema_service_server::{SchemaService, SchemaServiceServer},
-    },
+    v1::{self, schema_service_server::SchemaServiceServer},
 };
 use kelda_schema::limits::{PROTO_TEXT_BYTES_MAX, SCHEMA_BYTES_MAX};
 use tonic::Request;
@@ -34,8 +31,7 @@ impl Schemas {
     }
 }
 
-#[tonic::async_trait]
-impl SchemaService for Schemas {
+impl kelda_proto::handlers::SchemaService for Schemas {
     async fn update_schema(
         &self,
         request: Request<v1::UpdateSchemaRequest>,
