@@ -3,9 +3,17 @@
 use std::{collections::BTreeMap, fs};
 
 use kelda_proto::{
+    batch,
+    internal::v1::{
+        BatchHeader, PartitionCommand,
+        partition_command::{Append, Command},
+    },
     payload,
     v1::{self, produce_service_client::ProduceServiceClient},
 };
+use kelda_storage::{Config, Entry, EntryId, EntryKind, Hooks, Part, Storage};
+use kelda_types::RaftGroupId;
+use prost::Message as _;
 use serde_json::Value;
 use support::record;
 
@@ -107,4 +115,65 @@ async fn sound_batches_whose_offsets_are_lost_too_get_a_topic_of_their_own() {
         &format!("--server {} topic describe {topic}", node.address),
         0,
     );
+}
+
+/// An entry with one large record.
+fn large(id: EntryId, value: &str) -> Entry {
+    let header = BatchHeader {
+        record_count: 1,
+        ..BatchHeader::default()
+    };
+    let command = Some(Command::Append(Append {
+        batches: vec![header],
+        ..Append::default()
+    }));
+    let bytes = batch::encode_records(&[record(value)]);
+    let crc32c = batch::crc32c(&bytes);
+    Entry {
+        id,
+        kind: EntryKind::Command,
+        header: PartitionCommand { command }.encode_to_vec().into(),
+        parts: vec![Part { bytes, crc32c }],
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_a_new_leader_has_replaced_shifts_no_offset() {
+    let site = Site::empty();
+    let node = site.serve("live").await.expect("it starts");
+    site.run(&format!("--server {} topic create old", node.address), 0);
+    node.stop().await;
+    let config = Config {
+        data_dir: Some(site.path("live")),
+        ..Config::in_memory()
+    };
+    let storage = Storage::open(config, Hooks::default()).expect("opened");
+    let store = storage.group(RaftGroupId(1));
+    let append = async |entries: Vec<Entry>| {
+        let (done, durable) = tokio::sync::oneshot::channel();
+        let done = Box::new(move |result| drop(done.send(result)));
+        store.append(entries, done).await.expect("queued");
+        durable.await.expect("answered").expect("appended");
+    };
+    let (replaced, kept) = (value("replaced", 0), value("kept", 0));
+    let mut id = store.load().await.expect("loaded").last.expect("entries");
+    id.index.0 += 1;
+    append(vec![large(id, &replaced)]).await;
+    store.truncate(id.index).await.expect("truncated");
+    id.term += 1;
+    let blank = Entry {
+        id,
+        kind: EntryKind::Blank,
+        header: Vec::new().into(),
+        parts: Vec::new(),
+    };
+    append(vec![blank]).await;
+    id.index.0 += 1;
+    append(vec![large(id, &kept)]).await;
+    Image::of(&site.path("live")).write(&site.path("data"));
+    storage.close().await.expect("closed");
+    fs::remove_file(site.path("data/kelda.wal")).expect("deleted");
+    let dumped = dumped(&site, "data", DAMAGED);
+    assert!(!dumped.contains_key(&replaced));
+    assert_eq!(dumped[&kept].1, 0);
 }
