@@ -129,7 +129,7 @@ impl Walk {
     /// The sound batches of the next readable entry; `None` at the end of the log.
     pub(crate) fn step(&mut self, log: &Log<'_>) -> Result<Option<Vec<Batch>>, Error> {
         self.unplaced.clear();
-        let entry = self.next_entry(log)?;
+        let entry = log.entry_from(LogIndex(self.next_index))?;
         let index = entry.as_ref().map_or(u64::MAX, |it| it.head.id.index.0);
         if self
             .applied
@@ -172,22 +172,6 @@ impl Walk {
             _ => {}
         }
         Ok(Some(Vec::new()))
-    }
-
-    /// Passes over an entry that a lost commit has replaced, since its batches would shift all later offsets. A leader's first
-    /// entry has no parts, so no entry with parts directly follows one of an earlier term.
-    fn next_entry(&self, log: &Log<'_>) -> Result<Option<FoundEntry>, Error> {
-        let found = log.entry_from(LogIndex(self.next_index))?;
-        let applied_end = self.applied.as_ref().map_or(0, |it| it.next_index);
-        let id = found.as_ref().map(|it| it.head.id);
-        let id = id.filter(|it| it.index.0 >= applied_end && log.has_metadata && log.is_scanned());
-        let Some(id) = id else {
-            return Ok(found);
-        };
-        let after = LogIndex(id.index.0 + 1);
-        let next = log.entry_from(after)?.filter(|it| !it.parts.is_empty());
-        let next = next.filter(|it| it.head.id.index == after && it.head.id.term > id.term);
-        Ok(next.or(found))
     }
 
     fn place(
