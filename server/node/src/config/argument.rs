@@ -15,8 +15,9 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 18] = [
     "ADDRESSES",
+    "CLUSTER",
     "GROUP",
     "HOST:PORT",
     "ID",
@@ -95,7 +96,7 @@ fn kind(flag: &Arg) -> Kind {
         name if NAMES.contains(&name) => Kind::Name,
         "ORIGIN" => Kind::Origin,
         "FILTER" => Kind::LogFilter,
-        "FILE" | "DIR" => Kind::File,
+        "FILE" | "DIR" | "CERTIFICATE" => Kind::File,
         _ => Kind::Verbatim,
     }
 }
