@@ -15,9 +15,8 @@ use tokio::{sync::Notify, time::Instant};
 const SIZE_PATIENCE: Duration = Duration::from_secs(10);
 /// After this time the log does not wait for the queue's answer either. Elections and restarts take less than the difference.
 const SIZE_PATIENCE_MAX: Duration = Duration::from_secs(70);
-/// The patience beyond `retention_ms` is that time once more, within these bounds. The longest lease is below the upper one.
-const AGE_PATIENCE_MIN: Duration = Duration::from_secs(60);
-const AGE_PATIENCE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The patience beyond `retention_ms` alone. It outlasts the longest lease, so a slow worker loses no record.
+const AGE_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 /// A queue may work off a long backlog in so many rounds, if each frees so many records.
 const ROUNDS_MAX: i64 = 1000;
 const ROUND_RECORDS_MIN: i64 = 100;
@@ -69,16 +68,11 @@ impl Marks {
     }
 }
 
-fn age_patience(deletion: &Deletion) -> Duration {
-    Duration::from_millis(deletion.retention_ms.unsigned_abs())
-        .clamp(AGE_PATIENCE_MIN, AGE_PATIENCE_MAX)
-}
-
 impl Holding {
     /// See [`Deletion::overdue_end_offset`].
     pub(super) fn overdue_end(&self, deletion: &Deletion, now: Instant) -> i64 {
         let by_size = self.by_size.end_after(SIZE_PATIENCE, now);
-        let by_age = self.by_age.end_after(age_patience(deletion), now);
+        let by_age = self.by_age.end_after(AGE_PATIENCE, now);
         by_size
             .min(deletion.oversize_end_offset)
             .max(by_age.min(deletion.end_offset))
@@ -104,8 +98,7 @@ impl Holding {
         } else {
             end
         };
-        self.by_age
-            .note(now, (end, blocked_end), age_patience(deletion));
+        self.by_age.note(now, (end, blocked_end), AGE_PATIENCE);
 
         let shown = (end < deletion.end_offset).then(|| RetentionHold {
             group: hold.group.clone(),
@@ -189,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn old_records_are_overdue_after_another_retention_unless_one_waits() {
+    fn old_records_are_overdue_after_a_day_unless_one_waits() {
         for (is_blocked, overdue) in [(true, 9), (false, 0)] {
             let (mut holding, start) = (Holding::default(), Instant::now());
             let (deletion, changed) = (deletion(0, 9), Arc::default());
@@ -197,13 +190,13 @@ mod tests {
                 is_blocked,
                 ..blocked(2)
             };
-            for (seconds, overdue) in [(0, 0), (3599, 0), (3600, overdue)] {
+            for (seconds, overdue) in [(0, 0), (86_399, 0), (86_400, overdue)] {
                 let now = start + SECOND * seconds;
                 assert_eq!(holding.note(&deletion, &hold, now, &changed), 2);
                 assert_eq!(holding.overdue_end(&deletion, now), overdue);
             }
             assert_eq!(holding.present().map(|it| it.0.waiting), Some(!is_blocked));
-            holding.note(&deletion, &blocked(9), start + SECOND * 3601, &changed);
+            holding.note(&deletion, &blocked(9), start + SECOND * 86_401, &changed);
             assert_eq!(holding.present(), None);
         }
     }
