@@ -14,7 +14,14 @@ unset BUILD_KELDA_COMMIT
 work=$(mktemp -d)
 # Cargo names its own copies of a repository after the end of the URL.
 name=kelda-install-test-$$
-trap 'rm -rf "$work" "${CARGO_HOME:-$HOME/.cargo}"/git/{db,checkouts}/"$name"-*' EXIT
+touch "$work/started"
+clean_up() {
+    # Cargo assumes that the sources in its home never change, so the next run would take these builds for fresh ones.
+    [[ -z ${CARGO_BUILD_BUILD_DIR:-} ]] ||
+        find "$CARGO_BUILD_BUILD_DIR/debug/.fingerprint" -maxdepth 1 -name 'kelda*' -newer "$work/started" -exec rm -rf {} +
+    rm -rf "$work" "${CARGO_HOME:-$HOME/.cargo}"/git/{db,checkouts}/"$name"-*
+}
+trap clean_up EXIT
 snapshot "$work/$name" .
 
 options=(--root "$work/root" --target-dir "$work/target")
@@ -24,8 +31,8 @@ if (($# == 0)); then
     # The features that the tests add. Without them, cargo would compile all that depends on tokio again.
     options+=(--debug --features "tomorrow,kelda-client/tls,rustix/thread,tokio/test-util" --config "$PWD/.cargo/config.toml")
     for member in $(cargo tree --workspace --locked --edges normal --depth 0 | cut -d ' ' -f 1); do
-        # No other build has 5 units, so these files never replace those of the checkout.
-        options+=(--config "profile.dev.package.$member.opt-level=0" --config "profile.dev.package.$member.codegen-units=5")
+        # No other build has 6 units, so these files never replace those of the checkout.
+        options+=(--config "profile.dev.package.$member.opt-level=0" --config "profile.dev.package.$member.codegen-units=6")
     done
     export CARGO_INCREMENTAL=0
 fi
