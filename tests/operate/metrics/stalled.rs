@@ -46,8 +46,8 @@ async fn a_stalled_disk_fills_the_budget_and_waits_count_even_if_their_callers_g
         let (channel, records) = (channel.clone(), vec![large.clone()]);
         producers.spawn(async move { produce(&channel, records).await });
     }
-    // The first call that waits takes the rest.
-    shows(at, &used, f64::from(32 << 20)).await;
+    // The first call that waits takes the rest, but for the 64th that is reserved for small produces.
+    shows(at, &used, f64::from((32 << 20) / 64 * 63)).await;
     shows(at, &budget("used_bytes", "forwarded"), 0.0).await;
     producers.shutdown().await;
     within(at, &waited, SOME_SECONDS).await;
