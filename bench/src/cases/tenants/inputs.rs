@@ -1,31 +1,20 @@
-//! The requests that cost a node most for their bytes, and the connections that send them.
+//! The requests that cost a node most for their bytes.
 
-use std::{future::pending, net::SocketAddr, time::Duration};
-
-use anyhow::Result;
-use h2::client::SendRequest;
-use http::Request;
 use kelda_proto::{
     limits::{BATCH_RECORDS_MAX, REQUEST_BYTES_MAX},
     payload,
     v1::{self, LogRecord, produce_stream_request::Message as Sent},
 };
 use prost::bytes::Bytes;
-use tokio::{net::TcpStream, task::JoinSet, time::sleep};
 
-use super::MIB;
+use super::{MIB, senders::Call};
 use crate::attacks::framed;
 
 pub(super) const PLAIN_TOPIC: &str = "greedy.plain";
 pub(super) const TYPED_TOPIC: &str = "greedy.typed";
 pub(super) const THROTTLED_TOPIC: &str = "greedy.throttled";
 
-const CONNECTIONS: usize = 200;
-/// Streams that fill the window of their connection.
-const WAITING_STREAMS: usize = 4;
-/// Between a response and the next request.
-const PAUSE: Duration = Duration::from_millis(50);
-const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
+pub(super) const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
 const GRPC: &[(&str, &str)] = &[("content-type", "application/grpc")];
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 const GZIP: &[(&str, &str)] = &[
@@ -54,16 +43,6 @@ pub(super) enum Input {
 pub(super) struct Tokens {
     pub(super) greedy: String,
     pub(super) without_grants: String,
-}
-
-#[derive(Clone)]
-struct Call {
-    path: &'static str,
-    headers: &'static [(&'static str, &'static str)],
-    token: Option<String>,
-    body: Bytes,
-    /// Otherwise several are begun, and stay open.
-    ends: bool,
 }
 
 impl Input {
@@ -95,7 +74,7 @@ impl Input {
         }
     }
 
-    fn call(self, tokens: &Tokens) -> Call {
+    pub(super) fn call(self, tokens: &Tokens) -> Call {
         let mut call = Call {
             path: PRODUCE,
             headers: GRPC,
@@ -173,54 +152,4 @@ fn appends() -> Vec<u8> {
         ..Default::default()
     }));
     [hello, append.repeat(6)].concat()
-}
-
-/// Divides the connections among the inputs. They send until the result is dropped.
-pub(super) async fn begin(
-    address: SocketAddr,
-    inputs: &[Input],
-    tokens: &Tokens,
-) -> Result<JoinSet<()>> {
-    let calls: Vec<_> = inputs.iter().map(|it| it.call(tokens)).collect();
-    let mut tasks = JoinSet::new();
-    let mut senders = Vec::new();
-    for _ in 0..CONNECTIONS {
-        let (sender, connection) =
-            h2::client::handshake(TcpStream::connect(address).await?).await?;
-        // The node may end a connection as it likes.
-        tasks.spawn(async move { drop(connection.await) });
-        senders.push(sender);
-    }
-    for (sender, call) in senders.into_iter().zip(calls.iter().cycle()) {
-        let call = call.clone();
-        tasks.spawn(async move { drop(call.repeat(sender).await) });
-    }
-    Ok(tasks)
-}
-
-impl Call {
-    async fn repeat(self, mut sender: SendRequest<Bytes>) -> Result<()> {
-        let mut open = Vec::new();
-        while open.len() < WAITING_STREAMS {
-            let uri = format!("http://localhost{}", self.path);
-            let mut request = Request::post(uri);
-            for (name, value) in self.headers {
-                request = request.header(*name, *value);
-            }
-            if let Some(token) = &self.token {
-                request = request.header("authorization", format!("Bearer {token}"));
-            }
-            sender = sender.ready().await?;
-            let (response, mut body) = sender.send_request(request.body(())?, false)?;
-            body.send_data(self.body.clone(), self.ends)?;
-            if self.ends {
-                // A refusal is the node's right.
-                drop(response.await);
-                sleep(PAUSE).await;
-            } else {
-                open.push((response, body));
-            }
-        }
-        pending().await
-    }
 }
