@@ -47,6 +47,10 @@ def headers_of(record: Json) -> list[tuple[str, bytes]]:
     return [(header["key"], decode(header.get("value")) or b"") for header in record.get("headers") or ()]
 
 
+def schedule_of(record: Json) -> Json:
+    return {"deliver_at_ms": record.get("deliver_at_ms"), **options(record, "delay_ms")}
+
+
 def show_record(record: kelda.Record) -> Json:
     return {
         "key": encode(record.key),
@@ -148,6 +152,9 @@ class Driver:
         return {"address": broker.address}
 
     async def connect(self, request: Json) -> None:
+        if request.get("from_env"):
+            self._client = kelda.Client.from_env(**options(request, "timeout_ms"))
+            return
         files = options(request, "ca_file", "cert_file", "key_file")
         tls = kelda.Tls(**files) if files else None
         self._client = kelda.Client(
@@ -216,12 +223,28 @@ class Driver:
                     headers=headers_of(record),
                     timestamp_ms=record.get("timestamp_ms"),
                     partition=request.get("partition"),
+                    **schedule_of(record),
                 )
                 deliveries.append(delivery)
             except kelda.KeldaError as error:
                 deliveries.append(error)
         write({"id": request["id"], "event": "accepted"})
         return {"results": [await self._result(delivery) for delivery in deliveries]}
+
+    async def append(self, request: Json) -> Json:
+        records = [
+            kelda.NewRecord(
+                decode(record.get("value")),
+                key=decode(record.get("key")),
+                headers=headers_of(record),
+                timestamp_ms=record.get("timestamp_ms"),
+                **schedule_of(record),
+            )
+            for record in request["records"]
+        ]
+        given = options(request, "partition", "idempotency_key", "expected_offset")
+        appended = await self._client.append(request["topic"], records, **given)
+        return {"results": [it._asdict() for it in appended.receipts], "duplicate": appended.duplicate}
 
     async def send_and_forget(self, request: Json) -> None:
         for record in request["records"]:
@@ -267,7 +290,10 @@ class Driver:
         gaps: list[kelda.Gap] = []
         on_gap = gaps.append if request.get("skip_gaps") else None
         reader = self._client.reader(
-            request["topic"], start=start, on_gap=on_gap, **options(request, "follow", "filter")
+            request["topic"],
+            start=start,
+            on_gap=on_gap,
+            **options(request, "follow", "filter", "skip_damaged"),
         )
         self._readers[request["name"]] = (await reader, gaps)
 
@@ -280,7 +306,7 @@ class Driver:
                 records.append(show_record(record))
         except kelda.KeldaError as error:
             failure = show_error(error)
-        shown = [vars(gap) for gap in gaps]
+        shown = [{name: it for name, it in vars(gap).items() if name != "damaged"} for gap in gaps]
         gaps.clear()
         return {"records": records, "gaps": shown, "position": str(reader.position), "error": failure}
 

@@ -2,8 +2,13 @@
 
 Run `uvicorn --app-dir examples fastapi_orders:app`. At SIGTERM, uvicorn finishes its requests and leaves the
 lifespan: the worker finishes its orders and leaves, and then the producer sends what it has.
+
+The client takes its address and credentials from KELDA_SERVER, KELDA_CA_FILE and KELDA_TOKEN_FILE. While a
+grant is missing, requests fail or orders wait; both go on when it is back.
 """
 
+import asyncio
+import logging
 import os
 from collections import deque
 from collections.abc import AsyncIterator
@@ -15,8 +20,8 @@ from pydantic import BaseModel, ValidationError
 
 import kelda
 
-SERVER = os.environ.get("KELDA_SERVER", "127.0.0.1:8080")
 TOPIC = os.environ.get("ORDERS_TOPIC", "python-orders")
+REJOIN_SECONDS = 2
 
 
 class Order(BaseModel):
@@ -38,14 +43,31 @@ async def ship(record: kelda.Record) -> None:
     print(f"shipped {order.item} to {order.customer}", flush=True)
 
 
+async def work(client: kelda.Client) -> None:
+    """A member outlasts outages, but a refusal ends it, so this joins again."""
+    while True:
+        worker = client.member(ship, group=f"{TOPIC}-ship", topics=TOPIC, mode="queue_by_key", concurrency=8)
+        try:
+            async with worker:
+                await worker.wait()
+        except kelda.KeldaError as error:
+            logging.warning("no orders are shipped: %s", error)
+        await asyncio.sleep(REJOIN_SECONDS)
+
+
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    async with kelda.Client(SERVER) as client:
-        with suppress(kelda.errors.TopicExistsError):
+    async with kelda.Client.from_env() as client:
+        # In production, an administrator creates the topic, and the service may not.
+        with suppress(kelda.errors.TopicExistsError, kelda.errors.PermissionDeniedError):
             await client.admin.create_topic(TOPIC, partitions=3)
-        worker = client.member(ship, group=f"{TOPIC}-ship", topics=TOPIC, mode="queue_by_key", concurrency=8)
-        async with client.producer(TOPIC) as app.state.producer, worker:
-            yield
+        async with client.producer(TOPIC) as app.state.producer:
+            working = asyncio.create_task(work(client))
+            try:
+                yield
+            finally:
+                working.cancel()
+                await asyncio.wait([working])
     print("closed", flush=True)
 
 

@@ -80,6 +80,8 @@ class Broker:
         self.has_heartbeat = threading.Event()
         self.has_left = False
         self.partition_count = 2
+        self.topic_id = TOPIC_ID
+        self.retention_ms = 3_600_000
         self.append_count = 0
         # Each comes before the next ack.
         self.updates: deque[produce.ProduceUpdate] = deque()
@@ -95,6 +97,8 @@ class Broker:
         self._add("ClusterService/GetStatus", unary, self._status, cluster.GetStatusRequest)
         self._add("TopicService/ListTopics", unary, self._list, topics.ListTopicsRequest)
         self._add("TopicService/DeleteTopic", unary, self._delete, topics.DeleteTopicRequest)
+        self._add("TopicService/GetTopic", unary, self._get, topics.GetTopicRequest)
+        self._add("ProduceService/Produce", unary, self._produce_once, produce.ProduceRequest)
         self._add("ProduceService/ProduceStream", duplex, self._produce, produce.ProduceStreamRequest)
         self._add("ConsumeService/Subscribe", duplex, self._subscribe, subscribe.SubscribeRequest)
         self._add("ConsumeService/Consume", stream, self._play, consume.ConsumeRequest)
@@ -173,13 +177,31 @@ class Broker:
         self._admit(request, context)
         return topics.DeleteTopicResponse()
 
+    def _get(self, request: Message, context: grpc.ServicerContext) -> Message:
+        self._admit(request, context)
+        response = topics.GetTopicResponse()
+        response.topic.config.retention_ms = self.retention_ms
+        return response
+
+    def _produce_once(self, request: produce.ProduceRequest, context: grpc.ServicerContext) -> Message:
+        """The records take turns on the partitions."""
+        self._admit(request, context)
+        response, count = produce.ProduceResponse(), len(request.record_set.records)
+        for partition in range(min(count, self.partition_count)):
+            indexes = range(partition, count, self.partition_count)
+            share = response.partitions.add(partition=partition, base_offset=10, record_count=len(indexes))
+            share.record_indexes.extend(indexes if count > 1 else ())
+        return response
+
     def _produce(
         self, requests: Iterator[produce.ProduceStreamRequest], context: grpc.ServicerContext
     ) -> Iterator[Message]:
         hello = next(requests).hello
         self._admit(hello, context)
+        if hello.HasField("topic_id") and hello.topic_id != self.topic_id:
+            self._abort(context, status(errors.TopicReplacedError))
         welcome = produce.ProduceWelcome(
-            window=8, limits=LIMITS, partition_count=self.partition_count, topic_id=TOPIC_ID
+            window=8, limits=LIMITS, partition_count=self.partition_count, topic_id=self.topic_id
         )
         yield produce.ProduceStreamResponse(welcome=welcome)
         for request in requests:

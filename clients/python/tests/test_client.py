@@ -106,7 +106,9 @@ async def test_a_new_token_is_tried_and_a_wrong_one_is_final(broker: Broker, tmp
         await client.admin.delete_topic("t")
 
 
-@pytest.mark.parametrize("servers", ["", "localhost", "http://host:1", "::1:8080", " ,", "a:1,b"])
+@pytest.mark.parametrize(
+    "servers", ["", "localhost", "ftp://host:1", "http://host", "host:1/path", "::1:8080", " ,", "a:1,b"]
+)
 def test_an_address_needs_a_host_and_a_port(servers: str) -> None:
     with pytest.raises(errors.InvalidArgumentError):
         kelda.Client(servers)

@@ -130,16 +130,6 @@ async def test_a_record_that_the_topic_cannot_take_is_refused(client: kelda.Clie
         assert (await (await producer.send(bytes(997)))).offset == 0
 
 
-async def test_a_final_error_stops_the_producer(broker: Broker, client: kelda.Client) -> None:
-    async with client.producer("t") as producer:
-        broker.faults.append("drop")
-        broker.failures.append(status(errors.TopicReplacedError))
-        with pytest.raises(errors.TopicReplacedError):
-            await (await producer.send(b"a"))
-        with pytest.raises(errors.TopicReplacedError):
-            await producer.send(b"b")
-
-
 def test_records_without_a_key_stick_to_a_batch_that_lingers() -> None:
     accumulator = Accumulator(batch_bytes=25, buffer_bytes=30, linger=1)
     accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=2), first=True)

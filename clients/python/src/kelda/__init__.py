@@ -2,7 +2,7 @@
 
 Start with `Client`. Open its producers, readers and members with `async with`, or with `await` and a later
 `close`. `kelda.sync` has the same API for programs without an event loop. Durations are seconds, unless
-their name ends in `_ms`. The logger `kelda` warns of outages, gaps, failed records and failed handlers.
+their name ends in `_ms`. The logger `kelda` warns of waits, gaps, failed records and failed handlers.
 
 A later version may add fields to `Record`, `Gap`, `Partition`, `Position`, `Tls` and the messages of
 `kelda.v1`, values to enums and literal types, and classes to `kelda.errors`. Use attributes by name, give a
@@ -11,6 +11,7 @@ A later version may add fields to `Record`, `Gap`, `Partition`, `Position`, `Tls
 
 from kelda import batch, errors, sync, testing
 from kelda._admin import Admin
+from kelda._append import Appended, NewRecord
 from kelda._client import Client, Mode
 from kelda._member.call import Partition
 from kelda._member.handler import BatchHandler, NackError, RejectError, stop_signal
@@ -29,6 +30,7 @@ from kelda.errors._base import Violation
 
 __all__ = [
     "Admin",
+    "Appended",
     "BatchHandler",
     "Client",
     "Delivery",
@@ -37,6 +39,7 @@ __all__ = [
     "Member",
     "Mode",
     "NackError",
+    "NewRecord",
     "Partition",
     "Position",
     "Producer",

@@ -4,33 +4,45 @@ import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
-from typing import Literal, get_args
+from typing import Literal
 
 from kelda._admin import Admin
+from kelda._append import Appended, NewRecord, append
+from kelda._environment import connection
+from kelda._log import logger
 from kelda._member.handler import Callback, Handler
 from kelda._member.member import Member
 from kelda._member.program import Program
 from kelda._member.session import Session
 from kelda._member.work import EXTENSION_LIMIT, Settings
+from kelda._net import address
 from kelda._net.credentials import Credentials, File, Tls
 from kelda._net.nodes import CLIENT_VERSION
 from kelda._net.process import PROCESS
-from kelda._net.transport import Transport
+from kelda._net.transport import DEFAULT_TIMEOUT, Transport
 from kelda._position import Position, Start, start_position
 from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
-from kelda._resource import Resource, cancel, logger
-from kelda._text import entries
+from kelda._resource import Resource, cancel
+from kelda._values import Value
 from kelda.batch import Compression
-from kelda.errors._base import WrongTypeError, require, require_type
-from kelda.v1.group_pb2 import GroupMode, GroupTopics, QueueConfig
+from kelda.errors._base import InvalidArgumentError, WrongTypeError, require, require_type
+from kelda.v1.group_pb2 import (
+    GROUP_MODE_LOG,
+    GROUP_MODE_QUEUE,
+    GROUP_MODE_QUEUE_BY_KEY,
+    GroupMode,
+    GroupTopics,
+    QueueConfig,
+)
 from kelda.v1.record_pb2 import RECORD_FORMAT_RECORDS
 from kelda.v1.subscribe_pb2 import SubscribeHello
 
-Mode = Literal["log", "queue", "queue_by_key"]
-"""How the members of a consumer group share records."""
+Mode = Literal["log", "queue", "queue_by_key", "queue-by-key"]
+"""How the members of a consumer group share records. The spellings of the other libraries work too."""
 
+_MODES = {"log": GROUP_MODE_LOG, "queue": GROUP_MODE_QUEUE, "queuebykey": GROUP_MODE_QUEUE_BY_KEY}
 # A partition has no other reader, so reading ahead takes nothing from anybody. Small records take much more
 # memory than buffer_bytes counts, so the prefetch grows only up to a number of handlers.
 _LOG_PREFETCH = 1000
@@ -46,13 +58,13 @@ class Client:
     Args:
         servers: Addresses of nodes as `host:port`, in a list or with commas or line breaks between. The
             client uses the first that answers at once, and then spreads calls and streams over all that can
-            serve.
+            serve. An address may begin with `http://`, or with `https://`, which turns TLS on.
         tls: Turns TLS on.
         token: A token of the cluster, or a JWT, for every call.
         token_file: A file with that token. The client reads it again after a second, and after
             UNAUTHENTICATED. If the token has changed, the client repeats the call.
         timeout: Seconds for all attempts of one call. A reader tries so long to open a stream, and a member
-            to join.
+            to join. Unless you give it, a following reader that has opened waits for ever.
 
     Raises:
         kelda.errors.InvalidArgumentError: An argument is not valid.
@@ -67,16 +79,12 @@ class Client:
         tls: Tls | None = None,
         token: str | None = None,
         token_file: File | None = None,
-        timeout: float = 60.0,
+        timeout: float = DEFAULT_TIMEOUT,
     ) -> None:
         PROCESS.check()
         require_type(tls, Tls | None, "tls")
         require_type(token, str | None, "token")
-        addresses = entries(servers)
-        require(bool(addresses), "give at least one server")
-        for address in addresses:
-            is_valid = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):[0-9]+", address) is not None
-            require(is_valid, f"the address {address!r} must look like host:8080 or [::1]:8080")
+        addresses, tls = address.parse(servers, tls)
         require(timeout > 0, "timeout must be above 0")
         self._transport = Transport(addresses, Credentials(tls, token, token_file), timeout)
         self._open: dict[Resource, None] = {}
@@ -84,6 +92,25 @@ class Client:
         self._is_reported = False
         self.admin: Admin = Admin(self._transport)
         """Manages topics, consumer groups, quotas and the cluster."""
+
+    @classmethod
+    def from_env(
+        cls,
+        *,
+        tls: Tls | None = None,
+        token: str | None = None,
+        token_file: File | None = None,
+        timeout: float = DEFAULT_TIMEOUT,
+    ) -> "Client":
+        """Makes a client from the variables of the command line. An argument replaces its variables.
+
+        They are `KELDA_SERVER`, `KELDA_CA_FILE`, `KELDA_CERT_FILE`, `KELDA_KEY_FILE`, and `KELDA_TOKEN` or
+        `KELDA_TOKEN_FILE`. Without TLS, the token of a variable goes only to this machine.
+
+        Raises:
+            kelda.errors.InvalidArgumentError: A variable is not valid, or contradicts another.
+        """
+        return cls(**connection(tls, token, token_file), timeout=timeout)
 
     async def __aenter__(self) -> "Client":
         return self
@@ -149,6 +176,33 @@ class Client:
             delivery_timeout=delivery_timeout,
         )
 
+    async def append(
+        self,
+        topic: str,
+        records: Iterable[NewRecord | Value],
+        *,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+        expected_offset: int | None = None,
+    ) -> Appended:
+        """Stores records with one call. Each partition takes all of its share, or nothing.
+
+        Args:
+            topic: The topic.
+            records: Values as in `Producer.send`, or `NewRecord`s.
+            partition: The partition of all records, whatever their keys are.
+            idempotency_key: Makes a repeat of the call store nothing twice, within the topic's window; also
+                one by another process. Without it, the client does not repeat the call after an unknown
+                outcome.
+            expected_offset: Store the records only if the first gets this offset. It needs `partition`.
+
+        Raises:
+            kelda.errors.ExpectedOffsetMismatchError: The partition ends at another offset.
+            kelda.errors.IdempotencyKeyReusedError: The key was used for other records.
+            kelda.errors.KeldaError: Any other failure.
+        """
+        return await append(self._transport, topic, records, partition, idempotency_key, expected_offset)
+
     def reader(
         self,
         topic: str,
@@ -158,6 +212,7 @@ class Client:
         partitions: Iterable[int] | None = None,
         on_gap: Callable[[Gap], object] | None = None,
         filter: str | None = None,  # noqa: A002
+        skip_damaged: bool = False,
     ) -> Reader:
         """Returns a reader. The opening fixes its start.
 
@@ -171,6 +226,8 @@ class Client:
                 None: it raises `kelda.errors.OffsetOutOfRangeError` instead.
             filter: A CEL expression, such as `value.total > 100`. The broker sends only the records that
                 match, and the position also moves past the others.
+            skip_damaged: Go on after records that are damaged on all replicas, and tell `on_gap` or the log.
+                Otherwise the reader raises `kelda.errors.CorruptDataError`.
         """
         return Reader(
             self._transport,
@@ -181,6 +238,7 @@ class Client:
             partitions=partitions,
             on_gap=on_gap,
             expression=filter,
+            skip_damaged=skip_damaged,
         )
 
     def member(
@@ -243,7 +301,8 @@ class Client:
             filter: The CEL filter of a new consumer group. If that exists with another filter or with none,
                 the opening raises `kelda.errors.GroupMismatchError`: change it with `Admin.update_group`.
         """
-        require(mode in get_args(Mode), "mode must be log, queue or queue_by_key")
+        group_mode = _mode(mode)
+        is_log = group_mode == GROUP_MODE_LOG
         require_type(group, str, "group")
         require_type(filter, str | None, "filter")
         require(concurrency > 0 and buffer_bytes > 0, "concurrency and buffer_bytes must be above 0")
@@ -251,8 +310,8 @@ class Client:
         require(extension_limit is None or extension_limit > 0, "extension_limit must be above 0")
         require(reconnect_timeout is None or reconnect_timeout > 0, "reconnect_timeout must be above 0")
         program = Program(group, handler, on_assign, on_revoke)
-        require(mode == "log" or not program.has_callbacks, "a queue has no on_assign and no on_revoke")
-        if prefetch is None and mode == "log":
+        require(is_log or not program.has_callbacks, "a queue has no on_assign and no on_revoke")
+        if prefetch is None and is_log:
             prefetch = _LOG_PREFETCH * min(concurrency, _LOG_PREFETCH_HANDLERS_MAX)
         processing_ms = _ms(processing_timeout, "processing_timeout") or 0
         revoke_ms = 0 if processing_ms > _REVOKE_TIMEOUT_MS_MAX else processing_ms or _PROCESSING_TIMEOUT_MS
@@ -264,7 +323,7 @@ class Client:
         hello = SubscribeHello(
             group=group,
             topics=GroupTopics(names=[topics] if isinstance(topics, str) else topics),
-            mode=GroupMode.Value(f"GROUP_MODE_{mode.upper()}"),
+            mode=group_mode,
             start=start_position(start),
             config=config if config.ListFields() else None,
             member_id=re.sub("[^a-zA-Z0-9._-]", "-", socket.gethostname())[:100],
@@ -308,6 +367,13 @@ class Client:
                 raise failures[0]
         finally:
             await self._close()
+
+
+def _mode(text: str) -> GroupMode.ValueType:
+    name = re.sub("[-_]", "", text.lower()).removeprefix("groupmode") if isinstance(text, str) else ""
+    if name not in _MODES:
+        raise InvalidArgumentError("mode must be log, queue or queue_by_key")
+    return _MODES[name]
 
 
 def _ms(seconds: float | None, name: str) -> int | None:

@@ -1,5 +1,4 @@
 import asyncio
-import logging
 from abc import ABC, abstractmethod
 from collections.abc import Generator
 from typing import Any, TypeVar
@@ -8,8 +7,6 @@ from kelda._net.transport import Transport
 from kelda.errors import ClosedError
 
 Self = TypeVar("Self", bound="Resource")
-
-logger = logging.getLogger("kelda")
 
 
 class Resource(ABC):

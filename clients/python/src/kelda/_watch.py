@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator
 from functools import partial
 from time import monotonic
 
+from kelda._log import Wait
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
-from kelda._resource import logger
 from kelda.errors import KeldaError
 from kelda.v1.cluster_service_pb2 import WatchClusterRequest, WatchClusterResponse
 
@@ -21,9 +21,12 @@ _SILENCE_MAX = 3 * _REQUEST.heartbeat_interval_ms / 1000
 
 async def watch(transport: Transport) -> AsyncIterator[WatchClusterResponse]:
     """Yields whole states and changes, across streams."""
-    backoff = Backoff()
+    backoff, wait, timeout = Backoff(), Wait("the watch of the cluster"), transport.timeout
     while True:
-        stream, message = await transport.repeat(partial(_open, transport), backoff)
+        stream, message = await transport.repeat(
+            partial(_open, transport), backoff, wait=wait, timeout=timeout
+        )
+        timeout = transport.patience
         whole = WatchClusterResponse()
         try:
             while True:
@@ -36,13 +39,14 @@ async def watch(transport: Transport) -> AsyncIterator[WatchClusterResponse]:
                 # Each stream begins with a state, so that proves nothing.
                 if not message.HasField("state"):
                     backoff.reset()
+                    wait.succeeded()
                 if (following := await stream.receive(monotonic() + _SILENCE_MAX)) is None:
                     raise stream.silent()
                 message = following
         except KeldaError as error:
-            if (pause := backoff.pause(error, transport.timeout)) is None:
+            if (pause := backoff.pause(error, timeout)) is None:
                 raise
-            logger.info("the watch of the cluster reconnects: %s", error)
+            wait.failed(error)
         finally:
             stream.cancel()
         await asyncio.sleep(pause)

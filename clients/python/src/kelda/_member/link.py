@@ -3,14 +3,13 @@
 import math
 from time import monotonic
 
-from kelda._log import Warnings
+from kelda._log import Wait, Warnings, logger
 from kelda._member.session import Session
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
-from kelda._resource import logger
 from kelda.errors import KeldaError
 from kelda.errors._base import ignored_error, protocol_error
 from kelda.v1.subscribe_pb2 import SubscribeRequest, SubscribeResponse
@@ -39,7 +38,9 @@ class Link:
 
     async def join(self) -> None:
         """Opens the first stream within the client's timeout."""
-        await self._transport.repeat(self._attempt, self._backoff)
+        wait = Wait(f"a member of consumer group {self._session.hello.group}")
+        await self._transport.repeat(self._attempt, self._backoff, wait=wait)
+        wait.succeeded()
 
     async def resume(self, error: KeldaError) -> None:
         """Replaces a stream that has failed. Only a final error ends the attempts."""

@@ -5,6 +5,7 @@ from functools import partial
 from time import monotonic
 
 from kelda import _tracing
+from kelda._log import logger
 from kelda._member.call import CALL, Call
 from kelda._member.link import Link, SubscribeStream
 from kelda._member.program import Program
@@ -12,7 +13,7 @@ from kelda._member.session import Session
 from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
-from kelda._resource import Resource, cancel, logger
+from kelda._resource import Resource, cancel
 from kelda.errors import ClosedError, KeldaError, TimedOutError, UnavailableError
 from kelda.v1.subscribe_pb2 import MemberHeartbeat, SubscribeRequest
 

@@ -1,15 +1,14 @@
 """The protocol of a member: events go in, and messages come out. It does no I/O but logging."""
 
 import math
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Hashable
 
-from kelda._log import Warnings
+from kelda._log import Warnings, logger
 from kelda._member.backlog import Job
 from kelda._member.credit import Credits
 from kelda._member.work import Settings, Work
 from kelda._record import to_record
-from kelda._resource import logger
 from kelda.errors import KeldaError
 from kelda.errors._base import protocol_error
 from kelda.v1 import group_pb2
@@ -31,8 +30,6 @@ _UNCONFIRMED_MAX = 4
 _REPEAT_PAUSE = 0.5
 _REPEATS_TIMEOUT = 10.0
 _CAUSES = {it: name.removeprefix("REDELIVERY_CAUSE_").lower() for name, it in RedeliveryCause.items() if it}
-# These are part of normal work.
-_PLAIN_THROTTLES = (group_pb2.THROTTLE_REASON_QUOTA, group_pb2.THROTTLE_REASON_WINDOW_FULL)
 
 
 class Session:
@@ -43,7 +40,8 @@ class Session:
         self._is_log = hello.mode == group_pb2.GROUP_MODE_LOG
         self.work = Work(hello.group, settings, is_log=self._is_log)
         self._credits = Credits(settings.buffer_bytes)
-        self._gaps, self._refusals, self._throttles = Warnings(100), Warnings(), Warnings(1)
+        self._gaps, self._refusals = Warnings(100), Warnings()
+        self._throttles: dict[int, Warnings] = defaultdict(lambda: Warnings(1))
         self._unconfirmed: deque[SubscribeRequest] = deque()
         # How many of them were sent on this stream.
         self._sent = 0
@@ -81,7 +79,7 @@ class Session:
                     text, self.hello.group, gap.topic, gap.partition, gap.to_offset, gap.from_offset
                 )
             case "throttled":
-                log = logger.info if message.throttled.reason in _PLAIN_THROTTLES else self._throttles.log
+                log = self._throttles[message.throttled.reason].log
                 log("consumer group %s: %s", self.hello.group, message.throttled.message)
 
     def tick(self, now: float) -> float:

@@ -1,6 +1,7 @@
 import asyncio
 import math
 import random
+import re
 from collections.abc import Callable, Sequence
 from time import monotonic
 from typing import TypeVar
@@ -52,6 +53,8 @@ _OPTIONS = (
 )
 # gRPC reports a reset stream with these codes. The broker's own errors have details.
 _BROKEN = (StatusCode.CANCELLED, StatusCode.INTERNAL, StatusCode.UNKNOWN)
+# gRPC tells of a certificate that it does not accept only in the text of its error.
+_DISTRUST = re.compile("CERTIFICATE_VERIFY_FAILED|not in peer certificate|Hostname Verification Check failed")
 # A node that is cut off from the others knows of no leader while they have one.
 _BLAME = (
     errors.UnavailableError,
@@ -73,12 +76,15 @@ class Node:
         # The present channel, and those from before a renewal of the files of TLS.
         self._calls: dict[grpc.aio.Channel, WeakSet[grpc.aio.Call]] = {}
         self._connect()
-        self.is_ready = False
+        self.is_ready = self.has_answered = False
         self.probe_error: KeldaError | None = None
         self.probed_at = -math.inf
         self.probe: asyncio.Task[None] | None = None
 
     def _connect(self) -> None:
+        # A failure at the node's certificate. Later failures do not replace it: of a name with several IP
+        # addresses, gRPC reports any one.
+        self.distrust: KeldaError | None = None
         self._secured_by = self._credentials.channel
         if self._secured_by is None:
             self.channel = grpc.aio.insecure_channel(self.address, _OPTIONS)
@@ -118,6 +124,10 @@ class Node:
         error = KeldaError.from_status(self._status(cause))
         if error.code == StatusCode.UNAUTHENTICATED and self._credentials.refresh(at_once=True) != version:
             error.retryable = True
+        is_lost = error.reason is None and isinstance(error, _BLAME)
+        self.has_answered |= not is_lost
+        if is_lost and _DISTRUST.search(str(error)) and self._credentials.refresh(at_once=True) == version:
+            self.distrust = error
         self.blame(error)
         return error
 
@@ -140,6 +150,7 @@ class Node:
         )
         try:
             status = await call
+            self.has_answered = True
             # gRPC returns None for an answer that it cannot decode.
             self.is_ready, self.probe_error = status is not None and status.ready, None
         except grpc.aio.AioRpcError as cause:
@@ -186,6 +197,18 @@ class Nodes:
                 node.start_probe()
         ready = [] if sure else [node for node in self._nodes if node.is_ready]
         return self._next(ready or await self._ask_all(deadline, sure=sure))
+
+    def check_trust(self) -> None:
+        """Gives up if no node has ever answered, and the certificates of all are refused."""
+        if all(node.distrust is not None and not node.has_answered for node in self._nodes):
+            error = errors.UnavailableError(
+                "the certificate of no node is trusted; check the CA file, and that the certificate names "
+                f"the host and has not expired: {'; '.join(str(node.distrust) for node in self._nodes)}"
+            )
+            error.retryable = False
+            for node in self._nodes:
+                node.distrust = None
+            raise error from None
 
     def is_outdone(self, node: Node) -> bool:
         """Whether a node that owes an answer cannot serve while another one can. Ask again to learn more."""

@@ -1,11 +1,14 @@
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from time import monotonic
 from typing import TypeVar
 
 import grpc
 
 from kelda import errors
+from kelda._log import Wait
 from kelda._net.backoff import Backoff
 from kelda._net.credentials import Credentials, Metadata
 from kelda._net.nodes import Node, Nodes
@@ -25,12 +28,22 @@ _WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError, errors.Aut
 _UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 
+class _Default(float):
+    """A number that differs from the same one of a caller."""
+
+
+DEFAULT_TIMEOUT: float = _Default(60)
+
+
 class Transport:
     """Makes calls and opens streams on the nodes of a cluster."""
 
     def __init__(self, addresses: Sequence[str], credentials: Credentials, timeout: float) -> None:
         self.addresses = addresses
         self.timeout = min(timeout, _TIMEOUT_MAX)
+        # Seconds for which a following reader or a watch tries to get its next stream.
+        self.patience = math.inf if timeout is DEFAULT_TIMEOUT else self.timeout
+        self._wait = Wait("a call")
         self._credentials = credentials
         self._nodes: Nodes | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -72,21 +85,36 @@ class Transport:
         backoff: Backoff | None = None,
         *,
         idempotent: bool = True,
+        wait: Wait | None = None,
+        timeout: float | None = None,
     ) -> T:
-        """Makes attempts, each with a node and the deadline, while that may help."""
-        deadline = monotonic() + self.timeout
+        """Makes attempts, each with a node and the deadline, while that may help.
+
+        The owner of a stream gives its own `wait`, and ends that when the stream carries something.
+        """
+        began = monotonic()
+        deadline = began + (timeout or self.timeout)
         backoff = backoff or Backoff()
         while True:
             node = None
             try:
                 node = await self.nodes.pick(deadline, sure=not idempotent)
-                return await attempt(node, deadline)
+                result = await attempt(node, deadline)
+                break
             except KeldaError as error:
+                if self._nodes is not None:
+                    self._nodes.check_trust()
                 is_unknown = error.code in _UNKNOWN_OUTCOME and not isinstance(error, _WITHOUT_EFFECT)
                 pause = backoff.pause(error, deadline - monotonic())
                 if pause is None or (node is not None and is_unknown and not idempotent):
+                    (wait or self._wait).end()
                     raise
+                (wait or self._wait).failed(error, began)
             await asyncio.sleep(pause)
+        node.has_answered = True
+        if wait is None and backoff.failures:
+            self._wait.succeeded()
+        return result
 
     async def call(
         self,
@@ -96,28 +124,37 @@ class Transport:
         idempotent: bool = True,
     ) -> Response:
         """Makes a unary call."""
-
-        async def attempt(node: Node, deadline: float) -> Response:
-            left = max(deadline - monotonic(), 0.001)
-            call, version = node.start(lambda it: method(node)(request, timeout=left, metadata=it))
-            answer = asyncio.ensure_future(call)
-            try:
-                while not answer.done():
-                    await asyncio.wait([answer], timeout=DOUBT_INTERVAL)
-                    if idempotent and not answer.done() and self.nodes.is_outdone(node):
-                        raise errors.TimedOutError(f"{node.address} does not answer")
-                if answer.cancelled():
-                    raise errors.ClosedError("the client is closed")
-                if (response := answer.result()) is None:
-                    raise protocol_error("an answer cannot be decoded")
-                return response
-            except grpc.aio.AioRpcError as cause:
-                raise node.failed(cause, version) from None
-            finally:
-                call.cancel()
-                answer.cancel()
-
+        attempt = partial(self.call_once, method, request, idempotent=idempotent)
         return await self.repeat(attempt, idempotent=idempotent)
+
+    async def call_once(
+        self,
+        method: Callable[[Node], "grpc.aio.UnaryUnaryMultiCallable[Request, Response]"],
+        request: Request,
+        node: Node,
+        deadline: float,
+        *,
+        idempotent: bool = True,
+    ) -> Response:
+        """Makes one attempt of a unary call."""
+        left = max(deadline - monotonic(), 0.001)
+        call, version = node.start(lambda it: method(node)(request, timeout=left, metadata=it))
+        answer = asyncio.ensure_future(call)
+        try:
+            while not answer.done():
+                await asyncio.wait([answer], timeout=DOUBT_INTERVAL)
+                if idempotent and not answer.done() and self.nodes.is_outdone(node):
+                    raise errors.TimedOutError(f"{node.address} does not answer")
+            if answer.cancelled():
+                raise errors.ClosedError("the client is closed")
+            if (response := answer.result()) is None:
+                raise protocol_error("an answer cannot be decoded")
+            return response
+        except grpc.aio.AioRpcError as cause:
+            raise node.failed(cause, version) from None
+        finally:
+            call.cancel()
+            answer.cancel()
 
     async def open(
         self,

@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from kelda._producer.delivery import Batch, Delivery
+from kelda.batch import partition_for
 from kelda.errors import ClosedError, InvalidArgumentError, KeldaError
 from kelda.v1.limits_pb2 import Limits
 from kelda.v1.produce_service_pb2 import ProduceUpdate, ProduceWelcome
@@ -48,6 +49,8 @@ class Accumulator:
         self.partition_count = 1
         # A batch was opened or filled since the owner last reset this.
         self.has_news = False
+        # The broker has refused the producer. Records wait outside, since the topic may be another by now.
+        self.is_suspended = False
         self._batch_bytes = self._batch_bytes_wanted = batch_bytes
         self._buffer_bytes = buffer_bytes
         self._is_eager = linger is None
@@ -88,6 +91,11 @@ class Accumulator:
             self._refusal = self._refusal or error
             self._due_until = math.inf
 
+    def suspend(self) -> None:
+        """Has no room until `is_suspended` is reset. An `add` on another thread finishes first."""
+        with self._lock:
+            self.is_suspended = True
+
     def check_open(self) -> None:
         """Raises the reason why it takes no records, if there is one."""
         if self._refusal is not None:
@@ -107,16 +115,19 @@ class Accumulator:
             )
         return encoded
 
-    def add(self, record: bytes, partition: int | None, span: Span | None, now: float) -> Delivery | None:
-        """Takes an encoded record. Returns None if there is no room until some batch has its result."""
+    def add(self, record: bytes, place: int | bytes | None, span: Span | None, now: float) -> Delivery | None:
+        """Takes an encoded record, with its partition or its key. Returns None if there is no room now."""
         frame = _frame(len(record))
         size = len(frame) + len(record)
         with self._lock:
             self.check_open()
+            if self.is_suspended:
+                return None
             if self._bytes and self._bytes + size > self._buffer_bytes:
                 # Only results make room, so nothing may linger.
                 self._due_until, self.has_news = now, True
                 return None
+            partition = partition_for(place, self.partition_count) if isinstance(place, bytes) else place
             batch = self._batch_for(size, partition, now)
             batch.records += frame
             batch.records += record

@@ -125,6 +125,10 @@ class Outbox:
         batch.sequence = None
         self._is_spent = True
 
+    def spend(self) -> None:
+        """Gives no more sequences in this epoch."""
+        self._is_spent = True
+
     def renew(self) -> bool:
         """Starts the next epoch if this one is spent and settled. That needs a new stream."""
         if not self._is_spent or any(batch.sequence is not None for batch in self.batches):

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import operator
-from time import monotonic, time
+from time import monotonic
 from typing import TYPE_CHECKING, get_args
 
 from kelda import _tracing
@@ -14,30 +14,29 @@ from kelda._producer.ending import ENDING
 from kelda._producer.losses import Losses
 from kelda._producer.sender import Sender
 from kelda._resource import Resource, cancel
-from kelda._values import Headers, Value, header_pairs, to_bytes
-from kelda.batch import Compression, partition_for
+from kelda._values import Headers, Value, to_wire
+from kelda.batch import Compression
 from kelda.errors import ClosedError, TimedOutError
 from kelda.errors._base import require, require_type
-from kelda.v1.record_pb2 import LogRecord
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
 
-    # An encoded record, its partition if it has one, and its span.
-    Prepared = tuple[bytes, int | None, Span | None]
+    # An encoded record, its partition or else its key, its span, and when it is due.
+    Prepared = tuple[bytes, int | bytes | None, Span | None, int]
 
 # The broker forgets a session after 24 hours; a batch must have its result well before.
 _DELIVERY_TIMEOUT_MAX = 12 * 3600
-_DELAY_MS_MAX = 366 * 24 * 3600 * 1000
 
 
 class Producer(Resource):
     """Writes to one topic. `Client.producer` makes it.
 
     Records of one partition are written in the order of their `send`. The producer repeats batches after a
-    lost connection, and its session keeps a repeat from being written twice. It goes on after a batch that
-    fails for good. It stops if its topic is deleted, or if it may no longer open a stream; then `send` raises
-    that error.
+    lost connection, and its session keeps a repeat from being written twice.
+
+    It lives until it is closed. If the broker refuses it, as after a removed grant or a deleted topic, the
+    records that it holds fail. Each later `send` then asks the broker again, and raises its refusal.
     """
 
     def __init__(
@@ -79,6 +78,7 @@ class Producer(Resource):
         partition: int | None = None,
         timestamp_ms: int | None = None,
         deliver_at_ms: int | None = None,
+        delay: float | None = None,
         ttl_ms: int | None = None,
     ) -> Delivery:
         """Puts a record into the buffer, and waits only while that is full. A cancelled call sends nothing.
@@ -90,7 +90,9 @@ class Producer(Resource):
             partition: The partition, whatever the key is.
             timestamp_ms: When the event happened, since the Unix epoch. None: the time of the append.
             deliver_at_ms: Queues deliver the record at this time since the Unix epoch, not before. At most
-                366 days ahead. If it is further ahead than the topic's retention, its whole batch fails.
+                366 days ahead. It must be within the topic's retention too, for which this call asks
+                the broker about once a minute.
+            delay: The same in seconds from now.
             ttl_ms: Queues drop the record after so much time.
 
         Returns:
@@ -98,10 +100,10 @@ class Producer(Resource):
 
         Raises:
             kelda.errors.InvalidArgumentError: The topic cannot take the record, such as a too large one.
-            kelda.errors.KeldaError: The producer is closed, or has stopped.
+            kelda.errors.KeldaError: The producer is closed, or the broker still refuses it.
         """
         self._transport.check()
-        prepared = self._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, ttl_ms)
+        prepared = self._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, delay, ttl_ms)
         delivery = None if self._must_yield else self._offer(prepared)
         if delivery is None:
             delivery = await self._admit(prepared)
@@ -157,7 +159,8 @@ class Producer(Resource):
         self._report()
 
     async def _open(self) -> None:
-        stream = await self._transport.repeat(self._sender.open)
+        stream = await self._transport.repeat(self._sender.open, wait=self._sender.wait)
+        self._sender.wait.succeeded()
         self._task = asyncio.create_task(self._sender.run(stream))
         self._task.add_done_callback(self._forget)
         ENDING.watch(self._sender)
@@ -174,55 +177,56 @@ class Producer(Resource):
         partition: int | None,
         timestamp_ms: int | None,
         deliver_at_ms: int | None,
+        delay: float | None,
         ttl_ms: int | None,
     ) -> Prepared:
         """Does the work that needs no event loop. The sync face calls this and `_offer` on its thread."""
         self._accumulator.check_open()
-        key = to_bytes(key, "key")
-        record = LogRecord(key=key, value=to_bytes(value, "value"))
-        if timestamp_ms is not None:
-            record.timestamp_ms = timestamp_ms
-        if deliver_at_ms is not None:
-            require(deliver_at_ms - time() * 1000 <= _DELAY_MS_MAX, "deliver_at_ms is over 366 days ahead")
-            record.deliver_at_ms = deliver_at_ms
-        if ttl_ms is not None:
-            require(ttl_ms > 0, "ttl_ms must be above 0")
-            record.ttl_ms = ttl_ms
-        if headers is not None:
-            for name, content in header_pairs(headers):
-                record.headers.add(key=name, value=content)
+        record = to_wire(value, key, headers, timestamp_ms, deliver_at_ms, delay, ttl_ms)
+        place: int | bytes | None = None
         if partition is not None:
             # Another type would fail later, in the task that serves all records.
-            partition = int(operator.index(partition))
+            place = partition = int(operator.index(partition))
             require(0 <= partition < 2**31, "partition is out of range")
         elif key is not None:
-            partition = partition_for(key, self._accumulator.partition_count)
+            place = record.key
+        due_ms = 0 if deliver_at_ms is None and delay is None else record.deliver_at_ms
         if not (self._sender.has_sdk or _tracing.has_context()):
-            return self._accumulator.encode(record), partition, None
+            return self._accumulator.encode(record), place, None, due_ms
         span = _tracing.start_send(self._topic, record)
         try:
-            return self._accumulator.encode(record), partition, span
+            return self._accumulator.encode(record), place, span, due_ms
         except ValueError as error:
             _tracing.end_sends([span], partition, error)
             raise
 
     def _offer(self, prepared: Prepared) -> Delivery | None:
-        if self._waiting:
+        record, place, span, due_ms = prepared
+        if self._waiting or (due_ms and not self._sender.horizon.allows(due_ms)):
             return None
         try:
-            return self._accumulator.add(*prepared, monotonic())
+            return self._accumulator.add(record, place, span, monotonic())
         except Exception as error:
             _abandon(prepared, error)
             raise
 
+    async def _add(self, prepared: Prepared) -> Delivery | None:
+        record, place, span, due_ms = prepared
+        if due_ms and not self._accumulator.is_suspended:
+            await self._sender.horizon.check(due_ms)
+        return self._accumulator.add(record, place, span, monotonic())
+
     async def _admit(self, prepared: Prepared) -> Delivery:
         self._waiting += 1
+        appeal = self._sender.appeals.next()
         try:
             async with self._turn:
                 if self._must_yield:
                     self._must_yield = False
                     await asyncio.sleep(0)
-                while (delivery := self._accumulator.add(*prepared, monotonic())) is None:
+                while (delivery := await self._add(prepared)) is None:
+                    if self._accumulator.is_suspended:
+                        self._sender.appeals.ask(appeal)
                     self._announce()
                     self._sender.room.clear()
                     await self._sender.room.wait()
@@ -245,6 +249,6 @@ class Producer(Resource):
 
 
 def _abandon(prepared: Prepared, error: BaseException) -> None:
-    _, partition, span = prepared
+    _, place, span, _ = prepared
     if span is not None:
-        _tracing.end_sends([span], partition, error)
+        _tracing.end_sends([span], place if isinstance(place, int) else None, error)

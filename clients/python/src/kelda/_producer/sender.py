@@ -6,19 +6,30 @@ from contextlib import suppress
 from time import monotonic
 
 from kelda import _tracing
-from kelda._log import Warnings
+from kelda._log import Throttle, Wait, Warnings
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
 from kelda._net.stream import Stream
 from kelda._net.transport import DOUBT_INTERVAL, Transport
 from kelda._net.wakeup import Wakeup
 from kelda._producer.accumulator import Accumulator
+from kelda._producer.appeals import Appeals
 from kelda._producer.delivery import Batch
+from kelda._producer.horizon import Horizon
 from kelda._producer.losses import Losses
 from kelda._producer.outbox import Outbox
-from kelda._resource import cancel, logger
+from kelda._resource import cancel
 from kelda.batch import Compression, pack
-from kelda.errors import ClosedError, KeldaError, ProducerFencedError, SequenceOutOfOrderError, TimedOutError
+from kelda.errors import (
+    ClosedError,
+    KeldaError,
+    ProducerFencedError,
+    SequenceOutOfOrderError,
+    SessionNotOwnedError,
+    TimedOutError,
+    TopicReplacedError,
+    UnknownTopicError,
+)
 from kelda.errors._base import protocol_error
 from kelda.v1.produce_service_pb2 import ProduceAck, ProduceHello, ProduceStreamRequest, ProduceStreamResponse
 
@@ -35,6 +46,11 @@ _REFUSALS_MAX = 3
 _IDLE_PAUSE = 1.0
 # Seconds for the records of a producer that is still open when its program or its event loop ends.
 EXIT_TIMEOUT = 30.0
+# A ProduceThrottled has no duration, and comes at least once a second.
+_THROTTLED_MS = 500
+_SESSION_LOST = (ProducerFencedError, SessionNotOwnedError)
+# In an ack, these are about the whole producer.
+_REFUSALS = (*_SESSION_LOST, TopicReplacedError, UnknownTopicError)
 
 
 class Sender:
@@ -54,7 +70,11 @@ class Sender:
         self.topic = topic
         self.losses = Losses()
         self.is_closing = False
-        self._warnings = Warnings()
+        self.appeals = Appeals()
+        self.horizon = Horizon(transport, topic)
+        self.wait = Wait(f"the producer of {topic}")
+        self._throttle = Throttle(f"the producer of {topic}")
+        self._warnings, self._refusals = Warnings(), Warnings(2)
         self.has_sdk = _tracing.has_sdk()
         self._transport = transport
         self._accumulator = accumulator
@@ -71,16 +91,21 @@ class Sender:
     async def open(self, node: Node, deadline: float) -> ProduceStream:
         """Makes one attempt to open a stream in the present epoch."""
         self._hello.session_epoch = self.outbox.epoch
+        request, is_appeal = ProduceStreamRequest(hello=self._hello), self._accumulator.is_suspended
+        if is_appeal:
+            # No record is left that was meant for an earlier topic of this name.
+            request.hello.ClearField("topic_id")
         stream, first = await self._transport.open(
-            node,
-            deadline,
-            lambda metadata: node.produce.ProduceStream(metadata=metadata),
-            ProduceStreamRequest(hello=self._hello),
+            node, deadline, lambda metadata: node.produce.ProduceStream(metadata=metadata), request
         )
         welcome = first.welcome
         if welcome.window <= 0 or welcome.partition_count <= 0:
             stream.cancel()
             raise protocol_error("a produce stream did not begin with a welcome")
+        if is_appeal and welcome.topic_id != self._hello.topic_id:
+            self._warnings.log("%s was created again; its producer writes to the new topic", self.topic)
+            self._accumulator.partition_count = welcome.partition_count
+        self.horizon.forget()
         self._accumulator.welcome(welcome, first=not self._hello.HasField("topic_id"))
         self._hello.topic_id = welcome.topic_id
         self._window = welcome.window
@@ -96,7 +121,7 @@ class Sender:
         return self._accumulator.pending_records()
 
     async def run(self, first: ProduceStream) -> None:
-        """Runs until the producer is closed and empty, or cannot go on. Then no record lacks a result."""
+        """Runs until the producer is closed and empty, or its client is. Then no record lacks a result."""
         end: KeldaError = ClosedError("the producer was closed before the record had its ack")
         try:
             try:
@@ -155,7 +180,6 @@ class Sender:
 
     async def _reopen(self) -> ProduceStream | None:
         """Opens a stream, also an idle one for its updates. Returns None if the producer is finished."""
-        is_refused = False
         opening: asyncio.Task[ProduceStream] | None = None
         try:
             while True:
@@ -165,17 +189,18 @@ class Sender:
                 if opening is not None and opening.done():
                     done, opening = opening, None
                     try:
-                        return done.result()
+                        stream = done.result()
                     except KeldaError as error:
-                        # A refusal, such as of a token, may be over when the next record comes.
-                        is_refused = expires_at == math.inf and not error.retryable
-                        if not is_refused:
-                            self._note(error)
+                        self._note(error)
                         continue
+                    self._resume()
+                    if expires_at == math.inf:
+                        self.wait.succeeded()
+                    return stream
                 is_idle, is_early = expires_at == math.inf, monotonic() < self._retry_at
-                if opening is None and not (is_idle and (is_refused or is_early)):
+                if opening is None and (pause := self._pause(is_idle=is_idle, is_early=is_early)) is not None:
                     self.outbox.renew()
-                    opening = asyncio.create_task(self._open_later(_IDLE_PAUSE if is_idle else math.inf))
+                    opening = asyncio.create_task(self._open_later(pause))
                     opening.add_done_callback(self.wakeup.set)
                 await self.wakeup.wait(self._retry_at if is_idle and is_early else expires_at)
         finally:
@@ -184,18 +209,47 @@ class Sender:
                 if not opening.cancelled() and opening.exception() is None:
                     opening.result().cancel()
 
-    async def _open_later(self, pause_max: float) -> ProduceStream:
-        await asyncio.sleep(max(self._backoff.jitter(pause_max), self._retry_at - monotonic()))
+    def _pause(self, *, is_idle: bool, is_early: bool) -> float | None:
+        """Returns the seconds before the next attempt, or None if none is due."""
+        if self._accumulator.is_suspended:
+            return 0 if self.appeals.begin() else None
+        if is_idle and is_early:
+            return None
+        return max(self._backoff.jitter(_IDLE_PAUSE if is_idle else math.inf), self._retry_at - monotonic())
+
+    async def _open_later(self, pause: float) -> ProduceStream:
+        await asyncio.sleep(pause)
         return await self.open(await self._transport.nodes.pick(monotonic() + _SILENCE_MAX), math.inf)
 
     def _note(self, error: KeldaError) -> None:
-        """Raises an error that is final. Otherwise it keeps the error, and the pause that it asks for."""
-        if not error.retryable:
+        """Takes the error of a stream or of an attempt, and the pause that it asks for."""
+        if isinstance(error, ClosedError):
             raise error
-        logger.info("the producer of %s reconnects: %s", self._hello.topic, error)
+        if not error.retryable:
+            self._suspend(error)
+            return
+        self._resume()
+        self.wait.failed(error)
         self._failure = error
         if error.retry_after:
             self._retry_at = monotonic() + error.retry_after
+
+    def _suspend(self, refusal: KeldaError) -> None:
+        """Fails all records, and makes no attempt until a `send` asks for one."""
+        self._accumulator.suspend()
+        self.appeals.refuse(refusal)
+        self._refusals.log("the producer of %s is refused; each send asks again: %s", self.topic, refusal)
+        self._fail(lambda _: True, refusal)
+        self.outbox.spend()
+        if isinstance(refusal, _SESSION_LOST):
+            self._hello.session_id = uuid.uuid4().hex
+        self._failure, self._retry_at = None, -math.inf
+        self.wait.end()
+        self.room.set()
+
+    def _resume(self) -> None:
+        self._accumulator.is_suspended = False
+        self.room.set()
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
         self._accumulator.note_flying(self.outbox.batches, now)
@@ -225,7 +279,10 @@ class Sender:
         is_throttled = message.HasField("throttled") or message.ack.throttled_ms > 0
         if is_throttled and all(batch.refusals < _REFUSALS_MAX for batch in self.outbox.batches):
             self._throttled_at = now
+        if is_throttled:
+            self._throttle.add(message.ack.throttled_ms or _THROTTLED_MS)
         if message.HasField("update"):
+            self.horizon.forget()
             self._accumulator.welcome(message.update, first=False)
         if not message.HasField("ack"):
             return
@@ -243,6 +300,9 @@ class Sender:
         self._resolve(batch, base_offset)
         self._backoff.reset()
         self._failure = None
+        # The acks of other partitions do not end the wait of one.
+        if not any(other.refusals for other in self.outbox.batches):
+            self.wait.succeeded()
 
     def _repair(self, batch: Batch) -> None:
         self.outbox.recall(batch)
@@ -265,7 +325,7 @@ class Sender:
                 # An earlier batch has failed, or the broker has forgotten an idle session.
                 self.outbox.postpone(batch)
                 return
-        if error.retryable or isinstance(error, ProducerFencedError):
+        if error.retryable or isinstance(error, _REFUSALS):
             batch.is_unsure = True
             raise error
         self._fail(lambda other: other is batch, error)

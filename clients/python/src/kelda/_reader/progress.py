@@ -25,6 +25,8 @@ class Gap:
     """Where the reader was."""
     to_offset: int
     """Where it goes on. This is lower than `from_offset` if the reader was beyond the end."""
+    damaged: bool = False
+    """Whether the records are damaged, not deleted."""
 
 
 class Progress:
@@ -84,7 +86,7 @@ class Progress:
         elif event == "gap":
             gap = message.gap
             self._offsets[self._known(gap.partition)] = gap.to_offset
-            return Gap(gap.partition, gap.from_offset, gap.to_offset)
+            return Gap(gap.partition, gap.from_offset, gap.to_offset, gap.damaged)
         elif event == "partitions_added":
             self._add(message.partitions_added.positions)
         elif event in ("heartbeat", "end"):

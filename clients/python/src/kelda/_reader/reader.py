@@ -2,7 +2,10 @@ import asyncio
 from collections.abc import Callable, Iterable
 from time import monotonic
 
+from grpc import StatusCode
+
 from kelda._functions import check_function, is_async
+from kelda._log import Throttle, Wait, Warnings
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
 from kelda._net.process import PROCESS
@@ -11,7 +14,7 @@ from kelda._net.transport import Transport
 from kelda._position import Position, Start, start_position
 from kelda._reader.progress import Gap, Progress
 from kelda._record import Record
-from kelda._resource import Resource, cancel, logger
+from kelda._resource import Resource, cancel
 from kelda.errors import ClosedError, KeldaError
 from kelda.errors._base import ignored_error, protocol_error, require, require_type
 from kelda.v1.consume_service_pb2 import OUT_OF_RANGE_POLICY_EARLIEST, ConsumeRequest, ConsumeResponse
@@ -19,6 +22,8 @@ from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
 
 _HEARTBEAT_INTERVAL_MS = 2000
 _SILENT_INTERVALS_MAX = 3
+# A grant or a token may come back.
+_REFUSALS = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED)
 
 
 class Reader(Resource):
@@ -27,6 +32,9 @@ class Reader(Resource):
     It resumes by itself after a broken or silent stream, and reads only a few MiB ahead. A cancelled `anext`
     loses no record. The iteration raises a `kelda.errors.KeldaError` if the error is final, such as
     `OffsetOutOfRangeError`, or if no stream opens within the client's timeout.
+
+    With `follow`, it outlasts any outage unless the client was given a `timeout`. It raises the refusal of
+    its credentials or for a missing grant, but stays open: the next iteration goes on at its position.
     """
 
     def __init__(
@@ -40,6 +48,7 @@ class Reader(Resource):
         partitions: Iterable[int] | None,
         on_gap: Callable[[Gap], object] | None,
         expression: str | None,
+        skip_damaged: bool,
     ) -> None:
         """@private"""  # noqa: D415
         require_type(topic, str, "topic")
@@ -50,12 +59,17 @@ class Reader(Resource):
         super().__init__(transport, registry)
         request = _request(topic, start, partitions)
         request.follow, request.filter = follow, expression or ""
+        request.skip_damaged = skip_damaged
         if on_gap is not None:
             request.on_out_of_range = OUT_OF_RANGE_POLICY_EARLIEST
         self._topic = topic
         self._on_gap = on_gap
         self._progress = Progress(request)
         self._backoff = Backoff()
+        self._is_following = follow
+        self._patience = transport.patience if follow else transport.timeout
+        self._outage, self._throttle = Wait(f"the reader of {topic}"), Throttle(f"the reader of {topic}")
+        self._gaps = Warnings(100)
         self._stream: Stream[ConsumeRequest, ConsumeResponse] | None = None
         self._silence_max = 0.0
         self._filling: asyncio.Task[None] | None = None
@@ -84,7 +98,8 @@ class Reader(Resource):
             await cancel(self._filling)
 
     async def _open(self) -> None:
-        await self._transport.repeat(self._attempt, self._backoff)
+        await self._transport.repeat(self._attempt, self._backoff, wait=self._outage)
+        self._outage.succeeded()
 
     async def _wait(self) -> bool:
         """Waits until there are records, or returns False at the end."""
@@ -114,34 +129,50 @@ class Reader(Resource):
                 message = await self._receive()
                 if message is None:
                     progress.has_ended = True
-                elif (gap := progress.take(message)) is not None and self._on_gap is not None:
-                    self._on_gap(gap)
-        except Exception:
-            progress.has_ended = True
+                elif (gap := progress.take(message)) is not None:
+                    self._tell(gap)
+        except Exception as error:
+            is_refusal = isinstance(error, KeldaError) and error.code in _REFUSALS
+            progress.has_ended |= not (is_refusal and self._is_following)
             raise
         finally:
             if progress.has_ended:
                 self._end()
 
+    def _tell(self, gap: Gap) -> None:
+        if self._on_gap is not None:
+            self._on_gap(gap)
+        else:
+            text = "the reader of %s skips the damaged offsets %d to %d of partition %d"
+            self._gaps.log(text, self._topic, gap.from_offset, gap.to_offset - 1, gap.partition)
+
     async def _receive(self) -> ConsumeResponse | None:
         """Returns the next message of this stream or a later one, or None if nothing is left to read."""
+        # Only a refusal leaves the reader without a stream.
+        pause = self._backoff.jitter() if self._stream is None else None
         while True:
+            if pause is not None:
+                await asyncio.sleep(pause)
+                await self._transport.repeat(
+                    self._attempt, self._backoff, wait=self._outage, timeout=self._patience
+                )
             assert self._stream is not None
             try:
                 message = await self._stream.receive(monotonic() + self._silence_max)
                 if message is None:
                     raise self._stream.silent()
-                self._backoff.reset()
-                return message
             except KeldaError as error:
-                self._stream.cancel()
+                self._disconnect()
                 if error.retryable and self._progress.is_finished:
                     return None
-                if (pause := self._backoff.pause(error, self._transport.timeout)) is None:
+                if (pause := self._backoff.pause(error, self._patience)) is None:
                     raise
-                logger.info("the reader of %s reconnects: %s", self._topic, error)
-            await asyncio.sleep(pause)
-            await self._open()
+                self._outage.failed(error)
+            else:
+                self._backoff.reset()
+                self._outage.succeeded()
+                self._throttle.add(message.records.throttled_ms + message.heartbeat.throttled_ms)
+                return message
 
     async def _attempt(self, node: Node, deadline: float) -> None:
         request = self._progress.request()
@@ -161,6 +192,9 @@ class Reader(Resource):
     def _end(self) -> None:
         self._progress.has_ended = True
         self._registry.pop(self, None)
+        self._disconnect()
+
+    def _disconnect(self) -> None:
         if self._stream is not None:
             self._stream.cancel()
             self._stream = None

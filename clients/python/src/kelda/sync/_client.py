@@ -7,14 +7,16 @@ from contextlib import suppress
 from typing import Any, Concatenate, TypeVar
 
 from kelda._client import Client as AsyncClient
+from kelda._environment import connection
 from kelda._member.handler import BatchHandler, Handler
 from kelda._member.member import Member as AsyncMember
 from kelda._net.credentials import File, Tls
 from kelda._net.process import PROCESS
+from kelda._net.transport import DEFAULT_TIMEOUT
 from kelda._record import Record
 from kelda.sync._admin import Admin
 from kelda.sync._handlers import threaded
-from kelda.sync._portal import Face, Inner, P, Portal, described, like
+from kelda.sync._portal import Face, Inner, P, Portal, blocking, described, like
 from kelda.sync._streams import Member, Producer, Reader
 
 T = TypeVar("T")
@@ -90,7 +92,7 @@ class Client(Face[AsyncClient]):
         tls: Tls | None = None,
         token: str | None = None,
         token_file: File | None = None,
-        timeout: float = 60.0,
+        timeout: float = DEFAULT_TIMEOUT,
     ) -> None:
         inner = AsyncClient(servers, tls=tls, token=token, token_file=token_file, timeout=timeout)
         super().__init__(Portal.acquire(), inner)
@@ -101,6 +103,18 @@ class Client(Face[AsyncClient]):
         self._is_closed = False
         self.admin: Admin = Admin(self._portal, inner.admin)
         """Manages topics, consumer groups, quotas and the cluster."""
+
+    @classmethod
+    @like(AsyncClient.from_env)
+    def from_env(
+        cls,
+        *,
+        tls: Tls | None = None,
+        token: str | None = None,
+        token_file: File | None = None,
+        timeout: float = DEFAULT_TIMEOUT,
+    ) -> "Client":
+        return cls(**connection(tls, token, token_file), timeout=timeout)
 
     def __enter__(self) -> "Client":
         return self
@@ -127,6 +141,7 @@ class Client(Face[AsyncClient]):
                 self._threads.shutdown(wait=False)
                 self._portal.release()
 
+    append = blocking(AsyncClient.append)
     producer = _opening(AsyncClient.producer, Producer)
     reader = _opening(AsyncClient.reader, Reader)
     member = _joining(AsyncClient.member)

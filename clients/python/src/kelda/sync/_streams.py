@@ -67,12 +67,13 @@ class Producer(_Closing[AsyncProducer]):
         partition: int | None = None,
         timestamp_ms: int | None = None,
         deliver_at_ms: int | None = None,
+        delay: float | None = None,
         ttl_ms: int | None = None,
     ) -> Delivery:
         """Puts a record into the buffer, and blocks only while that is full. See `kelda.Producer.send`."""
         PROCESS.check_fork()
         inner = self._inner
-        prepared = inner._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, ttl_ms)
+        prepared = inner._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, delay, ttl_ms)
         delivery = inner._offer(prepared) or self._portal.run(lambda: inner._admit(prepared))
         if inner._accumulator.has_news:
             inner._accumulator.has_news = False
