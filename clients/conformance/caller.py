@@ -3,6 +3,7 @@
 import asyncio
 import math
 import time
+from pathlib import Path
 from typing import Any
 
 from case import Case
@@ -10,10 +11,13 @@ from checks import PATIENCE_MS, all_of, is_error, same, until
 from driver import Driver
 from member import Member
 from records import numbered, record, values
-from secure import replace
+from secure import make_secrets, replace
 
 # A client that repeats a refused call until this timeout fails its scenario.
 ENDLESS_MS = 10 * PATIENCE_MS
+DENIED = {"code": "PERMISSION_DENIED", "reason": "PERMISSION_DENIED", "retryable": False}
+# A client reads its files again within this time.
+REREAD_SECONDS = 2.1
 MODES = ("log", "queue")
 # A broker keeps the session of a member for a little longer than this after its credentials have ended.
 RENEWAL_SECONDS = 8
@@ -22,6 +26,12 @@ RENEWAL_SECONDS = 8
 def grants(topic: str) -> list[str]:
     """The least that `Streams` needs."""
     return [f"--produce={topic}", f"--consume={topic}", *(f"--group={topic}-{mode}" for mode in MODES)]
+
+
+async def foreign_secrets(case: Case) -> Path:
+    """The secrets of another cluster."""
+    secrets: Path = await case.run.once("foreign", lambda: make_secrets(case.run.kelda, case.run.path("foreign")))
+    return secrets
 
 
 class Files:
@@ -89,8 +99,8 @@ class Streams:
         await all_of(*(it.close() for it in self.members), *(self.driver.call("close", name=name) for name in names))
 
 
-async def send_error(driver: Driver, producer: str) -> Any:
-    return (await (await driver.send(producer, [record("refused")])).ok())["results"][0].get("error")
+async def send_error(driver: Driver, producer: str, text: str = "refused") -> Any:
+    return (await (await driver.send(producer, [record(text)])).ok())["results"][0].get("error")
 
 
 async def first_error(driver: Driver, topic: str, servers: list[str], timeout_ms: int, **options: str) -> Any:

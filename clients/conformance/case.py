@@ -41,8 +41,8 @@ class Run(Shared):
         kind = SecureCluster if name == "secure" else Cluster
         return await self.once(name, lambda: kind(self.kelda, self.path(name)).start())
 
-    async def start_driver(self, language, owner):
-        driver = await Driver(self.path(language)).start(self.drivers[language])
+    async def start_driver(self, language, owner, variables=None):
+        driver = await Driver(self.path(language)).start(self.drivers[language], variables)
         owner.cleanup.push_async_callback(driver.close)
         return driver
 
@@ -93,9 +93,9 @@ class Case(Shared):
         self.cleanup.push_async_callback(proxy.close)
         return proxy
 
-    async def driver(self, servers, timeout_ms=PATIENCE_MS, **options):
+    async def driver(self, servers, timeout_ms=PATIENCE_MS, variables=None, **options):
         """A new driver, which ends with the case. Without servers it is not connected."""
-        self.drivers.append(driver := await self.run.start_driver(self.language, self))
+        self.drivers.append(driver := await self.run.start_driver(self.language, self, variables))
         if servers:
             await driver.call("connect", servers=servers, timeout_ms=timeout_ms, **options)
         return driver

@@ -53,9 +53,9 @@ class Driver:
         self.on_event = {}
         self.process = self.listener = self.broken = None
 
-    async def start(self, path):
+    async def start(self, path, variables=None):
         with open(self.log, "wb") as log:
-            self.process = await machine.spawn(path, stdin=PIPE, stdout=PIPE, stderr=log, limit=32 << 20)
+            self.process = await machine.spawn(path, variables=variables, stdin=PIPE, stdout=PIPE, stderr=log, limit=32 << 20)
         self.listener = asyncio.ensure_future(self._listen())
         return self
 
@@ -67,6 +67,10 @@ class Driver:
         self.process.stdin.close()
         await until("the driver exits after its stdin has ended", lambda: self.process.returncode is not None)
         return self.process.returncode
+
+    def logged(self, *words: str) -> list[str]:
+        """The lines of stderr that have all these words."""
+        return [line for line in self.log.read_text(errors="replace").splitlines() if all(it in line for it in words)]
 
     def resident_bytes(self):
         lines = Path(f"/proc/{self.process.pid}/status").read_text().splitlines()

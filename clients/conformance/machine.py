@@ -20,11 +20,11 @@ _running = set()
 _ports_taken = set()
 
 
-async def spawn(*command, **options):
+async def spawn(*command, variables=None, **options):
     """Starts a process that `end` or `end_all` kills. It also dies if the runner is killed."""
     options.setdefault("stdin", DEVNULL)
     command = "setpriv", "--pdeathsig=SIGKILL", *command
-    process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT, **options)
+    process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT | (variables or {}), **options)
     _running.add(process)
     return process
 

@@ -29,6 +29,11 @@ OPTIONS = {
     "test fixture": "test-fixture",
     "schema calls": "schemas",
     "filter": "filters",
+    "client from the environment": "environment",
+    "delay of a record": "scheduling",
+    "idempotency key": "append",
+    "expected offset": "append",
+    "skip damaged records": "damaged-records",
 }
 
 

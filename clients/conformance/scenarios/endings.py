@@ -5,7 +5,7 @@ import re
 from typing import Any
 
 from case import Case
-from checks import PATIENCE_MS, all_of, require, same, until
+from checks import PATIENCE_MS, all_of, is_error, require, same, until
 from driver import Driver
 from member import Member
 from records import numbered, record, values
@@ -19,12 +19,8 @@ RECORDS = [record(text) for text in TEXTS]
 OUTAGE_SECONDS = 65
 
 
-def logged(driver: Driver, text: str) -> list[str]:
-    return [line for line in driver.log.read_text(errors="replace").splitlines() if text in line]
-
-
 def reports_count(driver: Driver) -> bool:
-    return any(re.search(rf"(^|[ =]){len(TEXTS)}\b", line) for line in logged(driver, ""))
+    return any(re.search(rf"(^|[ =]){len(TEXTS)}\b", line) for line in driver.logged())
 
 
 async def impatient_producer(driver: Driver, topic: str) -> str:
@@ -102,12 +98,22 @@ async def long_outage(case: Case) -> None:
     await cluster.produce(topic, ["before"])
     members = [Member(driver, topic, mode, session_timeout_ms=None) for mode in ("log", "queue")]
     await all_of(*(member.until_jobs(1) for member in members))
+    inbox, outbox = await all_of(case.topic(replicas=1, suffix="-in"), case.topic(replicas=1, suffix="-out"))
+    producer = await driver.open("producer", outbox, delivery_timeout_ms=4 * PATIENCE_MS)
+    reading = driver.ask("read", name=await driver.open("reader", inbox, follow=True), count=1)
+    # This timeout equals the default, and holds because it is set.
+    limited = await case.driver(proxy.addresses, timeout_ms=60_000)
+    giving_up = limited.ask("read", name=await limited.open("reader", inbox, follow=True), count=1)
     proxy.block()
-    await all_of(cluster.produce(topic, ["after"]), asyncio.sleep(OUTAGE_SECONDS))
-    for member in members:
-        lines = len(logged(driver, member.group))
-        require(0 < lines <= 20, f"{lines} lines on stderr name {member.group} during the outage, expected 1 to 20")
+    sending = await driver.send(producer, [record("after")])
+    await all_of(*(cluster.produce(it, ["after"]) for it in (topic, inbox)), asyncio.sleep(OUTAGE_SECONDS))
+    for name in (inbox, outbox, *(member.group for member in members)):
+        lines = len(driver.logged(name))
+        require(0 < lines <= 20, f"{lines} lines on stderr name {name} during the outage, expected 1 to 20")
+    is_error("a reader with a timeout", (await giving_up.ok()).get("error"), code=("UNAVAILABLE", "DEADLINE_EXCEEDED"))
     proxy.restore()
+    await sending.acks()
+    same("records of the reader after the outage", values((await reading.ok())["records"]), ["after"])
     for member in members:
         await member.until("it works after the outage", lambda member=member: "after" in member.values)
         await member.close()
@@ -146,10 +152,10 @@ async def default_log(case: Case) -> None:
     failing = Member(driver, topic, "queue", lambda _: "fail", attempts_max=1)
     ending = Member(driver, topic, "log", lambda _: "fail", unwatched=True)
 
-    await failing.until("stderr names the consumer group of a failed handler", lambda: logged(driver, failing.group))
+    await failing.until("stderr names the consumer group of a failed handler", lambda: driver.logged(failing.group))
     await failing.close()
 
-    await until("stderr names the group of an ended member", lambda: ending.jobs and logged(driver, ending.group))
+    await until("stderr names the group of an ended member", lambda: ending.jobs and driver.logged(ending.group))
     await cluster.until_group(ending.group, "the member has ended", lambda it: not it["members"])
     require(await driver.error("close", name=ending.name), "the close of a member hid the error that had ended it")
 
@@ -161,7 +167,7 @@ async def default_log(case: Case) -> None:
     await overtaken.close()
     await cluster.produce(topic, ["lost", "kept"])
     await cluster.run("topic", "trim", topic, "--before=2")
-    before = logged(driver, overtaken.group)
+    before = driver.logged(overtaken.group)
     overtaken = Member(driver, topic, "log", group=overtaken.group)
-    await overtaken.until("stderr names the consumer group of a gap", lambda: logged(driver, overtaken.group) != before)
+    await overtaken.until("stderr names the consumer group of a gap", lambda: driver.logged(overtaken.group) != before)
     await overtaken.close()

@@ -4,19 +4,26 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 
-from caller import ENDLESS_MS, Files, Streams, first_error, grants, nothing_opens
+from caller import (
+    DENIED,
+    ENDLESS_MS,
+    REREAD_SECONDS,
+    Files,
+    Streams,
+    first_error,
+    foreign_secrets,
+    grants,
+    nothing_opens,
+)
 from case import Case
 from checks import Failure, all_of, cancel, is_error, require, same, until
 from member import Member, hold
 from records import numbered, record, values
-from secure import Impostor, make_secrets
+from secure import Impostor
 
 from .registry import scenario
 
-DENIED = {"code": "PERMISSION_DENIED", "reason": "PERMISSION_DENIED", "retryable": False}
 REVOKED = {"code": "UNAUTHENTICATED", "reason": "CREDENTIALS_REVOKED", "retryable": False}
-# A client reads its files again within this time.
-REREAD_SECONDS = 2.1
 # A broker ends a stream within this time.
 ENDING_SECONDS = 5
 
@@ -67,24 +74,26 @@ async def refuse_impostors(case: Case, impostors: list[Impostor]) -> None:
 
 @scenario(cluster="secure")
 async def tls(case: Case) -> None:
-    foreign = await case.party.once("foreign", lambda: make_secrets(case.run.kelda, case.run.path("foreign")))
+    foreign = await foreign_secrets(case)
     await refuse_impostors(case, [Impostor(foreign, "127.0.0.1"), Impostor(case.cluster.secrets, "127.0.0.2")])
 
     plain = await case.driver(case.cluster.addresses, ENDLESS_MS)
     await nothing_opens(plain, "any", reason="TLS_REQUIRED", retryable=False)
 
-    files, proxy = Files(case, ca_file=(foreign / "ca.crt").read_text()), await case.proxy()
+    files, proxy, driver = Files(case), await case.proxy(), await case.driver(None)
+    missing = {"code": "UNAUTHENTICATED", "reason": "CREDENTIALS_MISSING", "retryable": False}
+    error = await first_error(driver, "any", proxy.addresses, ENDLESS_MS, **files.options)
+    is_error("a client without credentials", error, **missing)
 
-    async def renew_ca() -> None:
-        await until("the client connects with the wrong CA", lambda: any(link.requests for link in proxy.links))
-        files.write(ca_file=case.cluster.ca_file.read_text())
-
-    error, _ = await all_of(
-        first_error(await case.driver(None), "any", proxy.addresses, ENDLESS_MS, **files.options), renew_ca()
-    )
-    is_error(
-        "a client without credentials", error, code="UNAUTHENTICATED", reason="CREDENTIALS_MISSING", retryable=False
-    )
+    # After a first connection, a wrong CA may be a step of a rotation, so the client waits.
+    files.write(ca_file=(foreign / "ca.crt").read_text())
+    await asyncio.sleep(REREAD_SECONDS)
+    proxy.cut()
+    call = driver.ask("get_topic", topic="any")
+    await until("the call ends or warns", lambda: call.done or driver.logged("127.0.0.1"))
+    require(not call.done, f"a call with a wrong CA did not wait: {call.message}")
+    files.write(ca_file=case.cluster.ca_file.read_text())
+    is_error("the call after the renewal of the CA", await call.error(), **missing)
 
 
 @scenario(cluster="secure", slow=True)
