@@ -3,8 +3,10 @@ package kelda
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 )
@@ -37,7 +39,7 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 		ageMax = 0
 	}
 	var unknown *Error
-	err := c.retry(ctx, &backoff{}, nil, func(ctx context.Context) *Error {
+	err := c.retry(ctx, func(ctx context.Context) *Error {
 		n, failure := c.nodes.pick(ctx, ageMax)
 		if failure != nil {
 			return failure
@@ -51,12 +53,15 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 			defer r.doubt(doubtAfter)()
 		}
 		var reached peer.Peer
-		err := r.conn.Invoke(r.ctx, method, request, response, grpc.Peer(&reached))
+		var trailer metadata.MD
+		err := r.conn.Invoke(r.ctx, method, request, response, grpc.Peer(&reached), grpc.Trailer(&trailer))
 		if err == nil {
 			return nil
 		}
 		failure = r.explain(err)
-		if !isRepeatable && reached.Addr != nil && !failure.hadNoEffect() {
+		// Whatever its error, a produce may have written the shares of some partitions.
+		isPartial := slices.Contains(trailer["grpc-retry-pushback-ms"], "-1")
+		if !isRepeatable && reached.Addr != nil && (isPartial || !failure.hadNoEffect()) {
 			unknown = failure
 			return nil
 		}

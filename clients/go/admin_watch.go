@@ -12,28 +12,25 @@ import (
 // WatchCluster yields the state of the cluster, and then each change. It joins the parts of each, and leaves heartbeats out.
 // When its stream breaks, it opens another and yields the whole state again, which replaces all before it.
 //
-// It ends with an error: that of ctx, a final one, or the last failure if no node served within the client's timeout.
+// It ends with an error: that of ctx, a final one, or the last failure if it gets no first stream within the client's timeout.
+// Later it waits for a node however long that takes, unless the client has [WithTimeout].
 func (a Admin) WatchCluster(ctx context.Context) iter.Seq2[*keldav1.WatchClusterResponse, error] {
 	return func(yield func(*keldav1.WatchClusterResponse, error) bool) {
-		w := &watch{client: a.client}
-		var last *Error
-		for {
-			if err := w.client.retry(ctx, &w.pauses, last, w.open); err != nil {
-				yield(nil, err)
+		w := &watch{resumption: a.client.newResumption(true, "the watch of the cluster", a.client.servers)}
+		err := w.client.retry(ctx, w.open)
+		for err == nil {
+			if err = w.serve(ctx, yield); err == nil {
 				return
 			}
-			if last = w.serve(ctx, yield); last == nil {
-				return
-			}
-			last = w.client.resumeAfter(last)
+			err = w.resume(ctx, err, w.open)
 		}
+		yield(nil, err)
 	}
 }
 
 // watch reads one stream after another for [Admin.WatchCluster].
 type watch struct {
-	client *Client
-	pauses backoff
+	resumption
 
 	// Of the present stream.
 	route *route
@@ -78,7 +75,7 @@ func (w *watch) serve(ctx context.Context, yield func(*keldav1.WatchClusterRespo
 		}
 		if message.GetState() == nil {
 			// Every stream starts with the state, so that is no progress.
-			w.pauses = backoff{}
+			w.succeed()
 		}
 	}
 }

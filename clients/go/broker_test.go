@@ -31,6 +31,7 @@ type broker struct {
 	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
 	call      func(context.Context) error
+	append    func(context.Context, *keldav1.ProduceRequest) (*keldav1.ProduceResponse, error)
 	produce   func(keldav1.ProduceService_ProduceStreamServer) error
 	consume   func(*keldav1.ConsumeRequest, keldav1.ConsumeService_ConsumeServer) error
 	subscribe func(keldav1.ConsumeService_SubscribeServer) error
@@ -58,6 +59,10 @@ func (b *broker) ListTopics(_ context.Context, request *keldav1.ListTopicsReques
 		next = "b"
 	}
 	return &keldav1.ListTopicsResponse{Topics: []*keldav1.Topic{{Name: request.Prefix + request.PageToken}}, NextPageToken: next}, nil
+}
+
+func (b *broker) Produce(ctx context.Context, request *keldav1.ProduceRequest) (*keldav1.ProduceResponse, error) {
+	return b.append(ctx, request)
 }
 
 func (b *broker) ProduceStream(s keldav1.ProduceService_ProduceStreamServer) error {

@@ -2,7 +2,9 @@ package kelda
 
 import (
 	"context"
+	"crypto/tls"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +28,11 @@ type Client struct {
 	timeout   time.Duration
 	logger    *slog.Logger
 	tracer    trace.Tracer
+	// hasOwnTimeout is set if the program has chosen the timeout.
+	hasOwnTimeout bool
+	// servers names the client in the warnings of its calls, which callReminder spaces.
+	servers      slog.Attr
+	callReminder reminder
 	// warnings is behind the logger, unless the program has given its own.
 	warnings *warnings
 	// grace is stopGrace, which tests shorten.
@@ -45,17 +52,35 @@ type Client struct {
 
 // NewClient returns a client of the cluster that has nodes at these addresses, each "host:port". It connects on first use,
 // to the node that answers first, and then spreads calls and streams over all that can serve. Commas or line breaks may join
-// several addresses; white space and a byte order mark around them do not count.
+// several addresses; white space and a byte order mark around them do not count. An address may begin with
+// "http://", or with "https://", which turns TLS on for all.
+//
+// It reads no variable of the environment; [NewClientFromEnv] does.
 //
 // It fails with the code InvalidArgument if an address or an option is not valid, or a file cannot be read.
 func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
-	config := clientConfig{timeout: defaults.Timeout}
+	var config clientConfig
 	if err := apply(&config, options); err != nil {
 		return nil, err
 	}
-	addresses = entries(addresses)
-	if len(addresses) == 0 || config.timeout <= 0 {
-		return nil, invalid("give at least one address, and a timeout above 0")
+	client, err := newClient(addresses, config)
+	return client, err.orNil()
+}
+
+func newClient(lists []string, config clientConfig) (*Client, *Error) {
+	addresses, usesTLS, err := parseAddresses(lists, config.usesTLS())
+	if err != nil {
+		return nil, err
+	}
+	if usesTLS && config.tls == nil {
+		config.tls = &tls.Config{}
+	}
+	timeout := defaults.Timeout
+	if config.timeout != nil {
+		timeout = *config.timeout
+	}
+	if timeout <= 0 {
+		return nil, invalid("give a timeout above 0")
 	}
 	transport := &transportSource{base: config.tls.Clone(), caFile: config.caFile, certFile: config.certFile, keyFile: config.keyFile}
 	if _, err := transport.get(0); err != nil {
@@ -65,13 +90,15 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 		config.tracerProvider = otel.GetTracerProvider()
 	}
 	c := &Client{
-		transport: transport,
-		tokens:    &tokenSource{path: config.tokenFile, token: &config.token},
-		timeout:   config.timeout,
-		logger:    config.logger,
-		warnings:  &warnings{},
-		grace:     stopGrace,
-		tracer:    config.tracerProvider.Tracer(modulePath),
+		transport:     transport,
+		tokens:        &tokenSource{path: config.tokenFile, token: &config.token},
+		timeout:       timeout,
+		hasOwnTimeout: config.timeout != nil,
+		servers:       slog.String("servers", strings.Join(addresses, ",")),
+		logger:        config.logger,
+		warnings:      &warnings{},
+		grace:         stopGrace,
+		tracer:        config.tracerProvider.Tracer(modulePath),
 	}
 	if c.logger == nil {
 		c.logger = slog.New(warningHandler{warnings: c.warnings})

@@ -162,13 +162,17 @@ func TestARefusedTokenIsReplacedOnlyIfItsFileHasChanged(t *testing.T) {
 	equal(t, <-seen+", "+<-seen, "Bearer old, Bearer new")
 }
 
-func TestTLSTrustsTheCAFileAndPresentsTheCertificate(t *testing.T) {
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+// selfSigned returns a certificate for 127.0.0.1 and its key, as PEM.
+func selfSigned() []byte {
+	public, key, _ := ed25519.GenerateKey(nil)
 	template := &x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour)}
-	certificate := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
+	certificate := must(x509.CreateCertificate(rand.Reader, template, template, public, key))
 	both := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
-	both = append(both, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})...)
-	path := filepath.Join(t.TempDir(), "both.pem")
+	return append(both, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})...)
+}
+
+func TestTLSTrustsTheCAFileAndPresentsTheCertificate(t *testing.T) {
+	both, path := selfSigned(), filepath.Join(t.TempDir(), "both.pem")
 	is(t, os.WriteFile(path, both, 0o600), nil)
 	config := &tls.Config{Certificates: []tls.Certificate{must(tls.X509KeyPair(both, both))}, ClientAuth: tls.RequireAnyClientCert}
 	addresses := []string{failing(new(atomic.Int32)).start(t, grpc.Creds(credentials.NewTLS(config)))}

@@ -1,7 +1,6 @@
 package kelda
 
 import (
-	"net"
 	"slices"
 	"time"
 
@@ -89,13 +88,17 @@ func (c *Client) release(conn *connection) {
 func (c *Client) retire(silent *connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if silent.isRetired {
-		return
+	if !silent.isRetired {
+		c.retireAll(silent.node)
 	}
-	for _, conn := range silent.node.connections {
+}
+
+// retireAll lets the next route to a node connect anew. The caller holds mu.
+func (c *Client) retireAll(n *node) {
+	for _, conn := range n.connections {
 		conn.isRetired = true
 	}
-	c.closeRetired(silent.node)
+	c.closeRetired(n)
 }
 
 // closeRetired closes the retired connections that have no route. The caller holds mu.
@@ -116,9 +119,6 @@ func (c *Client) closeConnection(conn *connection) {
 }
 
 func dial(address string, transport credentials.TransportCredentials) (*grpc.ClientConn, error) {
-	if _, _, err := net.SplitHostPort(address); err != nil {
-		return nil, err
-	}
 	// Passthrough resolves the name for each connection, so a node that comes back at another IP address is found at once.
 	return grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(transport),

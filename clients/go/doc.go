@@ -7,7 +7,8 @@
 //   - A [Member] shares the records of a consumer group with other members, and gives them to a [Handler].
 //   - [Admin] manages topics, consumer groups, quotas and nodes.
 //
-// All of them retry by themselves, and move to another node when theirs fails.
+// All of them retry by themselves, move to another node when theirs fails, and log a warning while they wait.
+// [Client.Append] stores records with an idempotency key or an expected offset.
 //
 // Close the client before the program ends, and check the error: see [Client.Close]. The package keldatest starts a broker for
 // tests.

@@ -77,7 +77,7 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 		var o opening
 		// Its own count, since that of the pauses goes on across streams that make no progress.
 		var outage backoff
-		o.err = l.client.persist(ctx, &l.pauses, failure, func(ctx context.Context) *Error {
+		o.err = l.client.persist(ctx, &l.pauses, nil, failure, func(ctx context.Context) *Error {
 			_, err := l.client.openStream(ctx, mainLane, func(r *route) error { return o.greet(r, hello) })
 			if err != nil && err.Retryable {
 				outage.failures++

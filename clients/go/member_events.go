@@ -52,8 +52,12 @@ func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
 			r.logger.Warn("kelda: records may be delivered again", "error", err)
 		}
 	case *keldav1.SubscribeResponse_Gap:
-		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset()}
-		r.logger.Warn("kelda: records were deleted before they were processed", "gap", gap)
+		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset(), event.Gap.GetDamaged()}
+		if gap.Damaged {
+			logGap(r.logger, gap)
+		} else {
+			r.logger.Warn("kelda: records were deleted before they were processed", "gap", gap)
+		}
 		if r.config.onGap != nil {
 			r.config.onGap(gap)
 		}
@@ -64,16 +68,11 @@ func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
 	return nil
 }
 
-// logThrottle warns once a minute of a throttle that nobody has asked for. The broker repeats it with each heartbeat.
+// logThrottle warns once a minute for each reason. The broker repeats a throttle with each heartbeat.
 func (r *memberRun) logThrottle(throttle *keldav1.GroupThrottle) {
 	level := slog.LevelInfo
-	switch throttle.GetReason() {
-	case keldav1.ThrottleReason_THROTTLE_REASON_QUOTA, keldav1.ThrottleReason_THROTTLE_REASON_WINDOW_FULL,
-		keldav1.ThrottleReason_THROTTLE_REASON_PAUSED:
-	default:
-		if time.Since(r.warnedAt) > time.Minute {
-			level, r.warnedAt = slog.LevelWarn, time.Now()
-		}
+	if reason := throttle.GetReason(); time.Since(r.warnedAt[reason]) > throttleReminder {
+		level, r.warnedAt[reason] = slog.LevelWarn, time.Now()
 	}
 	r.logger.Log(r.life, level, "kelda: records are held back", "why", throttle.GetMessage())
 }

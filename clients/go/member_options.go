@@ -3,6 +3,7 @@ package kelda
 import (
 	"cmp"
 	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -24,6 +25,21 @@ const (
 	// ModeQueueByKey is like ModeQueue, but the records of one key run one after another, in order.
 	ModeQueueByKey = Mode(keldav1.GroupMode_GROUP_MODE_QUEUE_BY_KEY)
 )
+
+// ParseMode returns the mode "log", "queue" or "queue_by_key". It takes the spellings of all libraries, of the command line and of
+// the protocol, such as "queue-by-key" and "GROUP_MODE_QUEUE". Any other text fails with the code InvalidArgument.
+func ParseMode(text string) (Mode, error) {
+	switch strings.TrimPrefix(strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(trim(text))), "groupmode") {
+	case "log":
+		return ModeLog, nil
+	case "queue":
+		return ModeQueue, nil
+	case "queuebykey":
+		return ModeQueueByKey, nil
+	default:
+		return 0, invalid("%q is no mode: use log, queue or queue_by_key", text)
+	}
+}
 
 const (
 	// revokeTimeoutMax is the longest that brokers of every release take.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelda-io/kelda/clients/go/internal/defaults"
 	"github.com/kelda-io/kelda/clients/go/internal/session"
+	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
 // memberRun joins the session, which decides, with the link and the handlers. The client uses only stop, abort and done.
@@ -30,8 +31,8 @@ type memberRun struct {
 	done          chan struct{}
 	// drainedAt is when the last handler of a stopped member ended, or zero.
 	drainedAt time.Time
-	// warnedAt is the time of the last warning of a throttle.
-	warnedAt time.Time
+	// warnedAt has the time of the last warning of each throttle.
+	warnedAt map[keldav1.ThrottleReason]time.Time
 
 	handlers sync.WaitGroup
 	// running counts handlers and callbacks.
@@ -53,6 +54,7 @@ func (m *Member) newRun(ctx context.Context, limits session.Limits, handler Batc
 		session:  session.New(m.config.hello, limits),
 		link:     link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
 		done:     make(chan struct{}),
+		warnedAt: map[keldav1.ThrottleReason]time.Time{},
 		finished: make(chan struct{}, 1),
 	}
 	r.stopped, r.stop = context.WithCancelCause(ctx)

@@ -114,7 +114,7 @@ func TestTheDefaultLogCountsTheLinesThatItLeavesOut(t *testing.T) {
 	equal(t, [3]int{logged.count("early suppressed=3"), logged.count("late suppressed=4"), logged.count("WARN late")}, [3]int{1, 1, 1})
 }
 
-func TestAFullBudgetIsLoggedOnceAndAQuotaIsNot(t *testing.T) {
+func TestEachReasonOfAThrottleIsLoggedOnce(t *testing.T) {
 	logged := captureLog(t)
 	client, streams := subscriptions(t)
 	runMember(t, client, ModeQueue, succeed)
@@ -124,7 +124,7 @@ func TestAFullBudgetIsLoggedOnceAndAQuotaIsNot(t *testing.T) {
 		_ = s.Send(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Throttled{Throttled: throttle}})
 	}
 	equal(t, s.deliver(0).next(), "ACK")
-	equal(t, [2]int{logged.count("QUOTA"), logged.count("BUDGET_FULL")}, [2]int{0, 1})
+	equal(t, [2]int{logged.count("QUOTA"), logged.count("BUDGET_FULL")}, [2]int{1, 1})
 }
 
 func TestAMemberThatHasJoinedFollowsItsConsumerGroupIfAnOlderBrokerRefusesItsTopics(t *testing.T) {

@@ -67,10 +67,19 @@ func (ns *nodes) pick(ctx context.Context, ageMax time.Duration) (*node, *Error)
 		} else if spare := ns.next(func(n *node) bool { return n.failure == nil }); spare != nil {
 			return spare, nil
 		} else {
-			return nil, newError(codes.Unavailable, "no node answers: %s", ns.all[ns.turn].failure.Message)
+			return nil, ns.failure()
 		}
 	}
 	return ready, nil
+}
+
+// failure returns the error for a pick in which no node has answered. The caller holds mu.
+func (ns *nodes) failure() *Error {
+	n := ns.all[ns.turn]
+	if ns.next(func(n *node) bool { return !n.failure.isUntrusted() }) == nil {
+		return ns.client.distrust(n, n.failure)
+	}
+	return newError(codes.Unavailable, "no node answers: %s: %s", n.address, n.failure.Message)
 }
 
 // next returns the next node in turn that matches, or nil.

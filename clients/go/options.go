@@ -16,10 +16,14 @@ type clientConfig struct {
 	// Pointers, so that an empty path is an error and does not mean plain text.
 	caFile, certFile, keyFile *string
 	token, tokenFile          string
-	timeout                   time.Duration
-	logger                    *slog.Logger
-	tracerProvider            trace.TracerProvider
+	hasToken                  bool
+	// timeout is nil unless the program has set it.
+	timeout        *time.Duration
+	logger         *slog.Logger
+	tracerProvider trace.TracerProvider
 }
+
+func (c *clientConfig) usesTLS() bool { return c.tls != nil || c.caFile != nil || c.certFile != nil }
 
 // WithTLS turns TLS on. With nil, the client trusts the roots of the system.
 func WithTLS(config *tls.Config) ClientOption {
@@ -45,19 +49,21 @@ func WithClientCertificate(certFile, keyFile string) ClientOption {
 // WithToken sends a bearer token with each call. Without TLS, it travels in plain text. White space and a byte order mark
 // around it do not count.
 func WithToken(token string) ClientOption {
-	return func(c *clientConfig) { c.token, c.tokenFile = trim(token), "" }
+	return func(c *clientConfig) { c.token, c.tokenFile, c.hasToken = trim(token), "", true }
 }
 
 // WithTokenFile is like [WithToken], with the trimmed content of a file. The client reads the file again when its copy is
 // 2 seconds old, and at once if the token is refused. If the file has changed then, it repeats the call.
 func WithTokenFile(path string) ClientOption {
-	return func(c *clientConfig) { c.token, c.tokenFile = "", path }
+	return func(c *clientConfig) { c.token, c.tokenFile, c.hasToken = "", path, true }
 }
 
 // WithTimeout limits all attempts of one call together, and the time in which a reader must get a new stream, or a member
 // its first. The default is 1 minute. A context may end them earlier. See also [WithReconnectTimeout].
+//
+// Without this option, a reader with [WithFollow] and [Admin.WatchCluster] have that limit only for their first stream.
 func WithTimeout(timeout time.Duration) ClientOption {
-	return func(c *clientConfig) { c.timeout = timeout }
+	return func(c *clientConfig) { c.timeout = &timeout }
 }
 
 // WithLogger gets all events, also those that the client deals with by itself, such as a lost stream. By default, warnings and

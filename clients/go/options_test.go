@@ -45,6 +45,14 @@ func TestRevokeTimeoutAndExtensionLimitFollowTheProcessingTimeout(t *testing.T) 
 	}
 }
 
+func TestAModeHasTheSpellingsOfAllLibraries(t *testing.T) {
+	for _, text := range []string{"queue_by_key", "queue-by-key", "QueueByKey", "GROUP_MODE_QUEUE_BY_KEY"} {
+		equal(t, must(ParseMode(text)), ModeQueueByKey)
+	}
+	equal(t, must(ParseMode("LOG")) == ModeLog && must(ParseMode("queue")) == ModeQueue, true)
+	equal(t, status.Code(errorOf(ParseMode(""))), codes.InvalidArgument)
+}
+
 func TestOnlyAQueueWithoutAPrefetchAdapts(t *testing.T) {
 	adapts := func(mode Mode, options ...MemberOption) bool {
 		limits, _ := new(Client).NewMember("g", nil, mode, options...).config.sessionLimits()

@@ -43,6 +43,8 @@ type outbox struct {
 	sequences map[int32]int64
 	epoch     int32
 	hasHole   bool
+	// isDisowned is set when the broker has refused the session itself. The next epoch then needs another.
+	isDisowned bool
 	// isRewound is set when a partition takes sequences back, until nothing flies. caution counts cautiousAcks down.
 	isRewound bool
 	caution   int
@@ -60,7 +62,7 @@ type outbox struct {
 func (o *outbox) restart() int32 {
 	if o.isEpochOver() {
 		o.epoch++
-		o.hasHole = false
+		o.hasHole, o.isDisowned = false, false
 		clear(o.sequences)
 	}
 	o.unacked = 0
@@ -72,6 +74,16 @@ func (o *outbox) restart() int32 {
 
 // isEpochOver reports whether further batches need a new stream.
 func (o *outbox) isEpochOver() bool { return o.hasHole && len(o.flying) == 0 }
+
+// needsSession reports whether the next stream needs a new session id.
+func (o *outbox) needsSession() bool { return o.isDisowned && o.isEpochOver() }
+
+// abandon fails all batches after a final error of the stream, and ends the epoch.
+func (o *outbox) abandon(err *Error) {
+	o.fail(err, func(*batch) bool { return true })
+	o.hasHole = true
+	o.isDisowned = o.isDisowned || err.Reason == ErrProducerFenced || err.Reason == ErrSessionNotOwned
+}
 
 // hasWork reports whether a batch has to be sent, or the epoch has to end.
 func (o *outbox) hasWork() bool { return len(o.waiting) > 0 || o.unacked < len(o.flying) || o.hasHole }
@@ -138,8 +150,8 @@ func (o *outbox) land(b *batch) {
 	o.flyingTo[b.partition] = slices.DeleteFunc(o.flyingTo[b.partition], isIt)
 }
 
-// ack takes an ack of the present stream. After an error, the stream must be given up; unless that error is retryable, the
-// producer, too.
+// ack takes an ack of the present stream. After an error, the stream must be given up; unless that error is retryable, all
+// batches, too.
 func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 	if id := ack.GetCorrelationId(); id == 0 || id > o.correlationID || o.unacked == 0 {
 		return protocolError("an ack answers no append")
@@ -167,7 +179,7 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 // refuse takes the error of a flying batch.
 func (o *outbox) refuse(b *batch, err *Error, violations []*keldav1.RecordViolation) *Error {
 	b.refusals++
-	if err.Retryable || err.Reason == ErrProducerFenced {
+	if err.Retryable || err.Reason == ErrProducerFenced || err.Reason == ErrUnknownTopic || err.Reason == ErrTopicReplaced {
 		return err
 	}
 	isOutOfOrder := err.Reason == ErrSequenceOutOfOrder && b.sequence > 0
@@ -190,6 +202,14 @@ func (o *outbox) refuse(b *batch, err *Error, violations []*keldav1.RecordViolat
 	o.land(b)
 	o.hasHole = true
 	switch {
+	case err.Reason == ErrSessionNotOwned:
+		// The token is that of another principal now. Only a copy on an earlier stream can be written.
+		o.isDisowned = true
+		if b.copies--; b.copies == 0 {
+			o.putBack(b)
+		} else {
+			o.resolve(b, 0, err)
+		}
 	case !isOutOfOrder:
 		o.resolve(b, 0, err)
 	case b.copies == 0:

@@ -18,14 +18,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Pack encodes records as a batch, for programs that call the generated stubs. A [Producer] packs by itself.
 //
-// It fails with the code InvalidArgument unless there are 1 to 65,536 records and the compression is known.
+// It fails with the code InvalidArgument unless there are 1 to 65,536 records, their delays are valid, and the
+// compression is known.
 func Pack(records []Record, compression Compression) (*keldav1.RecordBatch, error) {
 	if len(records) == 0 || len(records) > batchRecordsMax || !compression.isKnown() {
 		return nil, invalid("a batch needs 1 to %d records and a known compression", batchRecordsMax)
 	}
 	var encoded []byte
-	for i := range records {
-		encoded = appendRecord(encoded, &records[i], recordSize(&records[i]))
+	for _, record := range records {
+		if err := record.resolveDelay(); err != nil {
+			return nil, err
+		}
+		encoded = appendRecord(encoded, &record, recordSize(&record))
 	}
 	return newBatch(compress(encoded, compression), len(records), compression), nil
 }

@@ -1,10 +1,12 @@
 package kelda
 
 import (
+	"cmp"
 	"context"
 	cryptorand "crypto/rand"
-	"math/rand/v2"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -19,12 +21,12 @@ const headerKeyBytesMax = 255
 // Producer appends records to one topic. The records of a partition are stored in the order of sending, and no retry stores
 // one twice. It is safe for concurrent use.
 //
-// A final error of its stream, such as [ErrTopicReplaced], stops the producer: all further records fail with that error.
+// It lives until it is closed. A final error of its stream, such as [ErrPermissionDenied] or [ErrTopicReplaced], fails the records
+// that it holds. The next send then opens a new stream, to whichever topic has the name by then.
 type Producer struct {
 	client      *Client
 	topic       string
 	config      producerConfig
-	sessionID   string
 	spanName    string
 	spanOptions []trace.SpanStartOption
 	stop        context.CancelCauseFunc
@@ -33,11 +35,17 @@ type Producer struct {
 	horizon    horizon
 	// logging keeps Close, and so the program, from ending before a loss is in the log.
 	logging sync.Mutex
+	// The goroutines of the streams use these logs, one after another.
+	waiting waitLog
+	quota   quotaLog
+	// refusal is the final error of the last stream, until a send gets a new one. It changes only under mu.
+	refusal atomic.Pointer[Error]
 
-	mu      sync.Mutex
-	outbox  outbox
-	topicID *uint64
-	limits  *keldav1.Limits
+	mu        sync.Mutex
+	sessionID string
+	outbox    outbox
+	topicID   *uint64
+	limits    *keldav1.Limits
 	// room is closed when the buffer may have room. It is nil while nobody waits.
 	room chan struct{}
 	// expiry fires at or before the next deadline. It is nil while there is none.
@@ -46,8 +54,10 @@ type Producer struct {
 	trouble *Error
 	// pausedUntil is the end of the delay that trouble has asked for.
 	pausedUntil time.Time
-	// refusal is set once the producer takes no more records.
-	refusal *Error
+	// revival is the attempt for which sends wait after a refusal, or nil.
+	revival *revival
+	// ending is set once the producer takes no more records.
+	ending *Error
 }
 
 // NewProducer opens a producer, which the caller must close, by itself or with the client. The context limits only the opening.
@@ -67,6 +77,7 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 		work:        make(chan struct{}, 1),
 		done:        make(chan struct{}),
 		horizon:     horizon{turn: make(chan struct{}, 1)},
+		waiting:     c.newWaitLog("the producer", slog.String("topic", topic)),
 		outbox: outbox{
 			accumulator:     accumulator{bufferBytes: config.bufferBytes, linger: config.linger, open: map[int32]*batch{}},
 			deliveryTimeout: config.deliveryTimeout,
@@ -76,13 +87,12 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 		},
 	}
 	var stream *produceStream
-	if err := c.retry(ctx, &backoff{}, nil, func(ctx context.Context) (err *Error) {
+	if err := c.retry(ctx, func(ctx context.Context) (err *Error) {
 		stream, err = p.open(ctx)
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	p.outbox.sticky = rand.Int32N(p.outbox.partitionCount)
 	life, stop := context.WithCancelCause(c.life)
 	p.stop = stop
 	if !c.spawn(func() { p.run(life, stream) }) {
@@ -112,6 +122,8 @@ func (p *Producer) Produce(ctx context.Context, record Record) (Receipt, error) 
 // After an error, the record is not sent. One that breaks a limit fails with the code InvalidArgument; if it is too large,
 // the error matches [ErrRecordTooLarge]. If the broker has asked for a pause beyond the delivery timeout, Send fails at once.
 //
+// After a final error of the stream, Send first makes one attempt to open another, and fails if the broker refuses that too.
+//
 // To check [Record.DeliverAt], Send gets the retention of the topic about once a minute, and waits up to 10 seconds for it.
 func (p *Producer) Send(ctx context.Context, record Record) (Delivery, error) {
 	return p.send(ctx, anyPartition, record)
@@ -127,7 +139,7 @@ func (p *Producer) SendTo(ctx context.Context, partition int32, record Record) (
 
 func (p *Producer) send(ctx context.Context, partition int32, record Record) (Delivery, error) {
 	ctx, span := p.client.tracer.Start(ctx, p.spanName, p.spanOptions...)
-	if err := p.checkSchedule(ctx, record.DeliverAt); err != nil {
+	if err := p.admit(ctx, &record); err != nil {
 		endSpan(span, err)
 		return Delivery{}, err
 	}
@@ -158,13 +170,26 @@ func (p *Producer) send(ctx context.Context, partition int32, record Record) (De
 	return Delivery{}, err
 }
 
+// admit does the checks that may have to wait for the broker.
+func (p *Producer) admit(ctx context.Context, record *Record) *Error {
+	if err := record.resolveDelay(); err != nil {
+		return err
+	}
+	if p.refusal.Load() != nil {
+		if err := p.revive(ctx); err != nil {
+			return err
+		}
+	}
+	return p.checkSchedule(ctx, record.DeliverAt)
+}
+
 // offer adds a record to a batch, or returns a channel that tells when to try again.
 func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Delivery, <-chan struct{}, *Error) {
 	size := recordSize(record)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.refusal != nil {
-		return Delivery{}, nil, p.refusal
+	if err := cmp.Or(p.ending, p.refusal.Load()); err != nil {
+		return Delivery{}, nil, err
 	}
 	if err := checkRecord(record, size, p.limits); err != nil {
 		return Delivery{}, nil, err
@@ -199,7 +224,13 @@ func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
 		return invalid("the record has %d bytes; the topic takes %d", size, limits.GetRecordBytesMax()).because(ErrRecordTooLarge)
 	case len(record.Headers) > int(limits.GetRecordHeadersMax()):
 		return invalid("the record has %d headers; the topic takes %d", len(record.Headers), limits.GetRecordHeadersMax())
-	case record.TTL < 0:
+	}
+	return checkFields(record)
+}
+
+// checkFields refuses a record that no topic takes.
+func checkFields(record *Record) *Error {
+	if record.TTL < 0 {
 		return invalid("the TTL is negative")
 	}
 	for _, header := range record.Headers {

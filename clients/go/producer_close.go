@@ -91,7 +91,7 @@ func (p *Producer) press() []*batch {
 func (p *Producer) refuse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refusal = closedError("producer")
+	p.ending = closedError("producer")
 	p.announce()
 }
 

@@ -2,6 +2,8 @@ package kelda
 
 import (
 	"context"
+	cryptorand "crypto/rand"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -18,6 +20,9 @@ type produceStream struct {
 // open makes one attempt to open a stream.
 func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 	p.mu.Lock()
+	if p.outbox.needsSession() {
+		p.sessionID = cryptorand.Text()
+	}
 	hello := &keldav1.ProduceHello{
 		Topic:            p.topic,
 		Acks:             keldav1.Acks_ACKS_QUORUM,
@@ -26,7 +31,10 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 		WithoutSequences: true,
 		WithUpdates:      true,
 		WideWindow:       true,
-		TopicId:          p.topicID,
+	}
+	// A refused producer holds no record for the old topic, so a new one of this name will do.
+	if p.refusal.Load() == nil {
+		hello.TopicId = p.topicID
 	}
 	p.mu.Unlock()
 	var rpc keldav1.ProduceService_ProduceStreamClient
@@ -54,6 +62,9 @@ func (p *Producer) welcome(welcome *keldav1.ProduceWelcome) *Error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if welcome.PartitionCount > 0 && (p.topicID == nil || *p.topicID != welcome.TopicId) {
+		p.outbox.partitionCount, p.outbox.sticky, p.outbox.stickyBatch = welcome.PartitionCount, rand.Int32N(welcome.PartitionCount), nil
+	}
 	p.topicID, p.outbox.window = &welcome.TopicId, int(welcome.Window)
 	return p.update(welcome.PartitionCount, welcome.Limits)
 }
@@ -64,6 +75,7 @@ func (p *Producer) update(partitionCount int32, limits *keldav1.Limits) *Error {
 		return protocolError("a produce stream did not tell partitions and limits")
 	}
 	p.limits = limits
+	p.horizon.isStale.Store(true)
 	// A node that lags may not know of the newest partitions.
 	p.outbox.partitionCount = max(p.outbox.partitionCount, partitionCount)
 	p.outbox.batchBytes = min(p.config.batchBytes, int(p.limits.BatchBytesMax))
@@ -71,24 +83,29 @@ func (p *Producer) update(partitionCount int32, limits *keldav1.Limits) *Error {
 	return nil
 }
 
-// run sends on one stream after another, until ctx ends or an error is final. Then it fails all that is left.
+// run sends on one stream after another, until ctx ends. Then it fails all that is left.
 func (p *Producer) run(ctx context.Context, stream *produceStream) {
 	defer close(p.done)
 	defer p.logLoss()
 	var pauses backoff
 	err := p.serve(ctx, stream, &pauses)
-	for err == nil || err.Retryable {
-		if err = p.prepare(ctx, err, &pauses); err != nil {
-			break
+	for ctx.Err() == nil {
+		if err != nil && !err.Retryable {
+			p.suspend(err)
+			stream, err = p.awaitRevival(ctx)
+		} else if err = p.prepare(ctx, err, &pauses); err == nil {
+			// An idle producer needs a stream too, to learn of new partitions before its next record.
+			stream, err = p.open(ctx)
 		}
-		if stream, err = p.reopen(ctx); err == nil {
+		if err == nil {
 			err = p.serve(ctx, stream, &pauses)
 		}
 	}
+	err = contextError(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.refusal == nil {
-		p.refusal = err
+	if p.ending == nil {
+		p.ending = err
 	}
 	p.outbox.fail(err, func(*batch) bool { return true })
 	if p.expiry != nil {
@@ -100,8 +117,10 @@ func (p *Producer) run(ctx context.Context, stream *produceStream) {
 // prepare waits until the pause after a failure, if any, is over.
 func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff) *Error {
 	if failure != nil {
-		p.client.logger.Log(ctx, pauses.level(), "kelda: the producer has no stream", "topic", p.topic, "error", failure)
-		asked := p.client.resumeAfter(failure).RetryAfter
+		p.client.logger.Info("kelda: the producer has no stream", "topic", p.topic, "error", failure)
+		resumed := p.client.resumeAfter(failure)
+		p.waiting.fail(resumed, time.Now())
+		asked := resumed.RetryAfter
 		p.mu.Lock()
 		p.trouble = failure
 		if asked > 0 {
@@ -116,23 +135,6 @@ func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff)
 	return nil
 }
 
-// reopen is open for all but the first stream. An idle producer needs one too, to learn of new partitions before its next record.
-// But a refusal, such as of an expired token, stops it only if that still holds when it has something to send.
-func (p *Producer) reopen(ctx context.Context) (*produceStream, *Error) {
-	stream, err := p.open(ctx)
-	if err == nil || err.Retryable || !p.isIdle() {
-		return stream, err
-	}
-	for p.isIdle() {
-		select {
-		case <-p.work:
-		case <-ctx.Done():
-			return nil, contextError(ctx)
-		}
-	}
-	return p.open(ctx)
-}
-
 func (p *Producer) isIdle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,6 +144,10 @@ func (p *Producer) isIdle() bool {
 // serve uses a stream until it fails. It returns nil if the session needs a new epoch.
 func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff) *Error {
 	defer context.AfterFunc(ctx, func() { s.cancel(ending{contextError(ctx)}) })()
+	if p.isIdle() {
+		// With records, only an ack shows that the wait is over.
+		p.waiting.end()
+	}
 	var failure *Error
 	var receiver sync.WaitGroup
 	openedAt := time.Now()
@@ -216,7 +222,6 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 			p.trouble, *pauses = nil, backoff{}
 		}
 		if update := response.GetUpdate(); update != nil {
-			p.horizon.isStale.Store(true)
 			failure = p.update(update.PartitionCount, update.Limits)
 		} else {
 			s.watchdog.restart(p.outbox.unacked > 0)
@@ -232,9 +237,22 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 		if hasLoss {
 			p.logLoss()
 		}
+		p.logDelay(response)
 		if failure != nil {
 			return failure
 		}
+	}
+}
+
+func (p *Producer) logDelay(response *keldav1.ProduceStreamResponse) {
+	delay := milliseconds(response.GetAck().GetThrottledMs())
+	if response.GetThrottled() != nil {
+		// It tells no time, and comes about once a second.
+		delay = time.Second
+	}
+	p.quota.add(p.client.logger, p.topic, delay)
+	if response.GetAck().GetOk() != nil {
+		p.waiting.end()
 	}
 }
 

@@ -65,17 +65,6 @@ func TestALostAckIsRepeatedInTheSameSession(t *testing.T) {
 	}
 }
 
-func TestAFinalErrorStopsTheProducer(t *testing.T) {
-	client := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error {
-		return refusal(codes.FailedPrecondition, ErrTopicReplaced, 0).Err()
-	}).client(t)
-	p := must(client.NewProducer(t.Context(), "t", WithLinger(time.Minute)))
-	must(p.Send(t.Context(), Record{}))
-	is(t, p.Flush(t.Context()), ErrTopicReplaced)
-	_, err := p.Send(t.Context(), Record{})
-	is(t, err, ErrTopicReplaced)
-}
-
 func TestARecordThatBreaksALimitIsRefused(t *testing.T) {
 	p := must(neverAcking().client(t).NewProducer(t.Context(), "t"))
 	for _, record := range []Record{{Headers: make([]Header, 5)}, {Headers: []Header{{Key: "\xff"}}}, {TTL: -1}} {
@@ -206,4 +195,19 @@ func TestRetentionDoesNotLimitADeliverAtInATopicThatKeepsRecords(t *testing.T) {
 	retentionMs, keep := int64(1000), true
 	b := neverAcking().withTopic(&keldav1.TopicConfig{RetentionMs: &retentionMs, KeepUntilSettled: &keep})
 	must(must(b.client(t).NewProducer(t.Context(), "t")).Send(t.Context(), Record{DeliverAt: time.Now().Add(time.Hour)}))
+}
+
+func TestADelayCountsFromTheSend(t *testing.T) {
+	var dueAt atomic.Int64
+	b := appending(func(_ context.Context, _ *keldav1.ProduceHello, a *keldav1.ProduceAppend) error {
+		dueAt.Store(must(Unpack(a.GetBatch()))[0].DeliverAt.UnixMilli())
+		return nil
+	})
+	p := must(b.withTopic(nil).client(t).NewProducer(t.Context(), "t"))
+	earliest := time.Now().Add(time.Hour).UnixMilli()
+	must(p.Produce(t.Context(), Record{Delay: time.Hour}))
+	equal(t, dueAt.Load() >= earliest && dueAt.Load() <= time.Now().Add(time.Hour).UnixMilli(), true)
+	for _, record := range []Record{{Delay: -1}, {Delay: time.Hour, DeliverAt: time.Now()}, {Delay: aheadMax + time.Hour}} {
+		equal(t, status.Code(errorOf(p.Send(t.Context(), record))), codes.InvalidArgument)
+	}
 }

@@ -81,7 +81,7 @@ func (p *progress) take(message *keldav1.ConsumeResponse) *Error {
 	case *keldav1.ConsumeResponse_Records:
 		return p.records(event.Records)
 	case *keldav1.ConsumeResponse_Gap:
-		gap := &Gap{p.first.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset()}
+		gap := &Gap{p.first.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset(), event.Gap.GetDamaged()}
 		c := p.cursors[gap.Partition]
 		if c == nil {
 			return protocolError("a gap is in a partition that the stream does not read")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"iter"
+	"log/slog"
 	"maps"
 	"sync"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // Reader reads a topic: each partition in order, and no record twice. It resumes by itself when its stream breaks, and reads
-// only a few MiB ahead of the program.
+// only a few MiB ahead of the program. With [WithFollow] it outlasts any outage, unless the client has [WithTimeout].
 //
 // One goroutine at a time may call Next. Position and Close are safe to call from any.
 type Reader struct {
@@ -22,6 +23,8 @@ type Reader struct {
 	life  context.Context
 	stop  context.CancelCauseFunc
 	steps chan step
+	// refusals has the errors that do not end the reader, each followed by nil.
+	refusals chan *Error
 	// done is closed after err is set.
 	done chan struct{}
 	err  error
@@ -40,16 +43,20 @@ func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderO
 		return nil, err
 	}
 	if config.onGap == nil {
-		config.onGap = func(gap Gap) { c.logger.Warn("kelda: records were deleted before they were read", "gap", gap) }
+		config.onGap = func(gap Gap) { logGap(c.logger, gap) }
 	}
-	r := &Reader{topic: topic, onGap: config.onGap, steps: make(chan step), done: make(chan struct{})}
+	r := &Reader{topic: topic, onGap: config.onGap, steps: make(chan step), refusals: make(chan *Error), done: make(chan struct{})}
 	r.position.Offsets = map[int32]int64{}
-	f := &feed{client: c, progress: progress{first: config.request(topic), cursors: map[int32]*cursor{}}}
+	f := &feed{
+		progress:   progress{first: config.request(topic), cursors: map[int32]*cursor{}},
+		resumption: c.newResumption(config.follow, "the reader", slog.String("topic", topic)),
+		refusals:   r.refusals,
+	}
 	f.emit = func(s step) bool {
 		r.position.Offsets[s.partition] = s.nextOffset
 		return true
 	}
-	if err := c.retry(ctx, &f.pauses, nil, f.open); err != nil {
+	if err := c.retry(ctx, f.open); err != nil {
 		return nil, err
 	}
 	f.add(f.started.GetPositions())
@@ -66,6 +73,14 @@ func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderO
 	return r, nil
 }
 
+func logGap(logger *slog.Logger, gap Gap) {
+	if gap.Damaged {
+		logger.Warn("kelda: damaged records were skipped", "gap", gap)
+	} else {
+		logger.Warn("kelda: records were deleted before they were read", "gap", gap)
+	}
+}
+
 func (r *Reader) handOver(s step) bool {
 	select {
 	case r.steps <- s:
@@ -75,10 +90,11 @@ func (r *Reader) handOver(s step) bool {
 	}
 }
 
-// Next returns the next record, or [io.EOF] at the end. If ctx ends first, the reader stays usable.
+// Next returns the next record, or [io.EOF] at the end. If ctx ends first, the reader stays usable. So does one with [WithFollow]
+// after the codes PermissionDenied and Unauthenticated: the next call asks the broker again.
 //
 // Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], the code DataLoss for a damaged batch, or the last failure if
-// no node served within the client's timeout.
+// the reader has run out of time; see [WithTimeout].
 func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
 	if r.life.Err() != nil {
 		return ConsumedRecord{}, contextError(r.life)
@@ -90,6 +106,11 @@ func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
 	for len(s.records) == 0 {
 		select {
 		case *s = <-r.steps:
+		case err := <-r.refusals:
+			if err != nil {
+				return ConsumedRecord{}, err
+			}
+			continue
 		case <-r.done:
 			return ConsumedRecord{}, r.err
 		case <-ctx.Done():
@@ -145,8 +166,9 @@ func (r *Reader) Close() error {
 // feed reads one stream after another for a reader.
 type feed struct {
 	progress
-	client *Client
-	pauses backoff
+	resumption
+	refusals chan<- *Error
+	quota    quotaLog
 
 	// Of the present stream.
 	route   *route
@@ -188,15 +210,35 @@ func (f *feed) run(ctx context.Context) error {
 		case err == nil:
 			// A later stream has an end of its own, which may be behind that of the first.
 			err = newError(codes.Unavailable, "the node does not have all records yet")
-		case !err.Retryable:
-			return err
 		}
-		f.client.logger.Info("kelda: the reader has lost its stream", "topic", f.first.GetTopic(), "error", err)
-		if err := f.client.retry(ctx, &f.pauses, f.client.resumeAfter(err), f.open); err != nil {
+		if err := f.reopen(ctx, err); err != nil {
 			return err
 		}
 		f.add(f.started.GetPositions())
 	}
+}
+
+// reopen gets the stream after one that has failed with err, or returns a final error.
+func (f *feed) reopen(ctx context.Context, err *Error) *Error {
+	if err.Retryable {
+		f.client.logger.Info("kelda: the reader has lost its stream", "topic", f.first.GetTopic(), "error", err)
+		err = f.resume(ctx, err, f.open)
+	}
+	for err != nil && f.first.GetFollow() && (err.Code == codes.PermissionDenied || err.Code == codes.Unauthenticated) {
+		f.client.logger.Warn("kelda: the reader is refused, and its next read tries again", "topic", f.first.GetTopic(), "error", err)
+		// The nil waits for the next read: the result of an earlier attempt would be stale by then.
+		for _, message := range []*Error{err, nil} {
+			select {
+			case f.refusals <- message:
+			case <-ctx.Done():
+				return contextError(ctx)
+			}
+		}
+		if err = f.client.sleep(ctx, f.pauses.pause(0)); err == nil {
+			err = f.resume(ctx, nil, f.open)
+		}
+	}
+	return err
 }
 
 // serve reads the present stream until it ends or fails.
@@ -213,9 +255,13 @@ func (f *feed) serve(ctx context.Context) *Error {
 		if err != nil {
 			return r.explain(err)
 		}
+		if message.GetEnd() == nil {
+			f.succeed()
+		}
+		delay := max(message.GetRecords().GetThrottledMs(), message.GetHeartbeat().GetThrottledMs())
+		f.quota.add(f.client.logger, f.first.GetTopic(), milliseconds(delay))
 		if err := f.take(message); err != nil || message.GetEnd() != nil {
 			return err
 		}
-		f.pauses = backoff{}
 	}
 }

@@ -37,6 +37,7 @@ type readerConfig struct {
 	position         *Position
 	partitions       []int32
 	follow, skipGaps bool
+	skipDamaged      bool
 	filter           string
 	onGap            func(Gap)
 }
@@ -74,6 +75,12 @@ func WithSkipGaps(onGap func(Gap)) ReaderOption {
 	return func(c *readerConfig) { c.skipGaps, c.onGap = true, onGap }
 }
 
+// WithSkipDamaged goes on after damaged records that no replica has. By default the reader fails with [ErrCorruptData]. Each
+// [Gap] goes to the function of [WithSkipGaps], or without one to the log.
+func WithSkipDamaged() ReaderOption {
+	return func(c *readerConfig) { c.skipDamaged = true }
+}
+
 // request returns the request of the first stream.
 func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 	request := &keldav1.ConsumeRequest{
@@ -81,6 +88,7 @@ func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 		Start:               c.start.position,
 		Follow:              c.follow,
 		Filter:              c.filter,
+		SkipDamaged:         c.skipDamaged,
 		Format:              keldav1.RecordFormat_RECORD_FORMAT_BATCHES,
 		HeartbeatIntervalMs: int32(heartbeatInterval.Milliseconds()),
 		AllPartitions:       len(c.partitions) == 0,

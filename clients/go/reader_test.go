@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -67,7 +68,7 @@ func TestAFollowingReaderTellsOfGapsAndOutlivesAContext(t *testing.T) {
 	_, err := r.Next(ended)
 	is(t, err, context.Canceled)
 	equal(t, must(r.Next(t.Context())).Offset, 11)
-	equal(t, gap, Gap{"t", 0, 2, 11})
+	equal(t, gap, Gap{Topic: "t", FromOffset: 2, ToOffset: 11})
 	go r.Close()
 	_, err = r.Next(t.Context())
 	is(t, err, ErrClosed)
@@ -107,4 +108,41 @@ func TestOnlyAFollowingReaderResumesWithPartitionsThatWereAdded(t *testing.T) {
 		equal(t, p.request().AllPartitions, follow)
 		equal(t, p.request().Start, nil)
 	}
+}
+
+func TestEachReadOfARefusedFollowerTriesAgainAtItsPosition(t *testing.T) {
+	var streams atomic.Int32
+	client := (&broker{consume: func(request *keldav1.ConsumeRequest, s keldav1.ConsumeService_ConsumeServer) error {
+		switch streams.Add(1) {
+		case 1:
+			_ = s.Send(started(0, 1, 60_000))
+			_ = s.Send(batchAt(0, 1))
+			return refusal(codes.PermissionDenied, ErrPermissionDenied, 0).Err()
+		case 2:
+			return refusal(codes.Unauthenticated, ErrCredentialsRevoked, 0).Err()
+		}
+		_ = s.Send(started(request.Partitions[0].Start.GetOffset(), 2, 60_000))
+		_ = s.Send(batchAt(0, 2))
+		return refusal(codes.FailedPrecondition, ErrTopicReplaced, 0).Err()
+	}}).client(t)
+	r := must(client.NewReader(t.Context(), "t", WithFollow()))
+	equal(t, must(r.Next(t.Context())).Offset, 0)
+	is(t, errorOf(r.Next(t.Context())), ErrPermissionDenied)
+	is(t, errorOf(r.Next(t.Context())), ErrCredentialsRevoked)
+	equal(t, must(r.Next(t.Context())).Offset, 1)
+	for range 2 {
+		is(t, errorOf(r.Next(t.Context())), ErrTopicReplaced)
+	}
+	equal(t, streams.Load(), 3)
+}
+
+func TestSkippedDamageIsLoggedAndMovesThePosition(t *testing.T) {
+	log := captureLog(t)
+	client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {
+		equal(t, request.SkipDamaged && request.OnOutOfRange == 0, true)
+		gap := &keldav1.ConsumeResponse{Event: &keldav1.ConsumeResponse_Gap{Gap: &keldav1.ConsumeGap{ToOffset: 3, Damaged: true}}}
+		return []*keldav1.ConsumeResponse{started(0, 4, 60_000), gap, batchAt(3, 1)}
+	}).client(t)
+	equal(t, must(must(client.NewReader(t.Context(), "t", WithSkipDamaged())).Next(t.Context())).Offset, 3)
+	equal(t, log.count("damaged records were skipped"), 1)
 }

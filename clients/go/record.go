@@ -19,6 +19,9 @@ type Record struct {
 	// DeliverAt, unless it is zero, keeps the record from queues until then. It may be as far ahead as the topic keeps
 	// records, up to 366 days.
 	DeliverAt time.Time
+	// Delay, unless it is 0, sets DeliverAt to so long after the send, by the clock of the program. Give only one of the two.
+	// A record that was read has no Delay.
+	Delay time.Duration
 	// TTL, unless it is 0, makes queues drop the record once it has been due for so long.
 	TTL time.Duration
 }
@@ -50,7 +53,7 @@ type ConsumedRecord struct {
 	Epoch uint64
 }
 
-// Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read.
+// Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read, or are damaged.
 type Gap struct {
 	// Topic is the topic that had the records.
 	Topic string
@@ -60,6 +63,8 @@ type Gap struct {
 	FromOffset int64
 	// ToOffset is the offset at which reading goes on. It is lower than FromOffset if that was beyond the end.
 	ToOffset int64
+	// Damaged is set if the records are damaged, and no replica has them.
+	Damaged bool
 }
 
 // Header returns the value of the first header with this key, and whether there is one.

@@ -34,16 +34,55 @@ func (b *backoff) level() slog.Level {
 	return slog.LevelInfo
 }
 
-// retry repeats attempt until it succeeds, fails for good, or runs out of time. If last is not nil, it starts with the pause
-// after that error. The context of attempt ends with ctx, and after the client's timeout.
-func (c *Client) retry(ctx context.Context, b *backoff, last *Error, attempt func(context.Context) *Error) *Error {
+// retry makes a call, or opens a first stream. It repeats attempt until that succeeds, fails for good, or runs out of time. The
+// context of attempt ends with ctx, and after the client's timeout.
+func (c *Client) retry(ctx context.Context, attempt func(context.Context) *Error) *Error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	return c.persist(ctx, b, last, attempt)
+	log := waitLog{logger: c.logger, subject: "a call", name: c.servers, reminder: &c.callReminder, since: time.Now()}
+	err := c.persist(ctx, &backoff{}, &log, nil, attempt)
+	if err == nil {
+		log.end()
+	}
+	return err
 }
 
-// persist is retry without the client's timeout.
-func (c *Client) persist(ctx context.Context, b *backoff, last *Error, attempt func(context.Context) *Error) *Error {
+// resumption opens the later streams of a reader or a watch.
+type resumption struct {
+	client *Client
+	// isEndless lifts the client's timeout.
+	isEndless bool
+	pauses    backoff
+	log       waitLog
+}
+
+// newResumption has no timeout for a stream that follows, unless the program has set one.
+func (c *Client) newResumption(follows bool, subject string, name slog.Attr) resumption {
+	return resumption{client: c, isEndless: follows && !c.hasOwnTimeout, log: c.newWaitLog(subject, name)}
+}
+
+// resume is like retry, after a stream has failed with last, which may be nil.
+func (r *resumption) resume(ctx context.Context, last *Error, attempt func(context.Context) *Error) *Error {
+	if !r.isEndless {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.client.timeout)
+		defer cancel()
+	}
+	if last != nil {
+		last = r.client.resumeAfter(last)
+	}
+	return r.client.persist(ctx, &r.pauses, &r.log, last, attempt)
+}
+
+// succeed takes note that a stream has sent more than its first message.
+func (r *resumption) succeed() {
+	r.pauses = backoff{}
+	r.log.end()
+}
+
+// persist repeats attempt until it succeeds, fails for good, or ctx ends. If last is not nil, it starts with the pause after
+// that error. The log may be nil.
+func (c *Client) persist(ctx context.Context, b *backoff, log *waitLog, last *Error, attempt func(context.Context) *Error) *Error {
 	deadline, hasDeadline := ctx.Deadline()
 	for {
 		if last != nil {
@@ -51,6 +90,9 @@ func (c *Client) persist(ctx context.Context, b *backoff, last *Error, attempt f
 				return last
 			}
 			c.logger.DebugContext(ctx, "kelda: retrying", "error", last)
+			if log != nil && ctx.Err() == nil {
+				log.fail(last, time.Now())
+			}
 			if err := c.sleep(ctx, b.pause(last.RetryAfter)); err != nil {
 				return outOfTime(err, last)
 			}

@@ -116,6 +116,8 @@ func (r *route) explain(err error) *Error {
 			failure = contextError(r.ctx)
 		} else if failure.Code == codes.Unauthenticated {
 			failure.Retryable = r.client.tokens.hasReplaced(r.token) || r.client.transport.hasReplaced(r.conn.transport)
+		} else if failure.isUntrusted() && len(r.client.nodes.all) == 1 {
+			failure = r.client.distrust(r.conn.node, failure)
 		}
 	}
 	if failure.cause == errSilence {

@@ -24,6 +24,20 @@ type horizon struct {
 	isStale atomic.Bool
 }
 
+// resolveDelay turns the Delay of a record into its DeliverAt.
+func (r *Record) resolveDelay() *Error {
+	switch {
+	case r.Delay == 0:
+	case r.Delay < 0:
+		return invalid("the Delay is negative")
+	case !r.DeliverAt.IsZero():
+		return invalid("a record has a Delay and a DeliverAt: give only one")
+	default:
+		r.DeliverAt, r.Delay = time.Now().Add(r.Delay), 0
+	}
+	return nil
+}
+
 // checkSchedule refuses a DeliverAt for which the broker would refuse the whole batch.
 func (p *Producer) checkSchedule(ctx context.Context, deliverAt time.Time) *Error {
 	if deliverAt.IsZero() || !deliverAt.After(time.Now()) {
@@ -47,7 +61,7 @@ func (p *Producer) checkSchedule(ctx context.Context, deliverAt time.Time) *Erro
 		h.ahead, h.readAt = ahead, time.Now()
 	}
 	if time.Until(deliverAt) > h.ahead {
-		return invalid("DeliverAt is more than %v ahead: it must be within the retention of the topic, and 366 days", h.ahead)
+		return invalid("the record is due more than %v ahead: its DeliverAt or Delay must be within the retention of the topic, and 366 days", h.ahead)
 	}
 	return nil
 }

@@ -5,9 +5,12 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -16,6 +19,8 @@ import (
 type transportSource struct {
 	base                      *tls.Config
 	caFile, certFile, keyFile *string
+	// hasVerified is set once the certificate of some node has passed.
+	hasVerified atomic.Bool
 
 	mu      sync.Mutex
 	current *transport
@@ -35,7 +40,8 @@ type pemFiles struct{ roots, chain, key string }
 func (s *transportSource) get(ageMax time.Duration) (*transport, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.readAt) < ageMax {
+	// Until the files have worked, each attempt looks whether somebody has corrected them.
+	if time.Since(s.readAt) < ageMax && s.hasVerified.Load() {
 		return s.current, nil
 	}
 	s.readAt = time.Now()
@@ -105,5 +111,36 @@ func (s *transportSource) parse(files pemFiles) (credentials.TransportCredential
 		// A resumed session would keep the certificate from before a renewal.
 		config.ClientSessionCache = nil
 	}
+	verifyOwn := config.VerifyConnection
+	// TLS calls it only after its own verification has passed.
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		s.hasVerified.Store(true)
+		if verifyOwn == nil {
+			return nil
+		}
+		return verifyOwn(state)
+	}
 	return credentials.NewTLS(config), nil
+}
+
+// isUntrusted reports whether the certificate of a node has failed the verification. gRPC keeps only the text of that error.
+func (e *Error) isUntrusted() bool {
+	return e.Reason == "" && e.Code == codes.Unavailable && strings.Contains(e.Message, "tls: failed to verify certificate")
+}
+
+// distrust returns the error for a client whose nodes are all untrusted, such as n. That is final if the client has never had a
+// connection: then its settings are wrong. Later, a CA may be in rotation.
+func (c *Client) distrust(n *node, failure *Error) *Error {
+	if c.transport.hasVerified.Load() {
+		return failure
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// Otherwise gRPC would answer the next call with this failure, and not try again.
+	for _, n := range c.nodes.all {
+		c.retireAll(n)
+	}
+	const advice = "check the CA file, and that the certificate names this host"
+	message := fmt.Sprintf("the certificate of %s is not trusted: %s; %s", n.address, failure.Message, advice)
+	return &Error{Code: codes.Unavailable, Message: message}
 }

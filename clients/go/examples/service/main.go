@@ -5,7 +5,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,7 +16,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -40,8 +38,7 @@ func main() {
 func run(address string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	servers := strings.Split(cmp.Or(os.Getenv("KELDA_SERVER"), "127.0.0.1:8080"), ",")
-	client, err := kelda.NewClient(servers, kelda.WithLogger(slog.Default()))
+	client, err := kelda.NewClientFromEnv(kelda.WithLogger(slog.Default()))
 	if err != nil {
 		return err
 	}

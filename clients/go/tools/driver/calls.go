@@ -27,14 +27,19 @@ var compressions = map[string]kelda.Compression{
 var schemas = map[string]*keldav1.Schema{"Header": kelda.SchemaOf(&keldav1.Header{}), "Topic": kelda.SchemaOf(&keldav1.Topic{})}
 
 func (d *driver) connect(r *request) (err error) {
-	options := []kelda.ClientOption{kelda.WithTokenFile(r.TokenFile)}
+	options := with(nil, kelda.WithTimeout, duration(r.TimeoutMs))
+	if r.FromEnv {
+		d.client, err = kelda.NewClientFromEnv(options...)
+		return err
+	}
+	options = append(options, kelda.WithTokenFile(r.TokenFile))
 	if r.CAFile != "" {
 		options = append(options, kelda.WithCAFile(r.CAFile))
 	}
 	if r.CertFile != "" {
 		options = append(options, kelda.WithClientCertificate(r.CertFile, r.KeyFile))
 	}
-	d.client, err = kelda.NewClient(r.Servers, with(options, kelda.WithTimeout, duration(r.TimeoutMs))...)
+	d.client, err = kelda.NewClient(r.Servers, options...)
 	return err
 }
 
@@ -64,6 +69,8 @@ func (d *driver) run(ctx context.Context, r *request) (object, error) {
 		return nil, d.producer(ctx, r)
 	case "send":
 		return d.send(ctx, r, named.(*kelda.Producer)), nil
+	case "append":
+		return d.append(ctx, r)
 	case "send_and_forget":
 		return nil, sendAndForget(ctx, r, named.(*kelda.Producer))
 	case "send_value":

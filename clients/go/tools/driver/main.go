@@ -37,6 +37,10 @@ type request struct {
 	Concurrency                    *int
 	Format, Text, Binary, Filter   string
 	Follow, Latest, Unwatched      bool
+	FromEnv                        bool    `json:"from_env"`
+	SkipDamaged                    bool    `json:"skip_damaged"`
+	IdempotencyKey                 *string `json:"idempotency_key"`
+	ExpectedOffset                 *int64  `json:"expected_offset"`
 	SkipGaps                       bool    `json:"skip_gaps"`
 	CAFile                         string  `json:"ca_file"`
 	CertFile                       string  `json:"cert_file"`
@@ -68,6 +72,8 @@ type record struct {
 	Value       []byte   `json:"value"`
 	Headers     []header `json:"headers"`
 	TimestampMs *int64   `json:"timestamp_ms"`
+	DeliverAtMs *int64   `json:"deliver_at_ms,omitempty"`
+	DelayMs     *int64   `json:"delay_ms,omitempty"`
 	Partition   *int32   `json:"partition,omitempty"`
 	Offset      *int64   `json:"offset,omitempty"`
 }
@@ -160,6 +166,12 @@ func (r record) native() kelda.Record {
 	}
 	if r.TimestampMs != nil {
 		native.Timestamp = time.UnixMilli(*r.TimestampMs)
+	}
+	if r.DeliverAtMs != nil {
+		native.DeliverAt = time.UnixMilli(*r.DeliverAtMs)
+	}
+	if r.DelayMs != nil {
+		native.Delay = *duration(r.DelayMs)
 	}
 	return native
 }

@@ -8,8 +8,6 @@ import (
 	kelda "github.com/kelda-io/kelda/clients/go"
 )
 
-var modes = map[string]kelda.Mode{"log": kelda.ModeLog, "queue": kelda.ModeQueue, "queue_by_key": kelda.ModeQueueByKey}
-
 type member struct {
 	stop context.CancelFunc
 	// unseen gets the result of an unwatched member, and is closed when Run has returned.
@@ -32,7 +30,11 @@ func (d *driver) member(r *request) func() {
 	}
 }
 
-func (d *driver) runMember(ctx context.Context, r *request) (err error) {
+func (d *driver) runMember(ctx context.Context, r *request) error {
+	mode, err := kelda.ParseMode(r.Mode)
+	if err != nil {
+		return err
+	}
 	options := with(nil, kelda.WithConcurrency, r.Concurrency)
 	options = with(options, kelda.WithSessionTimeout, duration(r.SessionTimeoutMs))
 	options = with(options, kelda.WithLease, duration(r.LeaseMs))
@@ -44,10 +46,10 @@ func (d *driver) runMember(ctx context.Context, r *request) (err error) {
 	options = with(options, kelda.WithInstanceID, r.InstanceID)
 	options = with(options, kelda.WithPrefetch, r.PrefetchRecords)
 	options = append(options, kelda.WithGroupFilter(r.Filter))
-	if r.Mode == "log" {
+	if mode == kelda.ModeLog {
 		options = append(options, kelda.WithAssignHandler(d.tell(r, "assigned")), kelda.WithRevokeHandler(d.tell(r, "revoked")))
 	}
-	m := d.client.NewMember(r.Group, []string{r.Topic}, modes[r.Mode], options...)
+	m := d.client.NewMember(r.Group, []string{r.Topic}, mode, options...)
 	if r.BatchRecords != nil {
 		err = m.RunBatch(ctx, *r.BatchRecords, func(ctx context.Context, all []kelda.ConsumedRecord) error { return d.handle(ctx, r, all...) })
 	} else {

@@ -49,6 +49,23 @@ func (d *driver) send(ctx context.Context, r *request, producer *kelda.Producer)
 	return object{"results": results}
 }
 
+func (d *driver) append(ctx context.Context, r *request) (object, error) {
+	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": r.Traceparent})
+	options := with(nil, kelda.WithPartition, r.Partition)
+	options = with(options, kelda.WithIdempotencyKey, r.IdempotencyKey)
+	options = with(options, kelda.WithExpectedOffset, r.ExpectedOffset)
+	var records []kelda.Record
+	for _, record := range r.Records {
+		records = append(records, record.native())
+	}
+	appended, err := d.client.Append(ctx, r.Topic, records, options...)
+	var results []object
+	for _, receipt := range appended.Receipts {
+		results = append(results, object{"partition": receipt.Partition, "offset": receipt.Offset})
+	}
+	return object{"results": results, "duplicate": appended.Duplicate}, err
+}
+
 func sendAndForget(ctx context.Context, r *request, producer *kelda.Producer) error {
 	for _, record := range r.Records {
 		if _, err := producer.Send(ctx, record.native()); err != nil {
@@ -68,6 +85,9 @@ func (d *driver) reader(ctx context.Context, r *request) (err error) {
 	options := []kelda.ReaderOption{kelda.WithFilter(r.Filter)}
 	if r.Follow {
 		options = append(options, kelda.WithFollow())
+	}
+	if r.SkipDamaged {
+		options = append(options, kelda.WithSkipDamaged())
 	}
 	if r.SkipGaps {
 		options = append(options, kelda.WithSkipGaps(func(gap kelda.Gap) {
