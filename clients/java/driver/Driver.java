@@ -182,6 +182,7 @@ public final class Driver {
         yield Json.object("address", broker.address());
       }
       case "send" -> send(request);
+      case "append" -> append(request);
       case "read" -> read(request);
       default -> vector(request);
     };
@@ -225,7 +226,10 @@ public final class Driver {
 
   private static Client connect(JsonObject request) {
     var servers = Json.list(request, "servers").stream().map(JsonElement::getAsString);
-    var builder = Client.builder(servers.toArray(String[]::new));
+    var builder =
+        Json.flag(request, "from_env")
+            ? Client.builderFromEnv()
+            : Client.builder(servers.toArray(String[]::new));
     Json.field(request, "ca_file").ifPresent(it -> builder.tls(Path.of(it.getAsString())));
     Json.field(request, "cert_file")
         .map(it -> Path.of(it.getAsString()))
@@ -273,9 +277,13 @@ public final class Driver {
     Scope scope = makeCurrent(Json.text(request, "traceparent"));
     try (scope) {
       for (JsonElement json : request.remove("records").getAsJsonArray()) {
-        var record = Json.record(json);
-        Json.integer(request, "partition").ifPresent(record::partition);
-        results.add(producer.send(record.build()));
+        try {
+          var record = Json.record(json);
+          Json.integer(request, "partition").ifPresent(record::partition);
+          results.add(producer.send(record.build()));
+        } catch (IllegalArgumentException e) {
+          results.add(CompletableFuture.failedFuture(e));
+        }
       }
     }
     write(Json.object("id", request.get("id"), "event", "accepted"));
@@ -285,6 +293,19 @@ public final class Driver {
                 ? Json.object("partition", it.partition(), "offset", it.offset())
                 : Json.object("error", Json.of(error));
     return Json.object("results", results.stream().map(it -> it.handle(describe).join()).toList());
+  }
+
+  private JsonObject append(JsonObject request) {
+    var append = client.append(Json.text(request, "topic"));
+    Json.integer(request, "partition").ifPresent(append::partition);
+    Json.field(request, "idempotency_key").ifPresent(it -> append.idempotencyKey(it.getAsString()));
+    Json.number(request, "expected_offset").ifPresent(append::expectedOffset);
+    var records = Json.list(request, "records").stream().map(it -> Json.record(it).build());
+    Scope scope = makeCurrent(Json.text(request, "traceparent"));
+    try (scope) {
+      var appended = append.send(records.toList());
+      return Json.object("results", appended.receipts(), "duplicate", appended.duplicate());
+    }
   }
 
   private static Scope makeCurrent(String traceparent) {
@@ -306,6 +327,9 @@ public final class Driver {
     }
     if (Json.flag(request, "latest")) {
       builder.fromLatest();
+    }
+    if (Json.flag(request, "skip_damaged")) {
+      builder.skipDamaged();
     }
     if (Json.flag(request, "skip_gaps")) {
       builder.skipGaps(

@@ -80,6 +80,8 @@ final class Json {
     bytes(json, "key").ifPresent(record::key);
     bytes(json, "value").ifPresent(record::value);
     number(json, "timestamp_ms").map(Instant::ofEpochMilli).ifPresent(record::timestamp);
+    number(json, "deliver_at_ms").map(Instant::ofEpochMilli).ifPresent(record::deliverAt);
+    millis(json, "delay_ms").ifPresent(record::delay);
     for (JsonElement header : list(json, "headers")) {
       JsonObject pair = header.getAsJsonObject();
       record.header(text(pair, "key"), bytes(pair, "value").orElse(new byte[0]));
@@ -110,7 +112,8 @@ final class Json {
   static JsonObject of(Throwable thrown) {
     Throwable cause = thrown instanceof CompletionException ? thrown.getCause() : thrown;
     if (!(cause instanceof KeldaException error)) {
-      return object("code", "UNKNOWN", "retryable", false, "message", cause.toString());
+      String code = cause instanceof IllegalArgumentException ? "INVALID_ARGUMENT" : "UNKNOWN";
+      return object("code", code, "retryable", false, "message", cause.toString());
     }
     return object(
         "code", error.code().name(),

@@ -28,7 +28,8 @@ final class Members {
   Member start(Client client, JsonObject request) {
     JsonElement id = request.get("id");
     var builder = client.member(Json.text(request, "group"), Json.text(request, "topic"));
-    Json.choice(request, "mode", Member.Mode.class).ifPresent(builder::mode);
+    Member.Mode mode = Member.Mode.parse(Json.text(request, "mode"));
+    builder.mode(mode);
     Json.integer(request, "concurrency").ifPresent(builder::concurrency);
     Json.millis(request, "session_timeout_ms").ifPresent(builder::sessionTimeout);
     Json.millis(request, "processing_timeout_ms").ifPresent(builder::processingTimeout);
@@ -39,7 +40,7 @@ final class Members {
     Json.integer(request, "prefetch_records").ifPresent(builder::prefetch);
     Json.millis(request, "extension_limit_ms").ifPresent(builder::extensionLimit);
     builder.instanceId(Json.text(request, "instance_id")).filter(Json.text(request, "filter"));
-    if (Json.text(request, "mode").equals("log")) {
+    if (mode == Member.Mode.LOG) {
       builder
           .onAssign(it -> announce(id, "assigned", it))
           .onRevoke(it -> announce(id, "revoked", it));

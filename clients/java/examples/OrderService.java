@@ -21,7 +21,8 @@ import java.util.concurrent.TimeUnit;
  * A service on the JDK's HTTP server. {@code POST /orders} produces its body, and answers when the
  * record is durable. A queue worker ships the orders. SIGTERM ends both gracefully.
  *
- * <p>It takes the broker from KELDA_SERVER and its own port from PORT.
+ * <p>It takes the broker from KELDA_SERVER and the other variables of Kelda, and its own port from
+ * PORT.
  */
 public final class OrderService {
   private static final String TOPIC = "java-service-orders";
@@ -31,7 +32,7 @@ public final class OrderService {
 
   public static void main(String[] arguments) throws IOException {
     Map<String, String> env = System.getenv();
-    Client client = Client.builder(env.getOrDefault("KELDA_SERVER", "127.0.0.1:8080")).build();
+    Client client = Client.builderFromEnv().build();
     ensureTopic(client);
     Producer producer = client.producer(TOPIC).open();
 

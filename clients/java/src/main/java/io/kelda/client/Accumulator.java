@@ -64,6 +64,12 @@ final class Accumulator {
     this.partitionCount = Math.max(this.partitionCount, partitionCount);
   }
 
+  /** The topic is another one, which may have fewer partitions. No batch may be left. */
+  void forgetPartitions() {
+    partitionCount = 0;
+    sticky = null;
+  }
+
   /** Throws for a record with which the broker would refuse a whole batch. */
   void check(LogRecord record, OptionalInt partition) {
     String violation = violation(record);

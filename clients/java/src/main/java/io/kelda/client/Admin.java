@@ -400,8 +400,8 @@ public final class Admin {
 
   /**
    * Tells the state of the cluster, and then each change. After a broken or silent stream it goes
-   * on with the whole state again, for as long as the client's timeout allows. An interrupt or the
-   * close of the client ends it with CANCELLED.
+   * on with the whole state again, however long that takes, unless the client has a timeout of the
+   * program's own. An interrupt or the close of the client ends it with CANCELLED.
    *
    * @param listener gets each {@code state} and {@code change} in one piece, on this thread, and
    *     returns whether to go on
@@ -442,14 +442,14 @@ public final class Admin {
     }
   }
 
-  private static boolean hadNoEffect(KeldaException error) {
+  static boolean hadNoEffect(KeldaException error) {
     return switch (error.reason()) {
       case ERROR_REASON_NOT_READY, ERROR_REASON_NO_CATALOG_LEADER -> true;
       default -> error.code() == Status.Code.RESOURCE_EXHAUSTED || wasNotAuthenticated(error);
     };
   }
 
-  private static boolean wasNotAuthenticated(KeldaException error) {
+  static boolean wasNotAuthenticated(KeldaException error) {
     return error.code() == Status.Code.UNAUTHENTICATED
         || error.reason() == ErrorReason.ERROR_REASON_AUTH_UNAVAILABLE;
   }

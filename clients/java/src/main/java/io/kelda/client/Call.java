@@ -103,6 +103,11 @@ final class Call<Q, R> implements AutoCloseable {
     return Math.min(deadline, choice == null ? startAt : Math.min(silentAt(), doubtAt));
   }
 
+  /** Since when its owner has waited, if it has failed with this error now. */
+  long waitedSince(KeldaException error, long now) {
+    return call != null && error.code() == Status.Code.DEADLINE_EXCEEDED ? heardAt : now;
+  }
+
   /** Whether it has not ended, and has not been silent for too long. */
   boolean isAlive(long now) {
     return end == null && now < silentAt();
@@ -206,9 +211,7 @@ final class Call<Q, R> implements AutoCloseable {
     if (chosen == null) {
       return;
     }
-    if (chosen.error() != null) {
-      throw chosen.error();
-    }
+    nodes.requireAnswer(chosen);
     CallOptions options = CallOptions.DEFAULT;
     if (method.getType() == MethodDescriptor.MethodType.UNARY) {
       options = options.withDeadlineAfter(deadline - now, TimeUnit.MILLISECONDS);

@@ -84,7 +84,8 @@ final class Callbacks {
     var gap =
         new Gap(event.getTopic(), event.getPartition(), event.getFromOffset(), event.getToOffset());
     if (code.onGap() == null) {
-      log.warn("records were deleted before {} had processed them: {}", group, gap);
+      String fate = event.getDamaged() ? "damaged" : "deleted";
+      log.warn("records were {} before {} had processed them: {}", fate, group, gap);
       return true;
     }
     Throwable error = attempt(() -> code.onGap().accept(gap));

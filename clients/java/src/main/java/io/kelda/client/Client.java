@@ -21,8 +21,6 @@ public final class Client implements AutoCloseable {
       "kelda-java/"
           + Objects.requireNonNullElse(Client.class.getPackage().getImplementationVersion(), "dev");
 
-  private static final int PORT_MAX = 65_535;
-
   private final Nodes nodes;
   private final Set<Member> members = ConcurrentHashMap.newKeySet();
   private final Unseen unseen = new Unseen();
@@ -37,16 +35,38 @@ public final class Client implements AutoCloseable {
    * {@return a builder of a client}
    *
    * @param servers addresses of nodes, each as {@code host:port}; commas or line breaks may join
-   *     several. With TLS, the JVM refuses a host name with {@code _}
+   *     several. One may begin with {@code http://}, or with {@code https://}, which turns TLS on
+   *     for all. With TLS, the JVM refuses a host name with {@code _}
    * @throws IllegalArgumentException if there is none, or one has another form
    */
   public static Builder builder(String... servers) {
-    List<String> addresses = Text.entries(servers);
-    if (addresses.isEmpty()) {
-      throw new IllegalArgumentException("give at least one address, as host:port");
-    }
-    addresses.forEach(Client::checkAddress);
-    return new Builder(addresses);
+    return new Builder(Addresses.parse(servers), Environment.NONE);
+  }
+
+  /**
+   * Makes a builder with the settings of the variables that the command line reads. {@link
+   * #builder} reads none of them.
+   *
+   * <ul>
+   *   <li>KELDA_SERVER has the addresses; by default {@code 127.0.0.1:8080}.
+   *   <li>KELDA_CA_FILE is {@link Builder#tls(Path)}, and KELDA_CERT_FILE with KELDA_KEY_FILE is
+   *       {@link Builder#clientCertificate}.
+   *   <li>KELDA_TOKEN is {@link Builder#token}, or KELDA_TOKEN_FILE is {@link Builder#tokenFile}.
+   *       Without TLS, such a token goes only to this machine.
+   * </ul>
+   *
+   * <p>A setting of the builder wins over its variables. A blank variable counts as unset, except
+   * for KELDA_SERVER.
+   *
+   * @return the builder
+   * @throws IllegalArgumentException if KELDA_SERVER is blank or malformed
+   */
+  public static Builder builderFromEnv() {
+    return builderFrom(new Environment(System.getenv()));
+  }
+
+  static Builder builderFrom(Environment environment) {
+    return new Builder(environment.addresses(), environment);
   }
 
   /** {@return the calls that manage topics, consumer groups, quotas and the cluster} */
@@ -61,6 +81,15 @@ public final class Client implements AutoCloseable {
    */
   public Producer.Builder producer(String topic) {
     return new Producer.Builder(nodes, producers, unseen, topic);
+  }
+
+  /**
+   * {@return a builder of one request that stores records, such as with an idempotency key}
+   *
+   * @param topic the topic that it writes to
+   */
+  public Append append(String topic) {
+    return new Append(nodes, topic);
   }
 
   /**
@@ -124,17 +153,12 @@ public final class Client implements AutoCloseable {
     }
   }
 
-  private static void checkAddress(String address) {
-    if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")
-        || Integer.parseInt(address.substring(address.lastIndexOf(':') + 1)) > PORT_MAX) {
-      throw new IllegalArgumentException("write an address as host:port, not as '" + address + "'");
-    }
-  }
-
   /** Settings of a client. */
   public static final class Builder {
-    private final List<String> servers;
+    private final Addresses addresses;
+    private final Environment environment;
     private long timeout = 60_000;
+    private long followTimeout = Clock.NEVER;
     private boolean usesTls;
     private Path caFile;
     private Path certificateFile;
@@ -142,19 +166,22 @@ public final class Client implements AutoCloseable {
     private Token token = Token.NONE;
     private Path tokenFile;
 
-    private Builder(List<String> servers) {
-      this.servers = servers;
+    private Builder(Addresses addresses, Environment environment) {
+      this.addresses = addresses;
+      this.environment = environment;
     }
 
     /**
      * Limits all attempts of one call together, how long a reader tries to resume, how long a
      * member tries to join at first, and how long a member that stops waits for its last confirms.
+     * Without this setting, a reader that follows and a watch of the cluster resume for ever.
      *
      * @param timeout at least 1 ms; by default 60 s
      * @return this builder
      */
     public Builder timeout(Duration timeout) {
       this.timeout = Clock.timeout(timeout);
+      followTimeout = this.timeout;
       return this;
     }
 
@@ -224,15 +251,37 @@ public final class Client implements AutoCloseable {
      * {@return the client}
      *
      * @throws UncheckedIOException if a file cannot be read or is malformed
+     * @throws IllegalArgumentException if an address has {@code http://} while TLS is on. After
+     *     {@link Client#builderFromEnv}, for any wrong variable or file
      */
     public Client build() {
       try {
-        Token bearer = tokenFile == null ? token : Token.ofFile(tokenFile);
-        var tls = new Tls(usesTls, caFile, certificateFile, keyFile);
-        return new Client(new Nodes(servers, tls, bearer, timeout));
-      } catch (IOException e) {
-        throw new UncheckedIOException(e);
+        return new Client(nodes());
+      } catch (IOException | IllegalArgumentException e) {
+        String variables = environment.summary();
+        if (!variables.isEmpty()) {
+          throw new IllegalArgumentException(
+              e.getMessage() + " (the environment has " + variables + ")", e);
+        }
+        throw e instanceof IOException it ? new UncheckedIOException(it) : (RuntimeException) e;
       }
+    }
+
+    private Nodes nodes() throws IOException {
+      Path roots = caFile == null ? environment.file(Environment.CA_FILE) : caFile;
+      Path chain = keyFile == null ? environment.file(Environment.CERT_FILE) : certificateFile;
+      Path key = keyFile == null ? environment.file(Environment.KEY_FILE) : keyFile;
+      if ((chain == null) != (key == null)) {
+        throw new IllegalArgumentException(
+            "set both " + Environment.CERT_FILE + " and " + Environment.KEY_FILE + ", or neither");
+      }
+      boolean isSecure = addresses.usesTls(usesTls || roots != null || key != null);
+      Token bearer = tokenFile == null ? token : Token.ofFile(tokenFile);
+      if (bearer == Token.NONE) {
+        bearer = environment.token(!isSecure && !addresses.areLoopback());
+      }
+      var tls = new Tls(isSecure, roots, chain, key);
+      return new Nodes(addresses.servers(), tls, bearer, timeout, followTimeout);
     }
   }
 }

@@ -16,7 +16,9 @@ final class ClusterWatch {
 
   static void run(Nodes nodes, Predicate<WatchClusterResponse> listener) {
     var method = ClusterServiceGrpc.getWatchClusterMethod();
-    try (var link = new Link<>(nodes, method, REQUEST, new Signal())) {
+    var outage = new Outage(new Log(Admin.class), "the watch of the cluster");
+    try (var link =
+        new Link<>(nodes, method, REQUEST, new Signal(), nodes.patience(true), outage)) {
       while (listener.test(next(link))) {
         // The listener does the work.
       }

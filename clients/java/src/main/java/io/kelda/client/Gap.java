@@ -1,7 +1,7 @@
 package io.kelda.client;
 
 /**
- * Records that were deleted before they were read.
+ * Records that were deleted before they were read, or that are damaged and were skipped.
  *
  * @param topic their topic
  * @param partition their partition

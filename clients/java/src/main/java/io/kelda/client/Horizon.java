@@ -18,11 +18,14 @@ final class Horizon {
   private static final long DELAY_MS_MAX = Duration.ofDays(366).toMillis();
   private static final long FRESH_MS = 60_000;
 
+  /** An older limit is read again before it refuses a record. */
+  private static final long SURE_MS = 1_000;
+
   private final Nodes nodes;
   private final GetTopicRequest request;
   private long limit = DELAY_MS_MAX;
-  private long staleAt;
-  private final AtomicBoolean hasChanged = new AtomicBoolean();
+  private long readAt;
+  private final AtomicBoolean hasChanged = new AtomicBoolean(true);
 
   Horizon(Nodes nodes, String topic) {
     this.nodes = nodes;
@@ -32,9 +35,8 @@ final class Horizon {
   /** Throws for a record with which the broker would refuse a whole batch. */
   void check(LogRecord record) {
     long now = record.hasDeliverAtMs() ? System.currentTimeMillis() : 0;
-    if (record.getDeliverAtMs() > now && record.getDeliverAtMs() - now > limit()) {
-      throw KeldaException.invalid(
-          "a record is scheduled too far ahead: the topic's limit is " + limit() + " ms");
+    if (record.getDeliverAtMs() > now) {
+      check(record.getDeliverAtMs() - now);
     }
   }
 
@@ -43,8 +45,9 @@ final class Horizon {
     hasChanged.set(true);
   }
 
-  private synchronized long limit() {
-    if (hasChanged.getAndSet(false) || Clock.now() >= staleAt) {
+  private synchronized void check(long ahead) {
+    long ageMax = ahead > limit ? SURE_MS : FRESH_MS;
+    if (hasChanged.getAndSet(false) || Clock.now() - readAt >= ageMax) {
       try {
         var config = ask().getTopic().getConfig();
         long retention = config.getKeepUntilSettled() ? 0 : config.getRetentionMs();
@@ -53,9 +56,12 @@ final class Horizon {
         LOG.debug("the retention of {} is not known: {}", request.getName(), e.toString());
         limit = DELAY_MS_MAX;
       }
-      staleAt = Clock.now() + FRESH_MS;
+      readAt = Clock.now();
     }
-    return limit;
+    if (ahead > limit) {
+      throw KeldaException.invalid(
+          "a record is scheduled too far ahead: the topic's limit is " + limit + " ms");
+    }
   }
 
   /** One attempt, since a sender waits for it. */

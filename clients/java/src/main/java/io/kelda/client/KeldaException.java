@@ -42,12 +42,24 @@ public final class KeldaException extends RuntimeException {
   /** Null if no broker has asked for one. */
   private final Duration retryDelay;
 
+  /** Set if the client knows that a repeat is in vain, whatever the code. */
+  private final boolean isFinal;
+
   private KeldaException(
       Status.Code code, String message, ErrorInfo info, Duration retryDelay, Throwable cause) {
     super(message, cause);
     this.code = code;
     this.info = info;
     this.retryDelay = retryDelay;
+    this.isFinal = false;
+  }
+
+  private KeldaException(KeldaException like, String message, Throwable cause, boolean isFinal) {
+    super(message, cause);
+    this.code = like.code;
+    this.info = like.info;
+    this.retryDelay = like.retryDelay;
+    this.isFinal = isFinal;
   }
 
   KeldaException(Status.Code code, String message, Throwable cause) {
@@ -109,7 +121,7 @@ public final class KeldaException extends RuntimeException {
   /** Tells an error again on another thread, with its code and its details. */
   static KeldaException wrap(String summary, Throwable cause) {
     return cause instanceof KeldaException it
-        ? new KeldaException(it.code, summary + ": " + it.getMessage(), it.info, it.retryDelay, it)
+        ? new KeldaException(it, summary + ": " + it.getMessage(), it, it.isFinal)
         : new KeldaException(Status.Code.UNKNOWN, summary + ": " + cause, cause);
   }
 
@@ -153,6 +165,10 @@ public final class KeldaException extends RuntimeException {
   static KeldaException interrupted(InterruptedException cause) {
     Thread.currentThread().interrupt();
     return new KeldaException(Status.Code.CANCELLED, "the thread was interrupted", cause);
+  }
+
+  KeldaException asFinal() {
+    return new KeldaException(this, getMessage(), getCause(), true);
   }
 
   /** {@return the gRPC code} */
@@ -201,7 +217,7 @@ public final class KeldaException extends RuntimeException {
   public boolean isRetryable() {
     ErrorReason reason = reason();
     if (reason == ErrorReason.UNRECOGNIZED || reason == ErrorReason.ERROR_REASON_UNSPECIFIED) {
-      return RETRYABLE_CODES.contains(code);
+      return !isFinal && RETRYABLE_CODES.contains(code);
     }
     return reason.getValueDescriptor().getOptions().getExtension(Errors.error).getRetryable();
   }

@@ -14,27 +14,39 @@ final class Link<Q, R> implements AutoCloseable {
   private final Signal signal;
   private final Patience patience;
   private final Predicate<KeldaException> isSafe;
+
+  /** Null if the owner logs its outages by itself. */
+  private final Outage outage;
+
+  private final long bornAt = Clock.now();
+  private boolean hasOpened;
   private Call<Q, R> call;
   private boolean isOpen;
 
-  /** For a method that is idempotent. */
+  /** For a call that is idempotent, or the first stream of a producer. */
   Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal) {
-    this(nodes, method, first, signal, nodes.patience());
+    this(nodes, method, first, signal, (Predicate<KeldaException>) null);
   }
 
-  /** The same with another patience than the client's. */
-  Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal, Patience patience) {
-    this(nodes, method, first, signal, patience, null);
-  }
-
-  /** For a method that is repeated only after errors that are safe. */
+  /** For a call that is repeated only after errors that are safe. */
   Link(
       Nodes nodes,
       MethodDescriptor<Q, R> method,
       Q first,
       Signal signal,
       Predicate<KeldaException> isSafe) {
-    this(nodes, method, first, signal, nodes.patience(), isSafe);
+    this(nodes, method, first, signal, nodes.patience(false), nodes.outageOf(method), isSafe);
+  }
+
+  /** For one stream after another. Without an outage, it logs no warnings. */
+  Link(
+      Nodes nodes,
+      MethodDescriptor<Q, R> method,
+      Q first,
+      Signal signal,
+      Patience patience,
+      Outage outage) {
+    this(nodes, method, first, signal, patience, outage, null);
   }
 
   private Link(
@@ -43,12 +55,14 @@ final class Link<Q, R> implements AutoCloseable {
       Q first,
       Signal signal,
       Patience patience,
+      Outage outage,
       Predicate<KeldaException> isSafe) {
     this.isSafe = isSafe;
     this.nodes = nodes;
     this.method = method;
     this.signal = signal;
     this.patience = patience;
+    this.outage = outage;
     prepare(first, 0);
   }
 
@@ -65,10 +79,15 @@ final class Link<Q, R> implements AutoCloseable {
   /** As {@link Call#poll}. After an error, the owner reopens or closes. */
   R poll() {
     R message = call.poll();
+    // A later stream proves itself only by a further message.
+    if (message != null && outage != null && (isOpen || !hasOpened)) {
+      outage.end();
+    }
     if (message != null && isOpen) {
       patience.progressed();
     } else if (message != null) {
       isOpen = true;
+      hasOpened = true;
       patience.opened();
     }
     return message;
@@ -104,9 +123,20 @@ final class Link<Q, R> implements AutoCloseable {
     call.close();
     isOpen = false;
     boolean isHarmless = isSafe == null || !call.wasSent() || isSafe.test(error);
-    long startAt = patience.retryAt(error, isHarmless && call.mayRepeat(error), Clock.now());
+    long now = Clock.now();
+    long startAt = patience.retryAt(error, isHarmless && call.mayRepeat(error), now);
+    if (outage != null) {
+      outage.fail(error, hasOpened ? call.waitedSince(error, now) : bornAt, now);
+    }
     LOG.debug("repeating {} after {}", method.getBareMethodName(), error.toString());
     prepare(first, startAt);
+  }
+
+  /** After a final error: prepares a new series of attempts, which the next poll begins. */
+  void startOver(Q first) {
+    call.close();
+    isOpen = false;
+    prepare(first, patience.startOver(Clock.now()));
   }
 
   /** Begins the next attempt at once, with another message than the one that was refused. */

@@ -5,6 +5,7 @@ import io.kelda.v1.GroupMode;
 import io.kelda.v1.SubscribeHello;
 import java.time.Duration;
 import java.util.List;
+import java.util.Locale;
 import java.util.Objects;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
@@ -46,6 +47,25 @@ public final class Member implements AutoCloseable {
 
     Mode(GroupMode wire) {
       this.wire = wire;
+    }
+
+    /**
+     * {@return the mode with this name}
+     *
+     * @param text {@code log}, {@code queue} or {@code queue_by_key}, in the spelling of any
+     *     library, of the command line or of the protocol, such as {@code queue-by-key}
+     * @throws IllegalArgumentException for any other text
+     */
+    public static Mode parse(String text) {
+      String plain = Text.trim(text).toLowerCase(Locale.ROOT).replaceAll("[-_]", "");
+      return switch (plain.replaceFirst("^groupmode", "")) {
+        case "log" -> LOG;
+        case "queue" -> QUEUE;
+        case "queuebykey" -> QUEUE_BY_KEY;
+        default ->
+            throw new IllegalArgumentException(
+                "'" + text + "' is no mode: use log, queue or queue_by_key");
+      };
     }
   }
 

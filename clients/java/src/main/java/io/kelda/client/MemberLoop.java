@@ -7,7 +7,8 @@ import io.kelda.v1.MemberHeartbeat;
 import io.kelda.v1.SubscribeRequest;
 import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.SubscribeWelcome;
-import io.kelda.v1.ThrottleReason;
+import java.util.HashMap;
+import java.util.Map;
 
 /**
  * The thread behind a member: joins its session, its stream and its handlers. A handler takes its
@@ -23,7 +24,6 @@ final class MemberLoop {
   /** How long a member that has stopped tries to get a stream on which it can leave. */
   private static final long LAST_RESUME_MS = 3_000;
 
-  private static final long REMINDER_MS = 30_000;
   private static final long DEFAULT_SESSION_MS = 10_000;
 
   private final String group;
@@ -48,7 +48,8 @@ final class MemberLoop {
   /** When an outage is logged again; 0 without one. */
   private long outageWarningAt;
 
-  private long throttleWarningAt;
+  /** By the reason of a throttle, which the broker repeats with each heartbeat. */
+  private final Map<Integer, Reminder> throttles = new HashMap<>();
 
   /** When a member that has stopped no longer waits for its confirms. */
   private long giveUpAt = Clock.NEVER;
@@ -111,7 +112,7 @@ final class MemberLoop {
 
   private Link<SubscribeRequest, SubscribeResponse> subscribe(Patience patience) {
     return new Link<>(
-        nodes, ConsumeServiceGrpc.getSubscribeMethod(), session.hello(), signal, patience);
+        nodes, ConsumeServiceGrpc.getSubscribeMethod(), session.hello(), signal, patience, null);
   }
 
   /** Otherwise its partitions and leases would wait for the session timeout. */
@@ -204,7 +205,7 @@ final class MemberLoop {
       }
       link.reopen(session.hello(), error);
       if (Clock.now() >= outageWarningAt) {
-        outageWarningAt = Clock.now() + REMINDER_MS;
+        outageWarningAt = Clock.now() + Outage.REMINDER_MS;
         log.warn("a member of {} has no stream, and keeps trying: {}", group, error.toString());
       }
       return null;
@@ -258,12 +259,10 @@ final class MemberLoop {
   }
 
   private void log(GroupThrottle throttle) {
-    boolean isTrouble =
-        throttle.getReason() == ThrottleReason.THROTTLE_REASON_BUDGET_FULL
-            || throttle.getReason() == ThrottleReason.THROTTLE_REASON_DAMAGED
-            || throttle.getReason() == ThrottleReason.THROTTLE_REASON_MEMBER_FAILING;
-    if (isTrouble && Clock.now() >= throttleWarningAt) {
-      throttleWarningAt = Clock.now() + REMINDER_MS;
+    Reminder reminder =
+        throttles.computeIfAbsent(
+            throttle.getReasonValue(), reason -> new Reminder(Throttling.REMINDER_MS));
+    if (reminder.isDue(Clock.now())) {
       log.warn("records of {} are held back: {}", group, throttle.getMessage());
     } else {
       log.debug("records of {} are held back: {}", group, throttle.getMessage());

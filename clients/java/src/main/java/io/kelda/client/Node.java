@@ -11,6 +11,7 @@ import io.grpc.Status;
 import io.kelda.v1.ClusterServiceGrpc;
 import io.kelda.v1.GetStatusRequest;
 import io.kelda.v1.GetStatusResponse;
+import java.security.cert.CertificateException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
@@ -27,20 +28,23 @@ final class Node {
     SERVING,
     NOT_READY,
     UNREACHABLE,
-    SILENT
+    SILENT,
+    UNTRUSTED
   }
 
-  /** The error says why a node is unreachable or silent. */
+  /** The error says why a node is unreachable, silent or untrusted. */
   record Health(Node node, State state, KeldaException error) {}
 
   private final String address;
   private final Connection connection;
+  private final Tls tls;
   private final Token token;
   private final AtomicReference<CompletableFuture<Health>> probe = new AtomicReference<>();
   private volatile long shunnedUntil;
 
   Node(String address, Tls tls, Token token) {
     this.address = address;
+    this.tls = tls;
     this.token = token;
     this.connection = new Connection(address, tls);
   }
@@ -78,6 +82,7 @@ final class Node {
     if (running != null) {
       return running;
     }
+    tls.takeRejection(address);
     ManagedChannel channel = connection.channel();
     if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
       // The pauses of gRPC grow to minutes, and our callers have their own.
@@ -155,6 +160,16 @@ final class Node {
       if (!isUnavailable || error.reasonText().isPresent()) {
         // Also a refusal is an answer. The call itself gets the error that concerns it.
         return answered(!isUnavailable);
+      }
+      CertificateException rejection = tls.takeRejection(address);
+      if (rejection != null) {
+        String fault =
+            "the certificate of " + address + " is not trusted: " + rejection.getMessage();
+        String advice = "; check the CA file, and that the certificate names this host";
+        return new Health(
+            Node.this,
+            State.UNTRUSTED,
+            new KeldaException(error.code(), fault + advice, rejection));
       }
       String message = "cannot reach " + address + ": " + error.getMessage();
       return new Health(

@@ -1,5 +1,6 @@
 package io.kelda.client;
 
+import io.grpc.MethodDescriptor;
 import io.kelda.client.Node.Health;
 import io.kelda.client.Node.State;
 import java.util.ArrayList;
@@ -21,14 +22,22 @@ final class Nodes {
   private final Tls tls;
   private final Token token;
   private final long timeout;
+
+  /** The timeout of a stream that follows, after its first; may be NEVER. */
+  private final long followTimeout;
+
+  private final Log log = new Log(Client.class);
+  private final Reminder callReminder = new Reminder(Outage.REMINDER_MS);
   private final AtomicInteger turn = new AtomicInteger();
+  private volatile boolean hasConnected;
   private volatile boolean isClosed;
 
-  Nodes(List<String> addresses, Tls tls, Token token, long timeout) {
+  Nodes(List<String> addresses, Tls tls, Token token, long timeout, long followTimeout) {
     this.nodes = addresses.stream().map(it -> new Node(it, tls, token)).toList();
     this.tls = tls;
     this.token = token;
     this.timeout = timeout;
+    this.followTimeout = followTimeout;
   }
 
   Tls tls() {
@@ -44,8 +53,28 @@ final class Nodes {
   }
 
   /** For a call or a stream that begins now. */
-  Patience patience() {
-    return new Patience(timeout, Clock.now());
+  Patience patience(boolean follows) {
+    return new Patience(timeout, follows ? followTimeout : timeout, Clock.now());
+  }
+
+  /** For a call, or the first stream of a producer. */
+  Outage outageOf(MethodDescriptor<?, ?> method) {
+    return new Outage(log, "the call " + method.getBareMethodName(), callReminder);
+  }
+
+  /**
+   * Throws unless the chosen node has answered. If the client can trust no node, and never could,
+   * its settings are wrong and the error is final. Later, a CA may be in rotation.
+   */
+  void requireAnswer(Health chosen) {
+    if (chosen.error() == null) {
+      hasConnected = true;
+    } else if (chosen.state() == State.UNTRUSTED && !hasConnected) {
+      tls.expire();
+      throw chosen.error().asFinal();
+    } else {
+      throw chosen.error();
+    }
   }
 
   /** The next node in turn that can serve; otherwise the best that there is. Never fails. */

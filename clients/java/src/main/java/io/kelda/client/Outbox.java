@@ -80,11 +80,21 @@ final class Outbox {
   private boolean hasHole;
   private int caution;
 
+  /** The session of this epoch belongs to somebody else. */
+  private boolean isDisowned;
+
+  private int session;
+
   /** The partitions that have taken sequences back, until their batches have new ones. */
   private final Set<Integer> rewound = new HashSet<>();
 
   int epoch() {
     return epoch;
+  }
+
+  /** Rises with each epoch that needs a new session id. */
+  int session() {
+    return session;
   }
 
   boolean isEmpty() {
@@ -181,14 +191,24 @@ final class Outbox {
     if (error.isRetryable() || (isOutOfOrder && hasPredecessor(entry))) {
       return Refusal.RESTART;
     }
-    hasHole = true;
-    if (isOutOfOrder && !entry.isInDoubt) {
+    endEpoch(error);
+    // With the token of another principal, the batch is as surely not written as behind a hole.
+    boolean isNotOwned = error.reason() == ErrorReason.ERROR_REASON_SESSION_NOT_OWNED;
+    if ((isOutOfOrder || isNotOwned) && !entry.isInDoubt) {
       entry.isParked = true;
       entry.correlationId = UNSENT;
       return Refusal.PARKED;
     }
     entries.remove(entry);
     return Refusal.FAILED;
+  }
+
+  /** After a final error, further batches need the next epoch. */
+  void endEpoch(KeldaException error) {
+    hasHole = true;
+    isDisowned |=
+        error.reason() == ErrorReason.ERROR_REASON_SESSION_NOT_OWNED
+            || error.reason() == ErrorReason.ERROR_REASON_PRODUCER_FENCED;
   }
 
   /** The stream is gone. The next one gets the same batches, in order, with the same sequences. */
@@ -208,6 +228,8 @@ final class Outbox {
     }
     hasHole = false;
     epoch++;
+    session += isDisowned ? 1 : 0;
+    isDisowned = false;
     sequences.clear();
     rewound.clear();
     entries.forEach(this::number);

@@ -36,6 +36,12 @@ final class Patience {
     telling = null;
   }
 
+  /** The time of the first attempt after a final error. The timeout begins with its failure. */
+  long startOver(long now) {
+    opened();
+    return now + backoff.next();
+  }
+
   /** A stream has sent a further message. */
   void progressed() {
     backoff.reset();

@@ -13,8 +13,11 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>The records of a partition are written in the order in which they were sent. After a lost
  * connection the producer sends batches again, and its session keeps them from being written twice.
- * It stops for good when its topic is deleted, or its stream is refused with another final error.
  * Its stream tells it of new partitions and limits.
+ *
+ * <p>It lives until it is closed. A final error of its stream, such as PERMISSION_DENIED or
+ * TOPIC_REPLACED, fails the records that it holds. The next send then opens a new stream, to
+ * whichever topic has the name by then.
  *
  * <p>{@link #close()} raises the errors of records that no caller has seen. If the JVM ends first,
  * a shutdown hook flushes the producer, and reports lost records on standard error.
@@ -58,7 +61,8 @@ public final class Producer implements AutoCloseable {
   }
 
   /**
-   * Adds a record to a batch. Blocks while the buffer is full.
+   * Adds a record to a batch. Blocks while the buffer is full. After a final error of the stream,
+   * it first waits for one attempt to open another, and fails if the broker refuses that too.
    *
    * <p>The producer's own thread completes the future, so its callbacks must not block. They may
    * send: that waits for room in another producer, but exceeds a buffer rather than deadlock. To
@@ -67,18 +71,22 @@ public final class Producer implements AutoCloseable {
    * @param record the record
    * @return where it is written, or a {@link KeldaException}. After a retryable error, CANCELLED or
    *     SEQUENCE_OUT_OF_ORDER it may have been written all the same; also after INTERNAL, or an
-   *     error that stops the producer, such as UNAUTHENTICATED. A record that is too large fails
-   *     alone, with INVALID_ARGUMENT.
+   *     final error of the stream, such as UNAUTHENTICATED. A record that is too large fails alone,
+   *     with INVALID_ARGUMENT.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     var result = new Result<Receipt>(unseen);
-    LogRecord traced = tracing.send(topic, record.message(), result);
+    LogRecord plain = record.message();
+    LogRecord traced = tracing.send(topic, plain, result);
     try {
-      horizon.check(record.message());
+      if (sender.refusal() != null) {
+        revive();
+      }
+      horizon.check(plain);
       synchronized (accumulator) {
         // A trace header must not cost the record its delivery.
-        boolean isTraced = traced != record.message() && accumulator.violation(traced) == null;
-        LogRecord message = isTraced ? traced : record.message();
+        boolean isTraced = traced != plain && accumulator.violation(traced) == null;
+        LogRecord message = isTraced ? traced : plain;
         accumulator.check(message, record.partition());
         awaitRoom(message);
         if (accumulator.add(message, record.partition(), result, Clock.now())) {
@@ -215,14 +223,35 @@ public final class Producer implements AutoCloseable {
     }
   }
 
+  /** Waits for the next attempt of a refused sender. In its own callbacks, the refusal stands. */
+  private void revive() {
+    synchronized (accumulator) {
+      thread.awaitSafely(
+          () -> {
+            long attempt = sender.askForAttempt();
+            while (!isClosing && sender.stopped() == null && !sender.hasMade(attempt)) {
+              await(Clock.NEVER);
+            }
+          });
+      requireOpen();
+    }
+  }
+
+  private void requireOpen() {
+    if (isClosing) {
+      throw KeldaException.cancelled("the producer is closed");
+    }
+    if (sender.stopped() != null) {
+      throw sender.stopped();
+    }
+    if (sender.refusal() != null) {
+      throw sender.refusal();
+    }
+  }
+
   private void awaitRoom(LogRecord message) {
     while (true) {
-      if (isClosing) {
-        throw KeldaException.cancelled("the producer is closed");
-      }
-      if (sender.stopped() != null) {
-        throw sender.stopped();
-      }
+      requireOpen();
       if (accumulator.hasRoom(message)) {
         return;
       }

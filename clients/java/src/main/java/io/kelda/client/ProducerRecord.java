@@ -15,10 +15,14 @@ import java.util.OptionalInt;
  * Producer#send} has returned.
  */
 public final class ProducerRecord {
+  private static final long NO_DELAY = -1;
+
   private final LogRecord message;
   private final OptionalInt partition;
+  private final long delay;
 
-  private ProducerRecord(LogRecord message, OptionalInt partition) {
+  private ProducerRecord(LogRecord message, OptionalInt partition, long delay) {
+    this.delay = delay;
     this.message = message;
     this.partition = partition;
   }
@@ -68,9 +72,12 @@ public final class ProducerRecord {
     return new Builder();
   }
 
-  /** {@return the record as the generated message} */
+  /** {@return the record as the generated message; a delay counts from this call} */
   public LogRecord message() {
-    return message;
+    if (delay == NO_DELAY) {
+      return message;
+    }
+    return message.toBuilder().setDeliverAtMs(System.currentTimeMillis() + delay).build();
   }
 
   /** {@return its partition, if one was chosen} */
@@ -80,8 +87,12 @@ public final class ProducerRecord {
 
   /** The parts of a record. */
   public static final class Builder {
+    /** Beyond the limit of any topic, and far from an overflow. */
+    private static final Duration TOO_FAR = Duration.ofDays(1_000);
+
     private final LogRecord.Builder message = LogRecord.newBuilder();
     private OptionalInt partition = OptionalInt.empty();
+    private long delay = NO_DELAY;
 
     private Builder() {}
 
@@ -195,6 +206,20 @@ public final class ProducerRecord {
     }
 
     /**
+     * As {@link #deliverAt}, at a time after the send, by the clock of the program.
+     *
+     * @param delay 0 or more, and within the same limits
+     * @return this builder
+     */
+    public Builder delay(Duration delay) {
+      if (delay.isNegative()) {
+        throw new IllegalArgumentException("a delay must not be negative: " + delay);
+      }
+      this.delay = (delay.compareTo(TOO_FAR) > 0 ? TOO_FAR : delay).toMillis();
+      return this;
+    }
+
+    /**
      * Lets queues drop the record when it has been due for so long.
      *
      * @param ttl at least 1 ms
@@ -219,9 +244,16 @@ public final class ProducerRecord {
       return this;
     }
 
-    /** {@return the record} */
+    /**
+     * {@return the record}
+     *
+     * @throws IllegalArgumentException if it has both a delay and a time of delivery
+     */
     public ProducerRecord build() {
-      return new ProducerRecord(message.build(), partition);
+      if (delay != NO_DELAY && message.hasDeliverAtMs()) {
+        throw new IllegalArgumentException("give a record a delay or a deliverAt, not both");
+      }
+      return new ProducerRecord(message.build(), partition, delay);
     }
   }
 }

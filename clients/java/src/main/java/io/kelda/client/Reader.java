@@ -1,5 +1,6 @@
 package io.kelda.client;
 
+import io.grpc.Status;
 import io.kelda.v1.Boundary;
 import io.kelda.v1.ConsumeRequest;
 import io.kelda.v1.ConsumeResponse;
@@ -18,15 +19,19 @@ import java.util.function.Consumer;
  * Reads all partitions of a topic, each in the order of its offsets, and returns no record twice.
  *
  * <p>When its stream breaks or falls silent, it resumes at another node, for as long as the
- * client's timeout allows. It has no thread, so it resumes only while it is asked for a record; a
- * pause between two calls uses a tenth of the timeout at most. It reads only a few messages ahead.
- * One thread at a time may take records; any thread may ask for the position, or close it.
+ * client's timeout allows; one that follows has no limit, unless the program has set that timeout.
+ * It has no thread, so it resumes only while it is asked for a record; a pause between two calls
+ * uses a tenth of the timeout at most. It reads only a few messages ahead. One thread at a time may
+ * take records; any thread may ask for the position, or close it.
  */
 public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private static final int HEARTBEAT_MS = 2_000;
   private static final int SILENT_HEARTBEATS_MAX = 3;
 
+  private final Log log = new Log(Reader.class);
   private final Signal signal = new Signal();
+  private final ConsumeRequest request;
+  private final Throttling throttling;
 
   /** Also the lock. Nobody waits while holding it. */
   private final Progress progress;
@@ -39,8 +44,19 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private long leftAt;
 
   private Reader(Nodes nodes, ConsumeRequest request, Consumer<Gap> onGap) {
-    progress = new Progress(request, onGap);
-    link = new Link<>(nodes, ConsumeServiceGrpc.getConsumeMethod(), request, signal);
+    this.request = request;
+    throttling = new Throttling(log, request.getTopic());
+    // Without a listener, it skips only damaged records.
+    Consumer<Gap> logGap = gap -> log.warn("damaged records were skipped: {}", gap);
+    progress = new Progress(request, onGap == null ? logGap : onGap);
+    link =
+        new Link<>(
+            nodes,
+            ConsumeServiceGrpc.getConsumeMethod(),
+            request,
+            signal,
+            nodes.patience(request.getFollow()),
+            new Outage(log, "the reader of " + request.getTopic()));
     try {
       start(link.await(request));
     } catch (KeldaException e) {
@@ -53,7 +69,9 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
    * Waits for the next record.
    *
    * @return the record; null at the end, or after a close
-   * @throws KeldaException such as OFFSET_OUT_OF_RANGE or TOPIC_REPLACED; the reader has ended then
+   * @throws KeldaException such as OFFSET_OUT_OF_RANGE or TOPIC_REPLACED; the reader has ended
+   *     then. One that follows outlives PERMISSION_DENIED and UNAUTHENTICATED: the next call tries
+   *     again
    */
   public StoredRecord take() {
     return next(Clock.NEVER);
@@ -150,8 +168,18 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       }
       return record;
     } catch (KeldaException e) {
-      failure = e;
-      link.close();
+      boolean isRefused =
+          e.code() == Status.Code.PERMISSION_DENIED || e.code() == Status.Code.UNAUTHENTICATED;
+      if (isRefused && request.getFollow() && !isClosed) {
+        log.warn(
+            "the reader of {} is refused, and its next read tries again: {}",
+            request.getTopic(),
+            e.toString());
+        link.startOver(progress.resume());
+      } else {
+        failure = e;
+        link.close();
+      }
       throw e;
     }
   }
@@ -172,6 +200,8 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       return true;
     }
     if (response != null && wasOpen) {
+      throttling.add(
+          response.getRecords().getThrottledMs() + response.getHeartbeat().getThrottledMs());
       progress.take(response);
     } else if (response != null) {
       start(response);
@@ -192,7 +222,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   public static final class Builder {
     private final Nodes nodes;
     private final ConsumeRequest.Builder request = ConsumeRequest.newBuilder();
-    private Consumer<Gap> onGap = gap -> {};
+    private Consumer<Gap> onGap;
 
     Builder(Nodes nodes, String topic) {
       this.nodes = nodes;
@@ -277,6 +307,17 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
     public Builder skipGaps(Consumer<Gap> listener) {
       onGap = Objects.requireNonNull(listener);
       request.setOnOutOfRange(OutOfRangePolicy.OUT_OF_RANGE_POLICY_EARLIEST);
+      return this;
+    }
+
+    /**
+     * Goes on after damaged records that no replica has, instead of failing with CORRUPT_DATA. Each
+     * gap goes to the listener of {@link #skipGaps}, or without one to the log.
+     *
+     * @return this builder
+     */
+    public Builder skipDamaged() {
+      request.setSkipDamaged(true);
       return this;
     }
 

@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.Status;
+import io.kelda.v1.ErrorReason;
 import io.kelda.v1.Limits;
 import io.kelda.v1.ProduceAck;
 import io.kelda.v1.ProduceHello;
@@ -30,6 +31,9 @@ final class Sender implements Runnable {
   private final ProduceHello.Builder hello;
   private final Outbox outbox = new Outbox();
   private final Backoff backoff = new Backoff();
+  private final String sessionPrefix = UUID.randomUUID() + "-";
+  private final Outage outage;
+  private final Throttling throttling;
 
   /** Null while there is nothing to open a stream for. */
   private Call<ProduceStreamRequest, ProduceStreamResponse> call;
@@ -37,8 +41,13 @@ final class Sender implements Runnable {
   /** 0 until the stream has had its welcome. */
   private int window;
 
-  /** A stream was refused while no record waited, so the next one opens only for a record. */
-  private boolean isDormant;
+  /** The final error of the last stream. While it is set, only a send begins an attempt. */
+  private volatile KeldaException refusal;
+
+  /** The attempts that sends have asked for, and that have ended. The accumulator guards both. */
+  private long attemptsAsked;
+
+  private long attemptsMade;
 
   private long retryAt;
 
@@ -64,12 +73,10 @@ final class Sender implements Runnable {
     this.signal = new Signal();
     this.compression = compression;
     this.deliveryTimeout = deliveryTimeout;
+    this.outage = new Outage(log, "the producer of " + topic);
+    this.throttling = new Throttling(log, topic);
     this.hello =
-        ProduceHello.newBuilder()
-            .setTopic(topic)
-            .setSessionId(UUID.randomUUID().toString())
-            .setWithoutSequences(true)
-            .setWithUpdates(true);
+        ProduceHello.newBuilder().setTopic(topic).setWithoutSequences(true).setWithUpdates(true);
     var link = new Link<>(nodes, ProduceServiceGrpc.getProduceStreamMethod(), hello(), signal);
     try {
       welcome(link.await(hello()));
@@ -88,6 +95,24 @@ final class Sender implements Runnable {
   /** Why it takes no more records; null while it does. */
   KeldaException stopped() {
     return stopped;
+  }
+
+  /** Why it takes no records until an attempt gets through; null while it does. */
+  KeldaException refusal() {
+    return refusal;
+  }
+
+  /** Returns the number of the attempt to wait for. The caller has the lock. */
+  long askForAttempt() {
+    if (refusal != null) {
+      attemptsAsked = attemptsMade + 1;
+      wake();
+    }
+    return attemptsAsked;
+  }
+
+  boolean hasMade(long attempt) {
+    return attemptsMade >= attempt;
   }
 
   /** Fails all records that have no result, now and from now on. */
@@ -125,14 +150,13 @@ final class Sender implements Runnable {
           take(answer);
         }
       } catch (KeldaException error) {
-        if (!call.mayRepeat(error)) {
-          if (window > 0 || hasRecords()) {
-            throw error;
-          }
-          // A token, for one, may be good again by the next record.
-          isDormant = true;
+        nodes.requireOpen();
+        if (call.mayRepeat(error)) {
+          pause(error);
+          endAttempt(null);
+        } else {
+          suspend(error);
         }
-        pause(error);
       }
     }
     for (Batch batch : expire(Clock.now() - deliveryTimeout)) {
@@ -148,15 +172,14 @@ final class Sender implements Runnable {
       leave();
     }
     // An idle producer needs a stream, too, to hear of new partitions before its next record.
-    if (call == null && (!isDormant || hasRecords())) {
-      isDormant = false;
+    if (call == null && (refusal == null || isAsked())) {
       call =
           new Call<>(
               nodes,
               ProduceServiceGrpc.getProduceStreamMethod(),
               hello(),
               signal,
-              retryAt,
+              refusal == null ? retryAt : 0,
               Clock.NEVER);
     } else if (window > 0) {
       feed();
@@ -166,12 +189,19 @@ final class Sender implements Runnable {
   private void take(ProduceStreamResponse answer) {
     if (window == 0) {
       welcome(answer);
+      endAttempt(null);
+      if (!hasRecords()) {
+        // With records, only an ack shows that the wait is over.
+        outage.end();
+      }
       return;
     }
     if (answer.hasUpdate()) {
       update(answer.getUpdate().getLimits(), answer.getUpdate().getPartitionCount());
     }
     if (answer.hasThrottled() || answer.getAck().getThrottledMs() > 0) {
+      // The message tells no time, and comes about once a second.
+      throttling.add(answer.hasThrottled() ? 1_000 : answer.getAck().getThrottledMs());
       outbox.renew(Clock.now());
       synchronized (accumulator) {
         accumulator.renew(Clock.now());
@@ -194,8 +224,13 @@ final class Sender implements Runnable {
       throw KeldaException.protocol("a produce stream did not begin with a welcome");
     }
     window = welcome.getWindow();
+    synchronized (accumulator) {
+      if (hello.getTopicId() != welcome.getTopicId()) {
+        accumulator.forgetPartitions();
+      }
+      update(welcome.getLimits(), welcome.getPartitionCount());
+    }
     hello.setTopicId(welcome.getTopicId());
-    update(welcome.getLimits(), welcome.getPartitionCount());
   }
 
   private void update(Limits limits, int partitionCount) {
@@ -213,12 +248,18 @@ final class Sender implements Runnable {
     }
     outbox.acknowledge(entry);
     backoff.reset();
+    outage.end();
     failure = null;
     entry.batch.succeed(response.getPartitions(0).getBaseOffset());
     resolve(entry.batch);
   }
 
   private void refused(Outbox.Entry entry, KeldaException error, List<RecordViolation> violations) {
+    if (error.reason() == ErrorReason.ERROR_REASON_UNKNOWN_TOPIC
+        || error.reason() == ErrorReason.ERROR_REASON_TOPIC_REPLACED) {
+      suspend(error);
+      return;
+    }
     var named = new TreeMap<Integer, KeldaException>();
     violations.forEach(it -> named.put(it.getRecordIndex(), KeldaException.invalidRecord(it)));
     var errors = named.subMap(0, entry.batch.count());
@@ -230,11 +271,11 @@ final class Sender implements Runnable {
       }
       return;
     }
-    Outbox.Refusal refusal = outbox.refuse(entry, error);
-    if (refusal == Outbox.Refusal.RESTART) {
+    Outbox.Refusal outcome = outbox.refuse(entry, error);
+    if (outcome == Outbox.Refusal.RESTART) {
       call.blame(error);
       pause(error);
-    } else if (refusal == Outbox.Refusal.FAILED) {
+    } else if (outcome == Outbox.Refusal.FAILED) {
       fail(entry.batch, error);
     }
   }
@@ -295,10 +336,47 @@ final class Sender implements Runnable {
 
   private void pause(KeldaException error) {
     log.debug("the producer of {} needs a new stream: {}", hello.getTopic(), error.toString());
+    outage.fail(error, call.waitedSince(error, Clock.now()), Clock.now());
     failure = error;
     askedUntil = Clock.now() + Backoff.asked(error);
     retryAt = Clock.now() + backoff.next(error);
     leave();
+  }
+
+  /** Fails all records with a final error of the stream. */
+  private void suspend(KeldaException error) {
+    leave();
+    if (refusal != null) {
+      endAttempt(error);
+      return;
+    }
+    log.warn(
+        "the producer of {} is refused, and its next send tries again: {}",
+        hello.getTopic(),
+        error.toString());
+    synchronized (accumulator) {
+      refusal = error;
+      accumulator.notifyAll();
+    }
+    failure = null;
+    askedUntil = 0;
+    outbox.endEpoch(error);
+    expire(Clock.NEVER).forEach(batch -> fail(batch, error));
+  }
+
+  /** Gives the sends that wait for an attempt its refusal, or null. */
+  private void endAttempt(KeldaException error) {
+    synchronized (accumulator) {
+      refusal = error;
+      attemptsMade = attemptsAsked;
+      accumulator.notifyAll();
+    }
+  }
+
+  private boolean isAsked() {
+    synchronized (accumulator) {
+      return attemptsAsked > attemptsMade;
+    }
   }
 
   private void leave() {
@@ -335,8 +413,11 @@ final class Sender implements Runnable {
   }
 
   private ProduceStreamRequest hello() {
-    return ProduceStreamRequest.newBuilder()
-        .setHello(hello.setSessionEpoch(outbox.epoch()))
-        .build();
+    var next = hello.clone().setSessionId(sessionPrefix + outbox.session());
+    if (refusal != null) {
+      // No record is left for the old topic, so a new one of this name will do.
+      next.clearTopicId();
+    }
+    return ProduceStreamRequest.newBuilder().setHello(next.setSessionEpoch(outbox.epoch())).build();
   }
 }

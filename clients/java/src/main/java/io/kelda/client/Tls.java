@@ -17,6 +17,8 @@ import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.Base64;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
 
 /** The credentials of connections: none, or TLS with files that may change. */
@@ -30,6 +32,10 @@ final class Tls {
   private final Path caFile;
   private final Path certificateFile;
   private final Path keyFile;
+
+  /** Why the certificate at an address has failed last. */
+  private final Map<String, CertificateException> rejections = new ConcurrentHashMap<>();
+
   private Contents contents;
   private ChannelCredentials credentials;
   private long readAt = Clock.now();
@@ -55,6 +61,20 @@ final class Tls {
   synchronized boolean hasReplaced(ChannelCredentials refused) {
     refresh();
     return credentials != refused;
+  }
+
+  /** The next attempt reads the files again. */
+  synchronized void expire() {
+    readAt = Clock.now() - FRESH_MS;
+  }
+
+  /** Why the certificate at an address has failed since the last question; null if it has not. */
+  CertificateException takeRejection(String address) {
+    return rejections.remove(withoutBrackets(address));
+  }
+
+  private static String withoutBrackets(String address) {
+    return address.replace("[", "").replace("]", "");
   }
 
   private void refresh() {
@@ -87,7 +107,12 @@ final class Tls {
     var tls = TlsChannelCredentials.newBuilder();
     if (caFile != null) {
       firstPublicKey(caFile, texts.roots());
-      tls.trustManager(stream(texts.roots()));
+    }
+    try {
+      InputStream roots = caFile == null ? null : stream(texts.roots());
+      tls.trustManager(Trust.of(roots, (peer, why) -> rejections.put(withoutBrackets(peer), why)));
+    } catch (GeneralSecurityException e) {
+      throw new IOException("cannot use the trusted certificates: " + e.getMessage(), e);
     }
     if (certificateFile != null) {
       if (!isPair(firstPublicKey(certificateFile, texts.chain()), texts.key())) {

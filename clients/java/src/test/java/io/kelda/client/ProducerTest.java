@@ -20,12 +20,14 @@ import io.kelda.v1.ProduceHello;
 import io.kelda.v1.ProduceServiceGrpc;
 import io.kelda.v1.ProduceStreamRequest;
 import io.kelda.v1.ProduceStreamResponse;
+import io.kelda.v1.ProduceThrottled;
 import io.kelda.v1.TopicServiceGrpc;
 import io.opentelemetry.context.Scope;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
@@ -124,6 +126,70 @@ class ProducerTest {
     assertEquals(1, second.take().getHello().getSessionEpoch());
     second.fail(status(Status.Code.FAILED_PRECONDITION, "TOPIC_REPLACED"));
     assertEquals(ErrorReason.ERROR_REASON_TOPIC_REPLACED, failure(next).reason());
+  }
+
+  @Test
+  void eachSendAfterARefusalTriesAgainAndMayReachANewTopic() throws Exception {
+    var it = open(client.producer("t"));
+    var held = it.producer.send(ProducerRecord.builder().partition(2).build());
+    // A callback cannot wait for the thread that runs it.
+    var repeated = held.handle((receipt, error) -> failure(it.producer.send(RECORD)));
+    try (var stderr = new Stderr()) {
+      it.refuse(it.take(), status(Status.Code.FAILED_PRECONDITION, "TOPIC_REPLACED"));
+      assertEquals(ErrorReason.ERROR_REASON_TOPIC_REPLACED, repeated.join().reason());
+      assertEquals(1, stderr.count("the producer of t is refused"));
+    }
+    var denied = async(() -> it.producer.send(RECORD).join());
+    broker.accept().fail(status(Status.Code.PERMISSION_DENIED, "PERMISSION_DENIED"));
+    assertEquals(ErrorReason.ERROR_REASON_PERMISSION_DENIED, failure(denied).reason());
+
+    var stored = async(() -> it.producer.send(ProducerRecord.of("otto", "v")).join());
+    var next = new Opened(it.producer, broker.accept());
+    ProduceHello hello = next.stream.take().getHello();
+    assertEquals(List.of(1, false), List.of(hello.getSessionEpoch(), hello.hasTopicId()));
+    var smaller = Fixtures.WELCOME.toBuilder().setTopicId(8).setPartitionCount(1);
+    next.stream.send(ProduceStreamResponse.newBuilder().setWelcome(smaller).build());
+    next.acknowledge(next.take());
+    assertEquals(new Receipt(0, 0), stored.join());
+  }
+
+  @Test
+  void anOutageAfterARefusalBuffersRecordsForTheOldTopic() throws Exception {
+    var it = open(client.producer("t"));
+    var held = it.producer.send(RECORD);
+    it.stream.fail(status(Status.Code.PERMISSION_DENIED, "PERMISSION_DENIED"));
+    failure(held);
+    var stored = async(() -> it.producer.send(RECORD).join());
+    try (var stderr = new Stderr()) {
+      broker.accept().fail(Fixtures.delayed(status(Status.Code.UNAVAILABLE, "NOT_READY"), 1));
+      var next = new Opened(it.producer, broker.accept());
+      assertEquals(7, next.stream.take().getHello().getTopicId());
+      next.stream.send(ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME).build());
+      var throttled = ProduceThrottled.getDefaultInstance();
+      next.stream.send(ProduceStreamResponse.newBuilder().setThrottled(throttled).build());
+      next.acknowledge(next.take());
+      stored.join();
+      for (String line : List.of("of t waits", "a quota has delayed", "of t goes on")) {
+        assertEquals(1, stderr.count(line), line);
+      }
+    }
+  }
+
+  @Test
+  void aRecordMovesToANewSessionIfTheOldOneHasAnotherOwner() throws Exception {
+    var opening = async(client.producer("t")::open);
+    var sessions = new HashSet<String>();
+    var first = new Opened(null, broker.accept());
+    var welcome = ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME).build();
+    sessions.add(first.stream.take().getHello().getSessionId());
+    first.stream.send(welcome);
+    var result = opening.join().send(RECORD);
+    first.refuse(first.take(), status(Status.Code.PERMISSION_DENIED, "SESSION_NOT_OWNED"));
+    var second = new Opened(null, broker.accept());
+    assertTrue(sessions.add(second.stream.take().getHello().getSessionId()));
+    second.stream.send(welcome);
+    second.acknowledge(second.take());
+    assertEquals(new Receipt(0, 0), result.join());
   }
 
   @Test
@@ -256,7 +322,9 @@ class ProducerTest {
       it.take();
       it.stream.fail(status(Status.Code.NOT_FOUND, "UNKNOWN_TOPIC"));
       it.producer.flush();
-      it.producer.send(RECORD);
+      var sending = async(() -> it.producer.send(RECORD));
+      broker.accept().fail(status(Status.Code.NOT_FOUND, "UNKNOWN_TOPIC"));
+      sending.join();
       Runnable close = closesClient ? client::close : it.producer::close;
       var error = assertThrows(KeldaException.class, close::run);
       assertEquals(ErrorReason.ERROR_REASON_UNKNOWN_TOPIC, error.reason());
