@@ -8,6 +8,8 @@ export interface JsonRecord {
   value?: string;
   headers?: { key: string; value?: string }[];
   timestamp_ms?: number;
+  deliver_at_ms?: number;
+  delay_ms?: number;
 }
 
 /** Reads a line. `null` becomes `undefined`. */
@@ -33,12 +35,14 @@ export function base64(data: Uint8Array): string {
   return Buffer.from(data.buffer, data.byteOffset, data.length).toString("base64");
 }
 
-export function newRecord({ key, value, headers, timestamp_ms }: JsonRecord): NewRecord {
+export function newRecord({ key, value, headers, ...times }: JsonRecord): NewRecord {
   return {
     key: key === undefined ? undefined : bytes(key),
     value: value === undefined ? undefined : bytes(value),
     headers: headers?.map((header) => ({ key: header.key, value: bytes(header.value ?? "") })),
-    timestampMs: timestamp_ms,
+    timestampMs: times.timestamp_ms,
+    deliverAtMs: times.deliver_at_ms,
+    delayMs: times.delay_ms,
   };
 }
 

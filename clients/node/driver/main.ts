@@ -78,6 +78,15 @@ async function send({ id, name, records, partition }: Request) {
   return { results: await Promise.all(results) };
 }
 
+async function append({ topic, records, partition, idempotency_key, expected_offset }: Request) {
+  const { receipts, duplicate } = await client.append(topic, records.map(newRecord), {
+    partition,
+    idempotencyKey: idempotency_key,
+    expectedOffset: expected_offset === undefined ? undefined : BigInt(expected_offset),
+  });
+  return { results: receipts, duplicate };
+}
+
 async function read({ name, count }: Request) {
   const { reader, gaps } = get(readers, name);
   const iterator = reader[Symbol.asyncIterator]();
@@ -155,13 +164,15 @@ const operations: Record<string, (request: Request) => unknown> = {
     brokers.set(name, broker);
     return { address: broker.address };
   },
-  connect({ servers, ca_file, cert_file, key_file, token_file, timeout_ms }) {
+  connect({ servers, ca_file, cert_file, key_file, token_file, timeout_ms, from_env }) {
     const tls = ca_file !== undefined && {
       caFile: ca_file,
       certFile: cert_file,
       keyFile: key_file,
     };
-    client = new Client({ servers, tls, tokenFile: token_file, timeoutMs: timeout_ms });
+    client = from_env
+      ? Client.fromEnv({ timeoutMs: timeout_ms })
+      : new Client({ servers, tls, tokenFile: token_file, timeoutMs: timeout_ms });
   },
   async create_topic({ topic, partitions, replication_factor, schema }) {
     await client.admin.topics.create({
@@ -217,6 +228,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     producers.set(request.name, producer);
   },
   send: (request) => context.with(traceContext(request.traceparent), () => send(request)),
+  append: (request) => context.with(traceContext(request.traceparent), () => append(request)),
   async send_and_forget({ name, records }) {
     for (const record of records) await get(producers, name).enqueue(newRecord(record));
   },
@@ -236,6 +248,7 @@ const operations: Record<string, (request: Request) => unknown> = {
       from: start(request),
       follow: request.follow,
       filter: request.filter,
+      skipDamaged: request.skip_damaged,
       onGap: request.skip_gaps ? (gap) => gaps.push(gap) : undefined,
     });
     readers.set(request.name, { reader, gaps });

@@ -30,7 +30,7 @@ export async function member(client: Client, request: Request): Promise<void> {
   const member = client.member({
     group: request.group,
     topics: [request.topic],
-    mode: request.mode.replaceAll("_", "-") as Mode,
+    mode: request.mode as Mode,
     concurrency: request.concurrency,
     prefetchRecords: request.prefetch_records,
     filter: request.filter,
@@ -42,7 +42,7 @@ export async function member(client: Client, request: Request): Promise<void> {
     leaseMs: request.lease_ms,
     attemptsMax: request.attempts_max,
     retryDelayMs: request.retry_delay_ms,
-    ...(request.mode === "log" && { onAssign: tell("assigned"), onRevoke: tell("revoked") }),
+    ...(/log$/i.test(request.mode) && { onAssign: tell("assigned"), onRevoke: tell("revoked") }),
   });
   members.set(request.name, member);
   const run =

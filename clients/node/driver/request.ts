@@ -19,11 +19,11 @@ type Required = Record<
 > &
   Record<"id" | "partitions" | "replication_factor" | "per_second" | "count" | "job", number>;
 type Optional = Record<
-  `${string}_file` | "position" | "traceparent" | "instance_id" | "filter",
+  `${string}_file` | "position" | "traceparent" | "instance_id" | "filter" | "idempotency_key",
   string
 > &
-  Record<"follow" | "skip_gaps" | "latest" | "unwatched", boolean> &
-  Record<"partition" | "offset" | "concurrency" | "attempts_max", number> &
+  Record<"follow" | "skip_gaps" | "latest" | "unwatched" | "from_env" | "skip_damaged", boolean> &
+  Record<"partition" | "offset" | "concurrency" | "attempts_max" | "expected_offset", number> &
   Record<`${string}_${"ms" | "bytes" | "records"}`, number> & { compression: Compression };
 export type Request = Required &
   Partial<Optional> & {

@@ -1,26 +1,36 @@
 import { Admin } from "./admin/admin.js";
+import { type Appended, type AppendOptions, append } from "./append.js";
 import { loadCodecs, unpack } from "./batch/codec.js";
 import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./check/options.js";
+import { withEnvironment } from "./environment.js";
 import { invalid } from "./errors.js";
 import { Log, type Logger } from "./log.js";
 import { Member } from "./member/member.js";
 import type { MemberOptions } from "./member/options.js";
 import { addresses, Channel, CONNECTION_RULES, type ConnectionOptions } from "./net/channel.js";
-import { Connection } from "./net/connection.js";
+import { asksForTls, Connection } from "./net/connection.js";
 import { Scope } from "./net/scope.js";
 import { type TlsOptions, tlsFiles } from "./net/tls-files.js";
 import { tokenFile } from "./net/token-file.js";
 import { type ProducerOptions, producerSettings } from "./producer/options.js";
 import { Producer } from "./producer/producer.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
+import type { NewRecord } from "./record.js";
+import { Tracing } from "./tracing.js";
 
-/** How to reach a cluster. The addresses have the form `host:port`. */
+/** The default of a topic. */
+const HEADERS_MAX = 64;
+
+/**
+ * How to reach a cluster. The addresses have the form `host:port`, also with `http://` before, or
+ * with `https://`, which turns TLS on for all.
+ */
 export interface ClientOptions extends ConnectionOptions {
   /** Turns TLS on. With `true`, the client trusts the roots of Node. */
   tls?: boolean | TlsOptions | undefined;
   /** A file with the token. It is read again after two seconds, and after UNAUTHENTICATED. */
   tokenFile?: string | undefined;
-  /** Gets gaps, failed handlers, outages, ended members and lost records. Default `console`. */
+  /** Gets gaps, failed handlers, waits, refusals, ended members and lost records. Default `console`. */
   logger?: Logger | undefined;
 }
 
@@ -45,6 +55,7 @@ export class Client implements AsyncDisposable {
   readonly #connections: Connection[];
   readonly #producers = new Set<Producer>();
   readonly #members = new Set<Member>();
+  #tracing: Promise<Tracing | undefined> | undefined;
 
   /**
    * Makes a client. It connects at the first call.
@@ -58,13 +69,45 @@ export class Client implements AsyncDisposable {
       throw invalid("give either token or tokenFile");
     }
     const token = settings.tokenFile === undefined ? settings.token : tokenFile(settings.tokenFile);
-    const files = settings.tls === true ? {} : settings.tls;
+    const servers = addresses(settings.servers);
+    const wanted = settings.tls || servers.some(asksForTls);
+    const files = wanted === true ? {} : wanted;
     const tls = files ? tlsFiles(checked("tls", files, TLS_RULES)) : undefined;
-    this.#connections = addresses(settings.servers).map((address) => new Connection(address, tls));
+    this.#connections = servers.map((server) => new Connection(server, tls));
     const nodes = this.#connections.map(({ node }) => node);
-    this.#channel = new Channel(nodes, { ...settings, token });
     this.#logger = settings.logger ?? console;
+    this.#channel = new Channel(nodes, { ...settings, token }, this.#logger);
     this.admin = new Admin(this.#channel);
+  }
+
+  /**
+   * Makes a client from `KELDA_SERVER`, `KELDA_CA_FILE`, `KELDA_CERT_FILE`, `KELDA_KEY_FILE`, and
+   * `KELDA_TOKEN` or `KELDA_TOKEN_FILE`. Options win over variables. The constructor reads none.
+   *
+   * @throws KeldaError INVALID_ARGUMENT if variables contradict each other or name no file, or if
+   * their token would leave this machine without TLS. Otherwise as the constructor does.
+   */
+  static fromEnv(options: Partial<ClientOptions> = {}): Client {
+    const given = checked("the options of a client", options, RULES);
+    return new Client(withEnvironment(given, process.env));
+  }
+
+  /**
+   * Writes records with one call, and waits until they are durable. The records of one partition
+   * are written together or not at all. Appends are not batched, and have no order against producers.
+   *
+   * @throws KeldaError such as EXPECTED_OFFSET_MISMATCH. Without an idempotency key, the client does
+   * not repeat a call whose outcome is unknown, and some records may have been written.
+   */
+  async append(
+    topic: string,
+    records: readonly NewRecord[],
+    options: AppendOptions = {},
+  ): Promise<Appended> {
+    this.#tracing ??= Tracing.load();
+    const tracing = await this.#tracing;
+    const trace = tracing && ((record: NewRecord) => tracing.send(topic, record, HEADERS_MAX));
+    return append(this.#channel, topic, records, options, trace);
   }
 
   /**

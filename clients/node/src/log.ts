@@ -10,7 +10,7 @@ export interface Logger {
   error(message: string): void;
 }
 
-/** The log of one producer or member. A flood of one kind hides no line of another. */
+/** The log of one producer, reader or member. A flood of one kind hides no line of another. */
 export class Log {
   readonly #counts = new Map<string, number>();
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -23,8 +23,12 @@ export class Log {
   write(level: keyof Logger, kind: string, message: string): void {
     const count = (this.#counts.get(kind) ?? 0) + 1;
     this.#counts.set(kind, count);
-    this.#timer ??= setTimeout(() => this.flush(), INTERVAL_MS).unref();
-    if (count <= LINES_MAX) this.#emit(level, message);
+    if (this.#timer === undefined) {
+      this.#timer = setTimeout(() => this.flush(), INTERVAL_MS);
+      // A browser's timer is a number.
+      this.#timer.unref?.();
+    }
+    if (count <= LINES_MAX) this.emit(level, message);
   }
 
   /** Ends the interval, and says how many lines it has left out. */
@@ -32,12 +36,13 @@ export class Log {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     for (const [kind, count] of this.#counts) {
-      if (count > LINES_MAX) this.#emit("warn", `${count - LINES_MAX} more "${kind}" events`);
+      if (count > LINES_MAX) this.emit("warn", `${count - LINES_MAX} more "${kind}" events`);
     }
     this.#counts.clear();
   }
 
-  #emit(level: keyof Logger, message: string): void {
+  /** Writes a line whose caller limits their number. */
+  emit(level: keyof Logger, message: string): void {
     const line = `kelda: ${this.subject}: ${message}`;
     try {
       this.logger[level](line);

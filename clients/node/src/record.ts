@@ -23,9 +23,11 @@ export interface NewRecord {
   timestampMs?: number | undefined;
   /**
    * Queues get the record at this time, not before. In milliseconds since 1970, at most 366 days
-   * ahead. A time further ahead than the topic's retention fails the whole batch of the record.
+   * ahead, and within the topic's retention.
    */
   deliverAtMs?: number | undefined;
+  /** Without `deliverAtMs`: sets that to so many milliseconds after the send. */
+  delayMs?: number | undefined;
   /** Queues drop the record after so many milliseconds. */
   ttlMs?: number | undefined;
 }
@@ -52,7 +54,7 @@ export interface ConsumedRecord extends RecordPosition {
   timestampMs: number;
 }
 
-/** The records in `[fromOffset, toOffset)` were deleted before they were read. */
+/** The records in `[fromOffset, toOffset)` were deleted before they were read, or are damaged. */
 export interface Gap {
   /** The topic. */
   topic: string;

@@ -7,6 +7,7 @@ export type { Quotas } from "./admin/quotas.js";
 export { type Schemas, schemaOf } from "./admin/schemas.js";
 export type { Topics } from "./admin/topics.js";
 export type { ClusterEvent } from "./admin/watch.js";
+export type { Appended, AppendOptions } from "./append.js";
 export { partitionForKey } from "./batch/partitioner.js";
 export {
   CODES,

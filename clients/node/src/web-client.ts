@@ -1,9 +1,9 @@
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { Admin } from "./admin/admin.js";
+import { type Appended, type AppendOptions, append, produce } from "./append.js";
 import { CALL_RULES, check, checked, PARTITION } from "./check/options.js";
-import { checkRecord } from "./check/record.js";
+import { checkedRecord } from "./check/record.js";
 import { invalid } from "./errors.js";
-import { ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
 import {
   addresses,
   type CallOptions,
@@ -13,7 +13,7 @@ import {
 } from "./net/channel.js";
 import { Node } from "./net/nodes.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
-import { type NewRecord, type RecordPosition, toBytes } from "./record.js";
+import type { NewRecord, RecordPosition } from "./record.js";
 
 /** Options of {@link WebClient.produce}. */
 export interface ProduceOptions extends CallOptions {
@@ -67,22 +67,23 @@ export class WebClient {
     options: ProduceOptions = {},
   ): Promise<RecordPosition[]> {
     check("records", records, ["an array", Array.isArray]);
-    for (const record of records) checkRecord(record, options);
+    const taken = records.map((record) => checkedRecord(record, options));
     const rules = { ...CALL_RULES, partition: PARTITION };
-    const { partition, ...call } = checked("the options of a produce", options, rules);
-    const payload = { case: "recordSet", value: { records: records.map(toMessage) } } as const;
-    const request = { topic, partition, payload };
-    const answer = await this.#channel.callOnce(ProduceService.method.produce, request, call);
-    const positions = new Array<RecordPosition>(records.length);
-    for (const { partition, baseOffset = 0n, recordCount, recordIndexes } of answer.partitions) {
-      for (let index = 0; index < recordCount; index++) {
-        positions[recordIndexes[index] ?? index] = {
-          partition,
-          offset: baseOffset + BigInt(index),
-        };
-      }
-    }
-    return positions;
+    const settings = checked("the options of a produce", options, rules);
+    return (await produce(this.#channel, topic, taken, settings)).receipts;
+  }
+
+  /**
+   * As {@link WebClient.produce}, with an idempotency key or an expected offset.
+   *
+   * @throws KeldaError EXPECTED_OFFSET_MISMATCH, IDEMPOTENCY_KEY_REUSED, or as that does.
+   */
+  append(
+    topic: string,
+    records: readonly NewRecord[],
+    options: AppendOptions = {},
+  ): Promise<Appended> {
+    return append(this.#channel, topic, records, options);
   }
 
   /** Ends the readers. Calls that are under way fail with CANCELLED. */
@@ -94,16 +95,4 @@ export class WebClient {
   [Symbol.dispose](): void {
     this.close();
   }
-}
-
-function toMessage({ key, value, headers, timestampMs, deliverAtMs, ttlMs }: NewRecord) {
-  const time = (ms: number | undefined) => (ms === undefined ? undefined : BigInt(ms));
-  return {
-    key: key === undefined ? undefined : toBytes(key),
-    value: value === undefined ? undefined : toBytes(value),
-    headers: headers?.map((header) => ({ key: header.key, value: toBytes(header.value) })),
-    timestampMs: time(timestampMs),
-    deliverAtMs: time(deliverAtMs),
-    ttlMs: time(ttlMs),
-  };
 }

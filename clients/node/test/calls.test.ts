@@ -168,7 +168,7 @@ test("a certificate without its key, or a malformed one, is refused at once", ()
 });
 
 test("an address without its host or port is refused at once", () => {
-  for (const servers of ["127.0.0.1", ":8080", "[::1]", "http://broker:8080"]) {
+  for (const servers of ["127.0.0.1", ":8080", "[::1]", "http://broker"]) {
     assert.throws(() => new Client({ servers }), { code: "INVALID_ARGUMENT" }, servers);
   }
 });

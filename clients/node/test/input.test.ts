@@ -5,7 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { withEnvironment } from "../src/environment.js";
 import { Client, type ClientOptions } from "../src/index.js";
+import { memberSettings } from "../src/member/settings.js";
 import { addresses } from "../src/net/channel.js";
 import { TopicService } from "../src/proto.js";
 import { serve } from "./support.js";
@@ -41,5 +43,49 @@ test("a list of servers with a byte order mark, CRLF and spaces is the clean one
     ["\ufeffa:1\r", " b:2 ", ""],
   ]) {
     assert.deepEqual(addresses(typed), ["a:1", "b:2"]);
+  }
+});
+
+test("an address may have a scheme, and TLS is never dropped", async (t) => {
+  const address = await serve(t, (router) =>
+    router.rpc(TopicService.method.getTopic, () => ({ topic: {} })),
+  );
+  await using client = new Client({ servers: `http://${address}/` });
+  await client.admin.topics.get({});
+  for (const servers of ["https://a:1,http://b:1", "grpc://a:1", "http://a:1/b", "https://a"]) {
+    assert.throws(() => new Client({ servers }), { code: "INVALID_ARGUMENT" }, servers);
+  }
+});
+
+test("a mode is read in every spelling", () => {
+  const read = (mode: string) => memberSettings({ group: "g", mode: mode as "log" }).mode;
+  const spellings = ["queue_by_key", "QueueByKey", "GROUP_MODE_QUEUE_BY_KEY", "LOG"];
+  assert.deepEqual(spellings.map(read), ["queue-by-key", "queue-by-key", "queue-by-key", "log"]);
+  assert.throws(() => read("queues"), /log, queue, queue-by-key/);
+});
+
+test("variables fill in the options that are not given", () => {
+  const file = "package.json";
+  const variables = { KELDA_SERVER: "a:1, b:2", KELDA_CA_FILE: file, KELDA_TOKEN: SAVED };
+  const { servers, tls, token } = withEnvironment({}, variables);
+  assert.deepEqual([servers, Object(tls).caFile, token], [["a:1", "b:2"], file, "secret"]);
+  const own = { servers: ["c:3"], tls: false, tokenFile: "own" };
+  assert.deepEqual(withEnvironment(own, variables), own);
+  for (const KELDA_SERVER of [
+    undefined,
+    "localhost:1,http://127.0.0.2:1/,[::1]:1",
+    "https://a:1",
+  ]) {
+    assert.equal(withEnvironment({}, { KELDA_SERVER, KELDA_TOKEN: SAVED }).token, "secret");
+  }
+  for (const wrong of [
+    { KELDA_SERVER: " " },
+    { KELDA_SERVER: "localhost:1@a:1" },
+    { KELDA_TOKEN_FILE: file },
+    { KELDA_TOKEN_FILE: "secret" },
+    { KELDA_KEY_FILE: file },
+  ]) {
+    const read = () => withEnvironment({}, { ...wrong, KELDA_TOKEN: SAVED });
+    assert.throws(read, { code: "INVALID_ARGUMENT", message: /^(?!.*secret).*KELDA_/ });
   }
 });

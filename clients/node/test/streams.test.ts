@@ -115,7 +115,7 @@ test("a flush tells of a failure that nobody waits for", async (t) => {
   const producer = await client.producer("t");
   await producer.enqueue({});
   await assert.rejects(producer.flush(), { reason: "UNKNOWN_TOPIC" });
-  await assert.rejects(producer.enqueue({}), { reason: "UNKNOWN_TOPIC" });
+  await assert.rejects(producer.send({}), { reason: "UNKNOWN_TOPIC" });
 });
 
 test("the close of a client tells of records that a failed producer has lost", async (t) => {

@@ -27,7 +27,12 @@ test("no way to write takes a record of a wrong shape", async (t) => {
     ...["order", 7, null, undefined, Buffer.from("order"), [], [{ value: "order" }]],
     ...[new Map(), Promise.resolve({}), new (class Order {})()],
     ...[{ messages: [] }, { key: "k", data: "order" }, { value: "order", partition: 0 }],
-    ...[{ id: 7 }, { value: "order", ttl: 5 }, { value: "order", delayMs: 5 }],
+    ...[
+      { id: 7 },
+      { value: "order", ttl: 5 },
+      { value: "order", delay: 5 },
+      { value: "order", delayMs: -5 },
+    ],
     ...[{ value: { id: 7 } }, { value: new Uint16Array(1) }, { key: 7 }, { value: null }],
     ...[{ headers: { a: "b" } }, { headers: [["a", "b"]] }, { headers: [{ key: "a", val: "b" }] }],
     ...[{ deliverAtMs: new Date() }, { timestampMs: 0.5 }, { ttlMs: "5" }],

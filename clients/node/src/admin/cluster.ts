@@ -42,7 +42,8 @@ export class Cluster {
    * another, which begins with the state again. Leaving the loop ends it.
    *
    * @throws KeldaError CANCELLED when the client closes; the last error if no node has given it a
-   * stream within the client's timeout. It throws the reason of an aborted `signal`.
+   * stream within the client's timeout, which after the first stream counts only if it is set. It
+   * throws the reason of an aborted `signal`.
    */
   watch(options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<ClusterEvent, void> {
     const { signal } = checked("the options of a watch", options, { signal: SIGNAL });

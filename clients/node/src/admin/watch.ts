@@ -1,13 +1,15 @@
-import { protocolError } from "../errors.js";
+import { type KeldaError, protocolError } from "../errors.js";
 import {
   ClusterService,
   type ClusterUpdate,
   type WatchClusterResponse,
 } from "../gen/kelda/v1/cluster_service_pb.js";
+import { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { Scope } from "../net/scope.js";
+import { Wait } from "../net/wait.js";
 
 const HEARTBEAT_MS = 2000;
 const SILENCE_MS_MAX = 3 * HEARTBEAT_MS;
@@ -29,14 +31,19 @@ export async function* watch(
   const backoff = new Backoff();
   const open = (call: Call) =>
     call.serverStream(ClusterService.method.watchCluster, { heartbeatIntervalMs: HEARTBEAT_MS });
+  const wait = new Wait(new Log(channel.logger, "watch of the cluster"));
+  const onFailure = (error: KeldaError) => wait.note(error);
+  const persistence = { scope, backoff, onFailure, timeoutMs: channel.timeoutMs };
   try {
     for (;;) {
-      const stream = await channel.persist(open, { scope, backoff });
+      const stream = await channel.persist(open, persistence);
+      persistence.timeoutMs = channel.followTimeoutMs;
+      wait.end();
       try {
         yield* events(stream, backoff);
       } catch (error) {
         stream.call.scope.abort(error);
-        await channel.pause(error, { scope, backoff });
+        await channel.pause(error, persistence);
       }
     }
   } finally {

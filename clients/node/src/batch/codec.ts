@@ -5,7 +5,7 @@ import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { crc32c } from "@node-rs/crc32";
 import { compressFrameSync, decompressFrameSync } from "lz4-napi";
 import { check, oneOf } from "../check/options.js";
-import { checkRecord } from "../check/record.js";
+import { checkedRecord } from "../check/record.js";
 import { KeldaError, messageOf } from "../errors.js";
 import {
   type LogRecord,
@@ -55,8 +55,8 @@ export async function packBatch(
   check("compression", compression, COMPRESSION);
   await loadCodecs();
   const writer = new RecordSetWriter();
-  for (const record of records) {
-    checkRecord(record);
+  for (const given of records) {
+    const record = checkedRecord(given);
     writer.add(record, recordSize(record));
   }
   return pack(writer.finish(), writer.count, compression);

@@ -3,6 +3,7 @@ import { unknownName, warnOfName } from "./names.js";
 import { check, OBJECT, type Rule } from "./options.js";
 
 export const FIELDS = ["key", "value", "headers", "timestampMs", "deliverAtMs", "ttlMs"];
+const NAMES = [...FIELDS, "delayMs"];
 const PLACE = ["topic", "partition", "offset"];
 /** Without these, a record would come too early, too late, out of order or without its headers. */
 const MISTAKES = [
@@ -24,23 +25,35 @@ const HEADERS: Rule = [
   (it) => Array.isArray(it) && it.every(isHeader),
 ];
 const TIME: Rule = ["a whole number of milliseconds", Number.isSafeInteger];
+export const DELAY_MS_MAX = 366 * 24 * 3600 * 1000;
+const DELAY: Rule = [
+  "a number of milliseconds from 0 to 366 days",
+  (it) => typeof it === "number" && it >= 0 && it <= DELAY_MS_MAX,
+];
 
-/** All fields are optional, so without this any other shape would be stored as an empty record. */
-export function checkRecord(record: NewRecord, options?: { partition?: unknown }): void {
+/**
+ * Returns the record with its delay as a time. All fields are optional, so without the checks any
+ * other shape would be stored as an empty record.
+ */
+export function checkedRecord(record: NewRecord, options?: { partition?: unknown }): NewRecord {
   check("a record", record, RECORD);
   for (const name of Object.keys(record)) {
     if (FIELDS.includes(name) || isForwarded(record, name)) continue;
     if (Reflect.get(record, name) === undefined) continue;
-    if (isNeeded(record, name, options?.partition)) throw unknownName("a record", name, FIELDS);
+    if (name === "delayMs" && record.deliverAtMs === undefined) continue;
+    if (isNeeded(record, name, options?.partition)) throw unknownName("a record", name, NAMES);
     warnOfName("a record", name);
   }
-  const { key, value, headers, timestampMs, deliverAtMs, ttlMs } = record;
+  const { key, value, headers, timestampMs, deliverAtMs, delayMs, ttlMs } = record;
   if (key !== undefined) check("key", key, BYTES);
   if (value !== undefined) check("value", value, BYTES);
   if (headers !== undefined && headers !== null) check("headers", headers, HEADERS);
   if (timestampMs !== undefined) check("timestampMs", timestampMs, TIME);
   if (deliverAtMs !== undefined) check("deliverAtMs", deliverAtMs, TIME);
   if (ttlMs !== undefined) check("ttlMs", ttlMs, TIME);
+  if (delayMs === undefined || deliverAtMs !== undefined) return record;
+  check("delayMs", delayMs, DELAY);
+  return { key, value, headers, timestampMs, deliverAtMs: Date.now() + Math.ceil(delayMs), ttlMs };
 }
 
 /** Whether the record would be stored wrongly without this unknown property. */

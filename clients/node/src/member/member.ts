@@ -26,6 +26,8 @@ import { Watched } from "./watched.js";
 /** Handlers may block the event loop so long. Then it gets a rest, to send and to receive. */
 const BLOCKED_MS_MAX = 20;
 const REST_MS = 2;
+/** A close that waits so long for handlers says so in the log. */
+const SLOW_CLOSE_MS = 5000;
 
 /** A lost partition or lease may go to another member of this process, which must wait too. */
 const claims: Claims = new Map();
@@ -118,9 +120,14 @@ export class Member implements AsyncDisposable {
    */
   async close(): Promise<void> {
     this.#stop();
+    const slow = setTimeout(
+      () => this.#session.work.isIdle || this.#log.slowClose(),
+      SLOW_CLOSE_MS,
+    );
     try {
       await this.#run?.claim();
     } finally {
+      clearTimeout(slow);
       this.#onEnd();
     }
   }

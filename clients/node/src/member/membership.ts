@@ -103,7 +103,7 @@ export class Membership {
       this.#avoided = { node: link.stream.call.node, until };
       // The session runs out meanwhile, and the next node has not asked for a pause.
       if (blamesNode(error)) await this.scope.sleep(this.#backoff.next());
-      else await this.channel.pause(error, this.#persistence);
+      else await this.channel.pause(error, { ...this.#persistence, onFailure: undefined });
     }
   }
 }

@@ -38,7 +38,12 @@ export class NoticeLog {
         );
         break;
       case "throttled":
-        this.#remind("throttled", `records are held back: ${notice.message}`);
+        // Each cause has its own reminder, though the figures in its message change.
+        this.#remind(
+          "throttled",
+          `records are held back: ${notice.message}`,
+          notice.message.replace(/\d/g, ""),
+        );
         break;
       case "gap": {
         const { fromOffset, toOffset } = notice.gap;
@@ -53,15 +58,20 @@ export class NoticeLog {
     this.#remind("unreachable", `cannot join, and keeps trying: ${error.message}`);
   }
 
+  slowClose(): void {
+    const advice = "a handler or callback that awaits close() waits for itself";
+    this.log.write("warn", "closing", `the close waits for handlers; ${advice}`);
+  }
+
   end(failure: { error: unknown } | undefined): void {
     if (failure) this.log.write("error", "ended", `ended: ${messageOf(failure.error)}`);
     this.log.flush();
   }
 
-  #remind(kind: string, message: string): void {
+  #remind(kind: string, message: string, cause = kind): void {
     const now = performance.now();
-    if (now < (this.#remindAt.get(kind) ?? 0)) return;
-    this.#remindAt.set(kind, now + REMINDER_MS);
+    if (now < (this.#remindAt.get(cause) ?? 0)) return;
+    this.#remindAt.set(cause, now + REMINDER_MS);
     this.log.write("warn", kind, message);
   }
 }

@@ -8,8 +8,10 @@ import type { ConsumedRecord, Gap } from "../record.js";
  * - `"log"`: each partition has one owner, which processes it in order.
  * - `"queue"`: any member gets any record, and failed records come again.
  * - `"queue-by-key"`: a queue in which the records of a key come one after another.
+ *
+ * The spellings of the other libraries work too, such as `"queue_by_key"`.
  */
-export type Mode = "log" | "queue" | "queue-by-key";
+export type Mode = "log" | "queue" | "queue-by-key" | "queue_by_key";
 
 /** How a member joins, and how much it does at a time. */
 export interface MemberOptions {

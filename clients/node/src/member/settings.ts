@@ -5,7 +5,6 @@ import {
   check,
   checked,
   FUNCTION,
-  oneOf,
   type Rules,
   TEXT,
   whole,
@@ -19,16 +18,17 @@ import type { MemberOptions, Mode } from "./options.js";
 
 const HOUR_MS = 3_600_000;
 
-const MODES: Record<Mode, GroupMode> = {
+const MODES = {
   log: GroupMode.LOG,
   queue: GroupMode.QUEUE,
   "queue-by-key": GroupMode.QUEUE_BY_KEY,
-};
+} satisfies Partial<Record<Mode, GroupMode>>;
+const MODE_NAMES = Object.keys(MODES) as (keyof typeof MODES)[];
 
 const RULES: Rules<MemberOptions> = {
   group: TEXT,
   topics: arrayOf(TEXT),
-  mode: oneOf(Object.keys(MODES)),
+  mode: [`one of ${MODE_NAMES.join(", ")}`, (it) => modeOf(it) !== undefined],
   from: START,
   concurrency: atLeast(1),
   prefetchRecords: atLeast(0),
@@ -56,13 +56,15 @@ export type MemberSettings = ReturnType<typeof memberSettings>;
 export function memberSettings(options: MemberOptions) {
   const given = checked("the options of a member", options, RULES);
   for (const name of ["group", "mode"] as const) check(name, given[name], RULES[name]);
-  const { mode, concurrency = 1, processingTimeoutMs = 300_000 } = given;
+  const mode = modeOf(given.mode) as keyof typeof MODES;
+  const { concurrency = 1, processingTimeoutMs = 300_000 } = given;
   if (mode !== "log" && (given.onAssign || given.onRevoke)) {
     throw invalid('onAssign and onRevoke need the mode "log": a queue assigns no partitions');
   }
   const { prefetchRecords = mode === "log" ? 1000 * Math.min(concurrency, 16) : undefined } = given;
   return {
     ...given,
+    mode,
     concurrency: bounded(concurrency),
     /** Without it, the speed of the handlers decides. */
     prefetchRecords: prefetchRecords && bounded(prefetchRecords),
@@ -95,6 +97,17 @@ export function firstHello(settings: MemberSettings): SubscribeHello {
     revokeTimeoutMs: isImplied || mode !== "log" ? 0 : revokeTimeoutMs,
     clientVersion: `kelda-node/${VERSION}`,
   });
+}
+
+/** Returns this library's name of a mode, however it is spelled. */
+function modeOf(spelled: unknown): keyof typeof MODES | undefined {
+  if (typeof spelled !== "string") return undefined;
+  const letters = (text: string) =>
+    text
+      .toLowerCase()
+      .replace(/[-_]/g, "")
+      .replace(/^groupmode/, "");
+  return MODE_NAMES.find((name) => letters(name) === letters(spelled.trim()));
 }
 
 /** Returns a whole number that is far from the broker's limit for the sum of credits. */

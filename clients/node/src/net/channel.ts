@@ -16,12 +16,14 @@ import {
   TEXT,
 } from "../check/options.js";
 import { KeldaError } from "../errors.js";
+import { Log, type Logger } from "../log.js";
 import { Backoff } from "./backoff.js";
 import { Call } from "./call.js";
 import { hadNoEffect } from "./failures.js";
 import { type Node, Nodes } from "./nodes.js";
 import { Scope } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
+import { Wait } from "./wait.js";
 
 export const TIMEOUT_MS = 60_000;
 
@@ -36,7 +38,8 @@ export interface ConnectionOptions {
   token?: string | TokenSource | undefined;
   /**
    * Milliseconds for all attempts of a call. A reader gives up after so long without a stream, and
-   * so does a member that has never joined. Default 60,000; `Infinity` is allowed.
+   * so does a member that has never joined. Default 60,000; `Infinity` is allowed. Unless it is set,
+   * a following reader and a watch outlast every outage once they have opened.
    */
   timeoutMs?: number | undefined;
 }
@@ -63,6 +66,7 @@ interface Persistence {
   backoff?: Backoff;
   /** The call must not be repeated after an unknown outcome. */
   once?: boolean;
+  /** Gets each failure that is repeated, in place of the log of calls. */
   onFailure?: (error: KeldaError) => void;
 }
 
@@ -78,11 +82,21 @@ export class Channel {
   readonly nodes: Nodes;
   readonly #token: ConnectionOptions["token"];
   readonly timeoutMs: number;
+  /** How long a following reader or a watch may be without a stream, after its first one. */
+  readonly followTimeoutMs: number;
+  readonly #log: Log;
+  readonly #pace = { quietUntil: 0 };
 
-  constructor(nodes: Node[], options: Omit<ConnectionOptions, "servers">) {
+  constructor(
+    nodes: Node[],
+    options: Omit<ConnectionOptions, "servers">,
+    readonly logger: Logger = console,
+  ) {
     this.nodes = new Nodes(nodes, this.scope);
     this.#token = options.token;
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
+    this.followTimeoutMs = options.timeoutMs ?? Number.POSITIVE_INFINITY;
+    this.#log = new Log(logger, "a call");
   }
 
   close(): void {
@@ -116,6 +130,7 @@ export class Channel {
     const limit = new Scope(scope);
     let last: KeldaError | undefined;
     let call: Call | undefined;
+    const wait = new Wait(this.#log, this.#pace);
     limit.abortAfter(timeoutMs, () => (!call && last ? last : timedOut(timeoutMs, last)));
     try {
       for (;;) {
@@ -126,7 +141,9 @@ export class Channel {
           const choice = once ? this.nodes.firstToAnswer(headers) : this.nodes.next(headers);
           const node = await limit.race(choice);
           call = new Call(new Scope(scope), this.nodes, node, this.#token, headers);
-          return await limit.race(attempt(call, deadline - performance.now()));
+          const result = await limit.race(attempt(call, deadline - performance.now()));
+          wait.end();
+          return result;
         } catch (error) {
           call?.scope.abort(error);
           if (limit.aborted || !KeldaError.is(error) || !error.retryable) throw error;
@@ -134,7 +151,8 @@ export class Channel {
           if (performance.now() + (error.retryAfterMs ?? 0) >= deadline) throw error;
           call = undefined;
           last = error;
-          onFailure?.(error);
+          if (onFailure) onFailure(error);
+          else wait.note(error);
           await limit.sleep(backoff.next(error.retryAfterMs));
         }
       }
@@ -146,11 +164,12 @@ export class Channel {
   /** Waits before a broken stream is opened again. Throws its error if that cannot help in time. */
   async pause(
     error: unknown,
-    { scope, backoff, timeoutMs = this.timeoutMs }: Persistence & { backoff: Backoff },
+    { scope, backoff, timeoutMs = this.timeoutMs, onFailure }: Persistence & { backoff: Backoff },
   ) {
     scope.throwIfAborted();
     if (!KeldaError.is(error) || !error.retryable) throw error;
     if ((error.retryAfterMs ?? 0) >= timeoutMs) throw error;
+    onFailure?.(error);
     await scope.sleep(backoff.next(error.retryAfterMs));
   }
 

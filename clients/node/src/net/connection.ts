@@ -30,6 +30,14 @@ interface SessionState {
   socket: AbortController;
 }
 
+export function hostAndPort(server: string): string {
+  return server.replace(/^https?:\/\/|\/$/g, "");
+}
+
+export function asksForTls(server: string): boolean {
+  return server.startsWith("https://");
+}
+
 /** The HTTP/2 sessions with one node. Connect's own manager cannot widen its window. */
 export class Connection {
   readonly authority: string;
@@ -42,10 +50,14 @@ export class Connection {
   /** That of the call for which Connect is about to ask for a stream. It aborts when the call ends. */
   #signal: AbortSignal | undefined;
 
-  constructor(address: string, tls: TlsSource | undefined) {
+  constructor(server: string, tls: TlsSource | undefined) {
+    if (tls && server.startsWith("http://")) {
+      throw invalid(`${server} is a plain address, but TLS is on: leave out http://`);
+    }
+    const address = hostAndPort(server);
     const url = `${tls ? "https" : "http"}://${address}`;
     if (!/^[^/]+:\d+$/.test(address) || !URL.canParse(url)) {
-      throw invalid(`${JSON.stringify(address)} is no address of the form host:port`);
+      throw invalid(`${JSON.stringify(server)} is no address of the form host:port`);
     }
     this.authority = new URL(url).origin;
     this.#tls = tls;
@@ -165,6 +177,7 @@ export class Connection {
       }
     }, 1000).unref();
     session.once("connect", () => {
+      this.node.hasConnected = true;
       if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
     });
     // Its streams report the error.

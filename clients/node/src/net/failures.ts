@@ -9,6 +9,8 @@ const NODE_REASONS = [
   "CHANGE_UNKNOWN",
   "AUTH_UNAVAILABLE",
 ];
+/** The codes of Node for a certificate of the server. Those with ERR_SSL are the server's alerts. */
+const UNVERIFIED = /^(?!ERR_SSL).*(CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE)/;
 const STREAM_END = "the broker ended the stream";
 
 /** Translates an error of the transport. */
@@ -37,6 +39,12 @@ export function streamEnded(): KeldaError {
 /** Whether the broker has ended the stream without an error. */
 export function isStreamEnd({ message }: KeldaError): boolean {
   return message === STREAM_END;
+}
+
+/** Whether a connection has failed because the certificate of its server could not be verified. */
+export function isUnverified(error: unknown): boolean {
+  const { code, cause } = Object(error);
+  return UNVERIFIED.test(String(code)) || (cause !== undefined && isUnverified(cause));
 }
 
 /** Whether another node may do better. */

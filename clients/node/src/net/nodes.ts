@@ -1,7 +1,7 @@
 import type { Transport } from "@connectrpc/connect";
 import { invalid, KeldaError } from "../errors.js";
 import { ClusterService } from "../gen/kelda/v1/cluster_service_pb.js";
-import { blamesNode, fromTransport, silence } from "./failures.js";
+import { blamesNode, fromTransport, isUnverified, silence } from "./failures.js";
 import { Scope } from "./scope.js";
 
 const PROBE_MS_MAX = 3000;
@@ -16,6 +16,7 @@ type Finding = "ready" | "unready" | KeldaError;
 /** One address, and whether it serves. */
 export class Node {
   isReady = false;
+  hasConnected = false;
   probedAt = Number.NEGATIVE_INFINITY;
   #probe: Promise<Finding> | undefined;
 
@@ -38,6 +39,8 @@ export class Node {
   }
 
   async #ask(scope: Scope, headers: RequestHeaders): Promise<Finding> {
+    // The user may just have corrected the CA file.
+    if (!this.hasConnected) this.tls?.(true);
     const controller = new AbortController();
     scope.onAbort(() => controller.abort());
     scope.abortAfter(PROBE_MS_MAX, () => silence(this.address, PROBE_MS_MAX));
@@ -85,7 +88,13 @@ export class Nodes {
     const spares = this.all.filter((_, index) => ready.findings[index] === "unready");
     const spare = spares[this.#turn++ % spares.length];
     if (spare) return spare;
-    throw ready.findings.find((finding) => KeldaError.is(finding));
+    const error = ready.findings.find((finding) => KeldaError.is(finding));
+    // After a first connection, a bad certificate may pass: a CA may be in rotation.
+    if (this.all.some((node) => node.hasConnected) || !ready.findings.every(isUnverified))
+      throw error;
+    const advice = "check the CA file, and that the certificate names the host";
+    const details = { cause: error, retryable: false };
+    throw new KeldaError("UNAVAILABLE", `${error?.message}: ${advice}`, details);
   }
 
   /** Finds out whether `node` does not serve while another one does. */

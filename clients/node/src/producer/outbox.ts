@@ -174,6 +174,19 @@ export class Outbox {
     this.#inFlight.clear();
   }
 
+  /** The topic has changed. If another one has its name now, it may have fewer partitions. */
+  adapt(options: Partial<OutboxOptions>): void {
+    Object.assign(this.options, options);
+    this.#sticky %= this.options.partitionCount;
+  }
+
+  /** Fails all batches, and starts over in the next epoch. */
+  failAll(error: KeldaError): void {
+    this.#hasHole = true;
+    this.expire(Number.POSITIVE_INFINITY, () => error);
+    this.#mend();
+  }
+
   /** A quota slows the producer: the delivery timeouts begin anew. */
   renew(now: number): void {
     this.#renewedAt = now;

@@ -2,36 +2,37 @@ import { randomInt, randomUUID } from "node:crypto";
 import { loadCodecs } from "../batch/codec.js";
 import { framedSize, recordSize } from "../batch/writer.js";
 import { CALL_RULES, checked, SIGNAL, unsetIn } from "../check/options.js";
-import { checkRecord, FIELDS } from "../check/record.js";
+import { checkedRecord, FIELDS } from "../check/record.js";
 import { invalid, KeldaError } from "../errors.js";
 import type { Limits } from "../gen/kelda/v1/limits_pb.js";
 import type { Log } from "../log.js";
 import type { CallOptions, Channel } from "../net/channel.js";
 import { Scope, TIMER_MS_MAX } from "../net/scope.js";
+import { Wait } from "../net/wait.js";
 import type { NewRecord, RecordPosition } from "../record.js";
 import { type Traced, Tracing } from "../tracing.js";
 import type { Delivery } from "./batch.js";
 import { guardAtExit } from "./exit.js";
+import { Horizon } from "./horizon.js";
 import { type Hello, type Link, openLink, type TopicShape } from "./link.js";
 import { Losses } from "./losses.js";
 import { type ProducerSettings, SEND_RULES, type SendOptions } from "./options.js";
 import { Outbox } from "./outbox.js";
 import { Sender } from "./sender.js";
 
-/** The broker refuses a later `deliverAtMs`. No welcome tells the lower limit of a topic's retention. */
-const DELAY_MS_MAX = 366 * 24 * 3600 * 1000;
-
-/** A record that waits for room. */
+/** A record that waits for room, for the horizon, or for the attempt after a refusal. */
 interface Waiter {
-  size: number;
   scope: Scope;
-  admit(): void;
+  /** Returns false if it must wait on. */
+  admit(): boolean;
 }
 
 /**
  * Writes to one topic. The records of a partition are written in the order of the calls, and no
- * retry writes one twice. After a final error of its stream, such as UNKNOWN_TOPIC, all sends
- * throw that error.
+ * retry writes one twice.
+ *
+ * It lives until it is closed. When the broker refuses it, as for a removed grant or a deleted topic,
+ * the records that it holds fail, and each later send tries again, also with a new topic of that name.
  *
  * A program that ends without a close still sends its records. If some are not stored, such as after
  * `process.exit()`, the producer counts them on stderr and turns exit code 0 into 1.
@@ -44,6 +45,7 @@ export class Producer implements AsyncDisposable {
   readonly #scope: Scope;
   readonly #outbox: Outbox;
   readonly #sender: Sender;
+  readonly #horizon: Horizon;
   #limits: Limits;
   readonly #bufferBytes: number;
   readonly #tracing: Tracing | undefined;
@@ -68,6 +70,7 @@ export class Producer implements AsyncDisposable {
     this.#limits = limits;
     this.#bufferBytes = options.bufferBytes;
     this.#tracing = tracing;
+    this.#horizon = new Horizon(channel, this.topic, () => this.#sender.wake());
     const losses = new Losses(({ count, error }) =>
       log.write("error", "failed", `${count} records have failed: ${error.message}`),
     );
@@ -89,10 +92,15 @@ export class Producer implements AsyncDisposable {
       outbox: this.#outbox,
       hello: { ...hello, topicId },
       compression: options.compression,
+      log,
       onRoom: () => this.#admitWaiters(),
       onShape: (next: TopicShape) => {
         this.#limits = next.limits;
-        Object.assign(this.#outbox.options, bounds(next, options));
+        this.#outbox.adapt(bounds(next, options));
+        this.#horizon.forget();
+      },
+      onRefusal: (error: KeldaError) => {
+        for (const waiter of this.#waiters) waiter.scope.abort(error);
       },
     };
     this.#sender = new Sender(parts, link);
@@ -108,8 +116,13 @@ export class Producer implements AsyncDisposable {
   ) {
     const [tracing] = await Promise.all([Tracing.load(), loadCodecs()]);
     const hello = { topic, sessionId: randomUUID(), withoutSequences: true, withUpdates: true };
-    const { timeoutMs } = settings;
-    const link = await channel.persist((call) => openLink(call, hello), { scope, timeoutMs });
+    const wait = new Wait(log);
+    const link = await channel.persist((call) => openLink(call, hello), {
+      scope,
+      timeoutMs: settings.timeoutMs,
+      onFailure: (error) => wait.note(error),
+    });
+    wait.end();
     return new Producer(channel, scope, hello, link, settings, log, tracing);
   }
 
@@ -128,10 +141,10 @@ export class Producer implements AsyncDisposable {
    * not change the record before that.
    *
    * @throws KeldaError INVALID_ARGUMENT if the record is too large or malformed, or the partition
-   * does not exist; FAILED_PRECONDITION after a close.
+   * does not exist; FAILED_PRECONDITION after a close; the broker's refusal of the producer.
    */
   async enqueue(record: NewRecord, options?: SendOptions): Promise<Delivery> {
-    checkRecord(record, options);
+    const timed = checkedRecord(record, options);
     const { partition, signal } =
       options === undefined
         ? {}
@@ -139,14 +152,12 @@ export class Producer implements AsyncDisposable {
     if (this.#closing) throw new KeldaError("FAILED_PRECONDITION", "the producer is closed");
     this.#scope.throwIfAborted();
     signal?.throwIfAborted();
-    const traced = this.#tracing?.send(this.topic, record, this.#limits.recordHeadersMax) ?? {
-      record,
+    const traced = this.#tracing?.send(this.topic, timed, this.#limits.recordHeadersMax) ?? {
+      record: timed,
     };
     try {
-      const size = this.#check(traced.record, partition);
-      if (this.#waiters.size === 0 && this.#hasRoom(size))
-        return this.#add(traced, size, partition);
-      return await this.#wait(size, signal, () => this.#add(traced, size, partition));
+      const delivery = this.#take(traced, partition, this.#waiters.size === 0);
+      return delivery ?? (await this.#wait(signal, () => this.#take(traced, partition, true)));
     } catch (error) {
       traced.endSpan?.(error);
       throw error;
@@ -203,6 +214,18 @@ export class Producer implements AsyncDisposable {
     await Promise.all(this.#outbox.batches().map((batch) => batch.outcome.promise));
   }
 
+  /** Takes a record, unless it must wait. */
+  #take(traced: Traced, partition: number | undefined, isNext: boolean): Delivery | undefined {
+    if (this.#sender.isRefused) {
+      this.#sender.retry();
+      return undefined;
+    }
+    const size = this.#check(traced.record, partition);
+    const { deliverAtMs } = traced.record;
+    if (deliverAtMs !== undefined && !this.#horizon.allows(deliverAtMs)) return undefined;
+    return isNext && this.#hasRoom(size) ? this.#add(traced, size, partition) : undefined;
+  }
+
   /** Refuses a record that would fail its whole batch. Returns its size. */
   #check(record: NewRecord, partition = 0): number {
     const { recordBytesMax, batchBytesMax, recordHeadersMax } = this.#limits;
@@ -216,9 +239,6 @@ export class Producer implements AsyncDisposable {
       throw invalid(`a record may have at most ${recordHeadersMax} headers`);
     }
     const size = recordSize(record);
-    if (record.deliverAtMs !== undefined && record.deliverAtMs - Date.now() > DELAY_MS_MAX) {
-      throw invalid("deliverAtMs may be at most 366 days ahead, in milliseconds since 1970");
-    }
     if (size > recordBytesMax || framedSize(size) > batchBytesMax) {
       const limit = Math.min(recordBytesMax, batchBytesMax);
       throw invalid(`the record has ${size} bytes, and the limit of ${this.topic} is ${limit}`);
@@ -245,10 +265,20 @@ export class Producer implements AsyncDisposable {
     return delivery;
   }
 
-  #wait(size: number, signal: AbortSignal | undefined, add: () => Delivery): Promise<Delivery> {
+  #wait(signal: AbortSignal | undefined, take: () => Delivery | undefined): Promise<Delivery> {
     const scope = new Scope(this.#scope, signal);
     const taken = new Promise<Delivery>((resolve, reject) => {
-      const waiter = { size, scope, admit: () => resolve(add()) };
+      const admit = () => {
+        try {
+          const delivery = take();
+          if (!delivery) return false;
+          resolve(delivery);
+        } catch (error) {
+          reject(error);
+        }
+        return true;
+      };
+      const waiter = { scope, admit };
       this.#waiters.add(waiter);
       this.#sender.wake();
       scope.onAbort((reason) => {
@@ -267,8 +297,7 @@ export class Producer implements AsyncDisposable {
 
   #admitWaiters(): void {
     for (const waiter of this.#waiters) {
-      if (!this.#hasRoom(waiter.size)) break;
-      waiter.admit();
+      if (!waiter.admit()) break;
       waiter.scope.abort();
     }
     // Lingering cannot fill a batch while the buffer is full.

@@ -1,16 +1,24 @@
+import { randomUUID } from "node:crypto";
 import type { Compression } from "../batch/codec.js";
 import { KeldaError, messageOf, protocolError } from "../errors.js";
 import type { ProduceAck, ProduceUpdate } from "../gen/kelda/v1/produce_service_pb.js";
+import type { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { Deferred, type Scope, TIMER_MS_MAX } from "../net/scope.js";
+import { QuotaWait, Wait } from "../net/wait.js";
 import { type Hello, type Link, openLink, type TopicShape } from "./link.js";
 import type { Outbox } from "./outbox.js";
 
 /** A stream that owes acks and says nothing for so long is given up. */
 const SILENCE_MS_MAX = 10_000;
 const GIVEN_UP = new KeldaError("ABORTED", "the session needs a new stream", { retryable: true });
+/** The broker repeats its notice of a quota at least once a second, and tells the time only in an ack. */
+const THROTTLE_NOTICE_MS = 500;
+const SESSION_LOST = ["PRODUCER_FENCED", "SESSION_NOT_OWNED"];
+/** In an ack, these reasons concern the whole producer. */
+const REFUSALS = [...SESSION_LOST, "UNKNOWN_TOPIC", "TOPIC_REPLACED"];
 
 export interface SenderParts {
   channel: Channel;
@@ -19,16 +27,23 @@ export interface SenderParts {
   outbox: Outbox;
   hello: Hello;
   compression: Compression;
+  log: Log;
   /** Is called whenever the outbox may have more room. */
   onRoom(): void;
   /** Is called for each update, and for each stream after the first. */
   onShape(shape: TopicShape): void;
+  /** Is called for each refusal, after the records of the outbox have failed. */
+  onRefusal(error: KeldaError): void;
 }
 
 /** Moves the batches of an outbox over one stream after another. */
 export class Sender {
   readonly #backoff = new Backoff();
+  readonly #wait: Wait;
+  readonly #quotaWait: QuotaWait;
   #link: Link | undefined;
+  /** While the broker refuses the producer, a send resolves it to get the next attempt. */
+  #retry: Deferred | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #work: Deferred | undefined;
   #isPumpQueued = false;
@@ -41,15 +56,27 @@ export class Sender {
     private readonly parts: SenderParts,
     first: Link,
   ) {
-    const { scope, outbox } = parts;
+    const { scope, outbox, log } = parts;
+    this.#wait = new Wait(log);
+    this.#quotaWait = new QuotaWait(log);
     // Only the timer keeps the process alive, and it runs only while there are records.
     scope.isBackground = true;
     outbox.onWatch = () => void this.#timer?.ref();
     scope.onAbort((reason) => {
       clearTimeout(this.#timer);
-      outbox.expire(Number.POSITIVE_INFINITY, () => asKeldaError(reason));
+      outbox.failAll(asKeldaError(reason));
     });
     this.#run(first).catch((error) => scope.abort(asKeldaError(error)));
+  }
+
+  /** It has no stream, and the outbox must take no record until {@link Sender.retry} has had effect. */
+  get isRefused(): boolean {
+    return this.#retry !== undefined;
+  }
+
+  /** Makes one attempt after a refusal, unless one is under way. */
+  retry(): void {
+    this.#retry?.resolve();
   }
 
   /** Looks at the outbox after the caller's present run of records. */
@@ -63,14 +90,59 @@ export class Sender {
   }
 
   async #run(first: Link): Promise<never> {
-    for (let link = first; ; ) {
-      const error = await this.#serve(link);
-      if (!error.retryable) throw error;
-      if (error !== GIVEN_UP) this.#note(error);
-      await this.parts.scope.sleep(this.#backoff.next(error.retryAfterMs));
-      link = await this.#reopen();
-      this.parts.onShape(link);
+    for (let error = await this.#serve(first); ; ) {
+      this.parts.scope.throwIfAborted();
+      const next = error.retryable ? this.#resume(error) : this.#outlast(error);
+      error = await next.then((link) => this.#serve(link), asKeldaError);
     }
+  }
+
+  /** Returns the next stream after an error that may pass. */
+  async #resume(error: KeldaError): Promise<Link> {
+    // The records that wait for the attempt after a refusal now wait in the outbox.
+    this.#retry = undefined;
+    if (error !== GIVEN_UP) this.#note(error);
+    await this.parts.scope.sleep(this.#backoff.next(error.retryAfterMs));
+    const link = await this.#reopen();
+    // Otherwise only an ack ends the wait.
+    if (this.parts.outbox.bytes === 0) this.#wait.end();
+    this.parts.onShape(link);
+    return link;
+  }
+
+  /** Fails all records, and makes one attempt when a send asks for it. */
+  async #outlast(error: KeldaError): Promise<Link> {
+    const { channel, scope, outbox, hello } = this.parts;
+    this.#warnOfRefusal(error);
+    if (SESSION_LOST.includes(error.reason ?? "")) hello.sessionId = randomUUID();
+    this.#failure = undefined;
+    this.#pausedUntil = 0;
+    this.#retry = new Deferred();
+    outbox.failAll(error);
+    this.parts.onRefusal(error);
+    this.wake();
+    await scope.race(this.#retry.promise);
+    // No record is left that was meant for the old topic.
+    const fresh = { ...hello, sessionEpoch: outbox.epoch, topicId: undefined };
+    const onFailure = (failure: KeldaError) => {
+      throw failure;
+    };
+    const attempt = { scope, timeoutMs: SILENCE_MS_MAX, onFailure };
+    const link = await channel.persist((call) => openLink(call, fresh), attempt);
+    hello.topicId = link.topicId;
+    this.parts.onShape(link);
+    this.#retry = undefined;
+    return link;
+  }
+
+  #warnOfRefusal({ message }: KeldaError): void {
+    const line = `refused, and tries again with its next record: ${message}`;
+    this.parts.log.write("warn", "refused", line);
+  }
+
+  #throttled(waitedMs: number): void {
+    this.parts.outbox.renew(performance.now());
+    this.#quotaWait.note(waitedMs);
   }
 
   /** An idle producer needs a stream too, or it would place its next keys by an old count. */
@@ -84,7 +156,8 @@ export class Sender {
       try {
         return await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
       } catch (error) {
-        if (outbox.bytes > 0) throw error;
+        if (outbox.bytes > 0 || scope.aborted) throw error;
+        this.#warnOfRefusal(asKeldaError(error));
         // The cause, such as an expired token, may be gone by the next record.
         this.#work = new Deferred();
         await scope.race(this.#work.promise);
@@ -100,7 +173,7 @@ export class Sender {
       for (;;) {
         this.#pump();
         const { message } = await link.stream.next();
-        if (message.case === "throttled") outbox.renew(performance.now());
+        if (message.case === "throttled") this.#throttled(THROTTLE_NOTICE_MS);
         if (message.case === "ack") this.#take(message.value);
         if (message.case === "update") this.#update(message.value);
       }
@@ -121,9 +194,10 @@ export class Sender {
 
   #take({ correlationId, result, throttledMs, invalidRecords }: ProduceAck): void {
     const { outbox } = this.parts;
-    if (throttledMs > 0n) outbox.renew(performance.now());
+    if (throttledMs > 0n) this.#throttled(Number(throttledMs));
     if (result.case === "error") {
       const error = KeldaError.fromStatus(result.value);
+      if (REFUSALS.includes(error.reason ?? "")) throw error;
       if (!outbox.refuse(correlationId, error, invalidRecords)) return;
       throw new KeldaError(error.code, error.message, { ...error, retryable: true });
     }
@@ -131,10 +205,12 @@ export class Sender {
     if (baseOffset === undefined) throw protocolError("an ack has no offset");
     outbox.acknowledge(correlationId, baseOffset);
     this.#backoff.reset();
+    this.#wait.end();
     this.#failure = undefined;
   }
 
   #note(error: KeldaError): void {
+    this.#wait.note(error);
     this.#failure = error;
     this.#pausedUntil = performance.now() + (error.retryAfterMs ?? 0);
     this.#tick();

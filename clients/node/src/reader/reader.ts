@@ -20,10 +20,12 @@ import {
   PartitionStartSchema,
 } from "../gen/kelda/v1/consume_service_pb.js";
 import { RecordFormat } from "../gen/kelda/v1/record_pb.js";
+import { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { Scope } from "../net/scope.js";
+import { QuotaWait, Wait } from "../net/wait.js";
 import { Position, START, type Start, startPosition } from "../position.js";
 import type { ConsumedRecord, Gap } from "../record.js";
 import { Progress, type Unpack } from "./progress.js";
@@ -45,6 +47,11 @@ export interface ReaderOptions {
    * it, the reader fails with OFFSET_OUT_OF_RANGE.
    */
   onGap?: ((gap: Gap) => void) | undefined;
+  /**
+   * Goes on after damaged records that no replica has, and tells `onGap` or the log. By default the
+   * reader fails with CORRUPT_DATA.
+   */
+  skipDamaged?: boolean | undefined;
   /** Reads only the records that match this CEL expression. The position also moves past the others. */
   filter?: string | undefined;
   /** Ends the reader, which then throws the reason of the signal. */
@@ -57,12 +64,16 @@ const RULES: Rules<ReaderOptions> = {
   partitions: arrayOf(PARTITION),
   filter: TEXT,
   onGap: FUNCTION,
+  skipDamaged: BOOLEAN,
   signal: SIGNAL,
 };
 
 /**
  * Reads one topic with `for await`: each partition in order, and each record once. It resumes a
  * broken stream by itself, and reads only a few megabytes ahead. Leaving the loop closes it.
+ *
+ * With `follow`, it outlasts every outage unless the client has a `timeoutMs`. PERMISSION_DENIED and
+ * UNAUTHENTICATED then end only the loop: the next one tries again at the same position.
  */
 export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #backoff = new Backoff();
@@ -70,6 +81,10 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #request: ConsumeRequest;
   readonly #scope: Scope;
   readonly #channel: Channel;
+  readonly #wait: Wait;
+  readonly #quotaWait: QuotaWait;
+  /** How long it may be without a stream. */
+  #timeoutMs: number;
   #records!: AsyncGenerator<ConsumedRecord, void>;
   /** The rest of the message at which that generator has paused. */
   #rest: Generator<ConsumedRecord, void> | undefined;
@@ -80,7 +95,15 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   private constructor(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
     this.#channel = channel;
     this.#request = firstRequest(topic, options, unpack !== undefined);
-    this.#progress = new Progress(topic, this.#request.follow, unpack, options.onGap);
+    const log = new Log(channel.logger, `reader of ${topic}`);
+    const logGap = ({ partition, fromOffset, toOffset }: Gap) => {
+      const range = `offsets ${fromOffset} up to ${toOffset} of partition ${partition}`;
+      log.write("warn", "gap", `skips damaged records at ${range}`);
+    };
+    this.#progress = new Progress(topic, this.#request.follow, unpack, options.onGap ?? logGap);
+    this.#wait = new Wait(log);
+    this.#quotaWait = new QuotaWait(log);
+    this.#timeoutMs = channel.timeoutMs;
     this.#scope = new Scope(channel.scope, options.signal);
   }
 
@@ -91,6 +114,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     const reader = new Reader(channel, topic, settings, unpack);
     try {
       reader.#records = reader.#read(await reader.#open(reader.#request));
+      if (settings.follow) reader.#timeoutMs = channel.followTimeoutMs;
       return reader;
     } catch (error) {
       reader.close();
@@ -147,18 +171,22 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     return this.#records.next().finally(() => this.#pending--);
   }
 
-  async *#read(first: Stream<ConsumeResponse>): AsyncGenerator<ConsumedRecord, void> {
+  /** Without a first stream, it follows a refusal. */
+  async *#read(first?: Stream<ConsumeResponse>): AsyncGenerator<ConsumedRecord, void> {
+    let goesOn = false;
     try {
-      for (let stream: typeof first | undefined = first; stream; ) {
+      if (!first) await this.#scope.sleep(this.#backoff.next());
+      for (let stream = first ?? (await this.#resume()); stream; ) {
         let message: ConsumeResponse;
         try {
           stream.call.expect(this.#silenceMsMax);
           message = await stream.next();
         } catch (error) {
-          stream = await this.#resume(error);
+          await this.#channel.pause(error, this.#persistence);
+          stream = await this.#resume();
           continue;
         }
-        this.#backoff.reset();
+        this.#noteProgress(message);
         this.#rest = this.#progress.take(message);
         for (const record of this.#rest) {
           yield record;
@@ -168,15 +196,33 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
       }
     } catch (error) {
       // Closing the client closes its readers.
-      if (error !== CLOSED && !this.#channel.scope.aborted) throw error;
+      if (error === CLOSED || this.#channel.scope.aborted) return;
+      goesOn = this.#request.follow && !this.#scope.aborted && isRefusal(error);
+      if (goesOn) this.#records = this.#read();
+      throw error;
     } finally {
-      this.close();
+      if (!goesOn) this.close();
     }
   }
 
+  #noteProgress({ event }: ConsumeResponse): void {
+    this.#backoff.reset();
+    this.#wait.end();
+    if (event.case !== "records" && event.case !== "heartbeat") return;
+    if (event.value.throttledMs > 0) this.#quotaWait.note(Number(event.value.throttledMs));
+  }
+
+  get #persistence() {
+    return {
+      scope: this.#scope,
+      backoff: this.#backoff,
+      timeoutMs: this.#timeoutMs,
+      onFailure: (error: KeldaError) => this.#wait.note(error),
+    };
+  }
+
   /** Opens the next stream, unless nothing is left to read. */
-  async #resume(error: unknown): Promise<Stream<ConsumeResponse> | undefined> {
-    await this.#channel.pause(error, { scope: this.#scope, backoff: this.#backoff });
+  async #resume(): Promise<Stream<ConsumeResponse> | undefined> {
     const left = this.#progress.unfinished();
     if (left.length === 0) return undefined;
     const { topicId } = this.#progress;
@@ -192,10 +238,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
 
   async #open(request: ConsumeRequest): Promise<Stream<ConsumeResponse>> {
     const attempt = (call: Call) => call.serverStream(ConsumeService.method.consume, request);
-    const stream = await this.#channel.persist(attempt, {
-      scope: this.#scope,
-      backoff: this.#backoff,
-    });
+    const stream = await this.#channel.persist(attempt, this.#persistence);
     const { event } = stream.first;
     if (event.case !== "started" || event.value.heartbeatIntervalMs <= 0) {
       throw protocolError("a consume stream began without its start");
@@ -205,6 +248,11 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     this.#progress.start(event.value);
     return stream;
   }
+}
+
+function isRefusal(error: unknown): boolean {
+  if (!KeldaError.is(error)) return false;
+  return error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED";
 }
 
 function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean): ConsumeRequest {
@@ -222,6 +270,7 @@ function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean):
     allPartitions: partitions === undefined,
     format: isPacked ? RecordFormat.BATCHES : RecordFormat.RECORDS,
     onOutOfRange: onGap ? OutOfRangePolicy.EARLIEST : OutOfRangePolicy.FAIL,
+    skipDamaged: options.skipDamaged ?? false,
     heartbeatIntervalMs: HEARTBEAT_MS,
   });
 }
