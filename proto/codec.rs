@@ -186,6 +186,8 @@ impl Guard for GetGroupStatsRequest {
 
 impl Guard for ImportGroupRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        // Groups and topics of consumers.
+        check_group_request(encoded, &[&[1, 16, 2], &[1, 16, 3]])?;
         // Topics, prefixes, endings and records of partitions, and redriven ranges.
         check_group_request(
             encoded,

@@ -9,6 +9,7 @@ macro_rules! message {
     }};
 }
 
+mod absent;
 mod anonymous;
 mod calls;
 mod dead_letters;

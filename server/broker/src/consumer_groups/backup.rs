@@ -18,7 +18,10 @@ use kelda_proto::{
     internal::v1::GroupImport,
     v1::{ExportGroupRequest, GroupExport, ImportGroupRequest, ImportGroupResponse},
 };
-use kelda_types::{PartitionNumber, TopicId, access::Operation};
+use kelda_types::{
+    PartitionNumber, TopicId,
+    access::{Operation, Resource},
+};
 use tokio::time::timeout;
 
 use super::ConsumerGroupCaller;
@@ -75,6 +78,13 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         mut request: ImportGroupRequest,
     ) -> Result<ImportGroupResponse, Error> {
         self.require_imported(&request).await?;
+        // The queue would act with the grants of these principals.
+        let authorizer = self.proof.authorizer();
+        if let Some(page) = &mut request.page
+            && !authorizer.allows(Operation::Admin, Resource::Cluster)
+        {
+            page.consumers.clear();
+        }
         let original = &request.renamed_from;
         if !original.is_empty() && !self.proof.visibility().has_topic(original) {
             // The coordinator's answer would tell whether the original exists. That matters only if the consumer group reads it.

@@ -127,6 +127,7 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
                     .to_owned(),
                 groups: groups.map(Principal::to_string).collect(),
                 token_id: token_id.and_then(|it| Some(it.parse::<TokenId>().ok()?.0)),
+                expire_time_ms: authorizer.expire_time_ms(),
             }
         })
     }

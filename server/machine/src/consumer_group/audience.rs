@@ -1,17 +1,24 @@
-//! Whether a queue may copy the records of a topic into dead letters while no consumer asks for that topic (ADR 0053).
-//!
-//! Nothing is stored about who has used a queue. The grants alone decide, so the answer is the same after a restore.
+//! What the grants alone let a queue do while no consumer asks for a topic (ADR 0053). `consumers.rs` adds what its last consumers may.
 
 use std::sync::Arc;
 
 use kelda_proto::DEAD_LETTER_SUFFIX;
 use kelda_types::access::{
     Identity,
-    Operation::{self, Consume, Manage},
+    Operation::{Consume, Manage},
     Principal, Resource,
 };
 
 use crate::access::Access;
+
+/// What a queue does with the records of a topic without being asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Act {
+    /// It copies them into dead letters.
+    Copy,
+    /// It applies its filter to them before retention deletes them. Its counts then tell how many match.
+    Filter,
+}
 
 /// The principals around one queue, as of one version of the grants.
 #[derive(Debug, Default)]
@@ -25,28 +32,34 @@ pub struct Audience {
 impl Audience {
     /// Goes through all tokens and all principals with grants.
     pub fn of(group: &str, access: &Access, wall_ms: i64) -> Self {
-        let letters = format!("{group}{DEAD_LETTER_SUFFIX}");
+        let letters = letters_of(group);
         let mut audience = Self::default();
         for identity in identities(access, wall_ms) {
-            let may =
-                |operation: Operation, resource| access.allows(&identity, operation, resource);
-            if may(Consume, Resource::ConsumerGroup(group))
-                && !may(Consume, Resource::ConsumerGroupPrefix(""))
-            {
+            let may = |resource| access.allows(&identity, Consume, resource);
+            if may(Resource::ConsumerGroup(group)) && !may(Resource::ConsumerGroupPrefix("")) {
                 audience.workers.push(Arc::clone(&identity));
             }
-            if may(Consume, Resource::Topic(&letters)) || may(Manage, Resource::Topic(&letters)) {
+            if reads_letters(&identity, &letters, access) {
                 audience.readers.push(identity);
             }
         }
         audience
     }
 
-    /// Whether a worker may consume the topic, or the copies would tell their readers nothing new.
-    pub fn may_copy(&self, topic: &str, access: &Access) -> bool {
+    /// Whether a worker may consume the topic, or copies would tell their readers nothing new.
+    pub fn allows(&self, act: Act, topic: &str, access: &Access) -> bool {
         let may = |it: &Arc<Identity>| access.allows(it, Consume, Resource::Topic(topic));
-        self.workers.iter().any(may) || self.readers.iter().all(may)
+        self.workers.iter().any(may) || (act == Act::Copy && self.readers.iter().all(may))
     }
+}
+
+pub(super) fn letters_of(group: &str) -> String {
+    format!("{group}{DEAD_LETTER_SUFFIX}")
+}
+
+pub(super) fn reads_letters(identity: &Identity, letters: &str, access: &Access) -> bool {
+    let may = |operation| access.allows(identity, operation, Resource::Topic(letters));
+    may(Consume) || may(Manage)
 }
 
 /// The cluster does not know the groups in certificates and JWTs, so each of those stands for itself.

@@ -156,6 +156,7 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
         paused: settings.paused,
         skip_damaged: settings.skip_damaged,
         filter: settings.filter.clone(),
+        consumers: settings.consumers.clone(),
         ..GroupExport::default()
     }
 }

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     catalog::{Catalog, Topic},
-    table,
+    protocol, table,
 };
 
 /// A table that was full in the backup must fit again, and its rows must still be able to grow.
@@ -84,9 +84,7 @@ impl ConsumerGroup {
     ) -> Result<i32, Refusal> {
         let page = request.page.as_ref().ok_or(Refusal::NoMode)?;
         let is_new = !self.exists();
-        if !is_new {
-            self.check_mode(page.mode() == self.settings.mode())?;
-        }
+        self.check_same_mode(page.mode())?;
         if self.table_bytes >= TABLE_BYTES_MAX {
             return Err(Refusal::TABLE_FULL);
         }
@@ -183,6 +181,14 @@ impl ConsumerGroup {
         self.settings.skip_damaged |= page.skip_damaged;
         if self.filter().is_empty() {
             self.set_filter(&page.filter);
+        }
+        if self.is_queue() && catalog.protocol() >= protocol::THIRD {
+            for mut consumer in page.consumers.iter().cloned() {
+                for topic in &mut consumer.topics {
+                    *topic = renamed(request, topic).to_owned();
+                }
+                self.put_consumer(consumer);
+            }
         }
         self.counts = page.counts.unwrap_or_default();
         Ok(())

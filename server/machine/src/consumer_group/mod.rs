@@ -11,6 +11,7 @@ mod audience;
 mod budget;
 mod charges;
 mod chunks;
+mod consumers;
 mod damage;
 mod dead;
 mod export;
@@ -45,7 +46,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use audience::Audience;
+pub use audience::{Act, Audience};
 use budget::Usage;
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
@@ -62,7 +63,7 @@ pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use members::Member;
 pub use outline::Outline;
 use queue::Queue;
-pub use redrive::{REDRIVEN_RANGES_MAX, join_ranges};
+pub use redrive::{REDRIVEN_RANGES_MAX, Rival, join_ranges};
 pub use retention::Eviction;
 use rows::Key;
 pub use rows::{are_counters, summary};
@@ -167,10 +168,16 @@ pub struct Revisions {
 pub enum Refusal {
     #[error("does not exist: list the consumer groups, or create it by consuming a topic")]
     Unknown,
-    #[error(
-        "has the mode {0}, which cannot change, and this call needs another: use another consumer group"
-    )]
+    #[error("has the mode {0}, which cannot change: use that mode, or another name")]
     OtherMode(GroupMode),
+    #[error(
+        "has the mode log, but dead letters, retries, leases, pauses and their settings need a queue: name a queue, or create one under another name"
+    )]
+    NoQueue,
+    #[error(
+        "is a queue, which has no committed offsets: describe it to see its position, or reset it to move it"
+    )]
+    NoOffsets,
     #[error("does not exist, and has a configuration only as a queue: name a queue mode")]
     NoMode,
     #[error(
@@ -211,6 +218,10 @@ pub enum Refusal {
         "no longer reads the topic of a dead letter, or that topic was replaced: redrive it to a topic, or purge it"
     )]
     SourceGone,
+    #[error(
+        "has another record at the offset of a dead letter: retry it when the workers have finished that one, or redrive it to a topic"
+    )]
+    OffsetTaken,
     #[error(
         "would exceed its budget of {limit} bytes for unsettled records: let its members settle some, then try again"
     )]
@@ -302,6 +313,11 @@ impl ConsumerGroup {
         Some(left.chain(scheduled).min()?.max(0))
     }
 
+    /// The time that [`ConsumerGroup::advance`] has set, since the Unix epoch.
+    pub fn wall_ms(&self) -> i64 {
+        self.now.wall_ms
+    }
+
     /// Whether it was created, and not deleted.
     pub fn exists(&self) -> bool {
         self.settings.mode() != GroupMode::Unspecified
@@ -387,11 +403,19 @@ impl ConsumerGroup {
     /// Fails unless it exists and its mode `fits`.
     pub fn check_mode(&self, fits: bool) -> Result<(), Refusal> {
         self.check_exists()?;
-        if fits {
-            Ok(())
-        } else {
-            Err(Refusal::OtherMode(self.settings.mode()))
+        match (fits, self.is_queue()) {
+            (true, _) => Ok(()),
+            (false, true) => Err(Refusal::NoOffsets),
+            (false, false) => Err(Refusal::NoQueue),
         }
+    }
+
+    /// Fails if it exists in another mode.
+    fn check_same_mode(&self, mode: GroupMode) -> Result<(), Refusal> {
+        if self.exists() && mode != self.settings.mode() {
+            return Err(Refusal::OtherMode(self.settings.mode()));
+        }
+        Ok(())
     }
 
     fn check_inactive(&self) -> Result<(), Refusal> {

@@ -22,6 +22,17 @@ pub struct Identity {
     pub groups: Vec<Principal>,
 }
 
+impl Identity {
+    /// Reads full names. It leaves out a group that is not valid.
+    pub fn parse(principal: &str, groups: &[String]) -> Option<Self> {
+        let groups = groups.iter().filter_map(|it| Principal::parse(it).ok());
+        Some(Self {
+            principal: Principal::parse(principal).ok()?,
+            groups: groups.collect(),
+        })
+    }
+}
+
 impl Principal {
     /// The name of [`Principal::anonymous`].
     pub const ANONYMOUS: &str = "anonymous";

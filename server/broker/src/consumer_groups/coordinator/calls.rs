@@ -39,11 +39,11 @@ impl ConsumerGroupCall for GroupJoin {
 impl ConsumerGroupCall for GroupWatch {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         let member = member(header)?;
-        let topics = running.with_state(|state, _| {
+        let _visit = running.with_state(|state, catalog| {
             let topics = state.group.topics_of(member).ok();
-            Some(topics.filter(|_| state.group.is_queue())?.cloned())
+            let topics = topics.filter(|_| state.group.is_queue())?.cloned();
+            running.add_consumer(state, catalog, header.consumer, topics.as_ref())
         });
-        let _consumer = topics.and_then(|it| running.add_consumer(header.consumer, it.as_ref()));
         running.watch(member, *self, header.wait_max()).await
     }
 }
@@ -59,21 +59,19 @@ impl ConsumerGroupCall for GroupTake {
             // Boxed, so that this call stays small while it waits for records.
             running.open(terms, GroupMode::Queue).boxed().await?;
         }
-        // A member counts while it waits for news, which it does all the time.
-        let terms = self.terms.as_ref().filter(|_| header.member.is_none());
-        let (topics, wait) = (terms.map(|it| it.topics.as_ref()), header.wait_max());
-        let wait = topics.map_or(wait, |it| running.wait_to_catch_up(it, wait));
-        let _consumer = topics.and_then(|it| running.add_consumer(header.consumer, it));
-        running.take(header.member, self, wait).await
+        let wait = header.wait_max();
+        running
+            .take(header.member, header.consumer, self, wait)
+            .await
     }
 }
 
 impl ConsumerGroupCall for GroupSubmit {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
-        let _consumer = header
-            .consumer
-            .and_then(|it| running.add_consumer(Some(it), None));
-        let (submitted, is_idle) = running.with_state(|state, _| {
+        let (submitted, is_idle, _visit) = running.with_state(|state, catalog| {
+            let visit = header
+                .consumer
+                .and_then(|it| running.add_consumer(state, catalog, Some(it), None));
             let outcomes = state.group.submit(header.member, self);
             let skips_damaged = state.group.skips_damaged();
             let is_idle = header
@@ -85,6 +83,7 @@ impl ConsumerGroupCall for GroupSubmit {
                     skips_damaged,
                 }),
                 is_idle,
+                visit,
             )
         });
         // Such a member waits for records, and their leases would wait behind a write of its acks alone.
@@ -168,9 +167,7 @@ impl ConsumerGroupCall for Redriven {
 impl ConsumerGroupCall for GroupRetry {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
-        running
-            .call(|group, catalog| group.retry(self, catalog))
-            .await
+        running.retry(self.clone()).boxed().await
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lets one queue give up the records of a deletion. `machine/consumer_group/retention.rs` has the rules.
 
 use futures::FutureExt as _;
-use kelda_machine::consumer_group::{Eviction, Judged, PartitionId};
+use kelda_machine::consumer_group::{Act, Eviction, Judged, PartitionId};
 use kelda_proto::internal::v1::{Deletion, Hold};
 use tokio::{
     task::yield_now,
@@ -12,7 +12,7 @@ use super::{
     feed::{find, find_all},
     running::Running,
 };
-use crate::Error;
+use crate::{Error, consumer_groups::deletions::gets_on};
 
 /// Returns how far the log may delete.
 pub(super) async fn evict(running: &Running, mut deletion: Deletion, deadline: Instant) -> Hold {
@@ -24,14 +24,17 @@ pub(super) async fn evict(running: &Running, mut deletion: Deletion, deadline: I
             .ok()
             .and_then(|it| *it)
             .unwrap_or_else(needed);
-        Hold {
+        let mut hold = Hold {
             topic_id: deletion.topic_id,
             partition: deletion.partition,
             offset,
             group: running.name.clone(),
             is_unfinished: evicted.is_err(),
             is_blocked: offset < state.group.held_from(&deletion),
-        }
+            working_offset: None,
+        };
+        hold.working_offset = gets_on(&deletion, &hold).then_some(offset);
+        hold
     })
 }
 
@@ -64,7 +67,8 @@ async fn wait_for_dead_letters(running: &Running, deletion: &Deletion) -> Option
     let has_dead = || running.with_state(|state, _| state.group.has_dead_in(deletion));
     while has_dead() {
         let refused_from = running.with_state(|state, _| state.dead_letters_refused_from);
-        if refused_from.is_some_and(|it| it <= Instant::now()) || !running.may_copy(&deletion.topic)
+        if refused_from.is_some_and(|it| it <= Instant::now())
+            || !running.may(Act::Copy, &deletion.topic)
         {
             running.change(|state, _| state.group.lose_overdue_dead(deletion));
             return (!has_dead()).then_some(());
@@ -103,10 +107,14 @@ async fn why_unjudged(
         None
     } else if from < deletion.overdue_end_offset {
         Some("retention could not wait for the filter".to_owned())
-    } else if !running.may_copy(&deletion.topic) {
+    } else if !running.may(Act::Filter, &deletion.topic) {
         Some("no worker had the permission to consume the topic".to_owned())
     } else {
         let compiled = running.reader.filter(filter, &deletion.topic).await;
-        compiled.err().map(|error| error.to_string())
+        compiled.err().map(|error| {
+            let mut cause = error.to_string();
+            running.fit_detail(&mut cause);
+            cause
+        })
     }
 }

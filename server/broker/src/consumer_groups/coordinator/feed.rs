@@ -13,7 +13,7 @@ use futures::{
 };
 use kelda_machine::{
     catalog::Catalog,
-    consumer_group::{ConsumerGroup, Dead, Found, Judged, PartitionId, TAKE_BYTES_MAX},
+    consumer_group::{Act, ConsumerGroup, Dead, Found, Judged, PartitionId, TAKE_BYTES_MAX},
 };
 use kelda_proto::{
     batch::{framed_len, queue_fields},
@@ -87,7 +87,15 @@ impl<'a> Feed<'a> {
     }
 
     /// Starts what the consumer group needs now.
-    pub(super) fn start(&mut self, state: &State, catalog: &Catalog) {
+    pub(super) fn start(&mut self, state: &mut State, catalog: &Catalog) {
+        // The next dead letters get their own attempt, and their own patience in an outage.
+        if state.dead_letters_refused_from.is_some()
+            && self.dead_letters.is_empty()
+            && !state.group.has_dead()
+        {
+            state.dead_letters_refused_from = None;
+        }
+        let state = &*state;
         let group = &state.group;
         let revision =
             (group.is_queue() && state.is_consumed).then(|| group.revisions().partitions);
@@ -234,7 +242,10 @@ pub(super) async fn find(
         let scanning = running
             .reader
             .scan_log(topic, id, filter, from..i64::MAX, records_max);
-        let scanned = scanning.await?;
+        let mut scanned = scanning.await?;
+        for record in &mut scanned.records {
+            running.fit_detail(&mut record.failure);
+        }
         let found_bytes = scanned
             .records
             .iter()
@@ -338,7 +349,7 @@ async fn write_if_allowed(
     let copied = dead.first().filter(|it| it.letter.is_none());
     let Some(topic) = copied
         .map(|it| &it.topic)
-        .filter(|it| !running.may_copy(it))
+        .filter(|it| !running.may(Act::Copy, it))
     else {
         write_dead_letters(running, log, dead).await;
         return source;

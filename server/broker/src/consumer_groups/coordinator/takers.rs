@@ -9,7 +9,7 @@ use std::{
 };
 
 use kelda_machine::consumer_group::{ConsumerGroup, Refusal};
-use kelda_proto::internal::v1::{GroupLeases, GroupTake, MemberStream};
+use kelda_proto::internal::v1::{GroupConsumer, GroupLeases, GroupTake, MemberStream};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
@@ -159,19 +159,27 @@ impl Running {
     pub(super) async fn take(
         &self,
         member: Option<&MemberStream>,
+        consumer: Option<&GroupConsumer>,
         take: &GroupTake,
-        wait: Duration,
+        mut wait: Duration,
     ) -> Result<GroupLeases, Error> {
         let (response, mut receiver) = oneshot::channel();
-        let taker = Box::new(Taker {
+        let mut taker = Box::new(Taker {
             member: member.cloned(),
             take: take.clone(),
-            is_due: wait.is_zero(),
+            is_due: false,
             response,
         });
-        let id = self.with_state(|state, _| {
-            state.is_consumed = true;
-            state.takers.add(taker)
+        let (id, _visit) = self.with_state(|state, catalog| {
+            // A member counts while it waits for news, which it does all the time.
+            let terms = take.terms.as_ref().filter(|_| member.is_none());
+            let visit = terms.and_then(|terms| {
+                let topics = terms.topics.as_ref();
+                wait = self.wait_to_catch_up(state, catalog, topics, wait);
+                self.add_consumer(state, catalog, consumer, topics)
+            });
+            (state.is_consumed, taker.is_due) = (true, wait.is_zero());
+            (state.takers.add(taker), visit)
         });
         let cancelled = OnEnd(self, move |state| state.takers.remove(id));
         self.wake_soon().await;

@@ -92,7 +92,7 @@ fn ack(lease_id: u64) -> GroupSubmit {
 async fn a_receive_that_is_cancelled_during_or_after_the_write_of_its_lease_costs_no_attempt() {
     let ((running, _alive), take) = (queue().await, one_record());
     for is_committed in [false, true] {
-        let mut taking = running.take(None, &take, WAIT).boxed();
+        let mut taking = running.take(None, None, &take, WAIT).boxed();
         assert!(poll!(&mut taking).is_pending());
         let leased = async {
             while !running.change(|state, _| state.takers.is_empty()) {
@@ -104,7 +104,7 @@ async fn a_receive_that_is_cancelled_during_or_after_the_write_of_its_lease_cost
             running.commit().await;
         }
     }
-    let taken = running.take(None, &take, WAIT).await.unwrap();
+    let taken = running.take(None, None, &take, WAIT).await.unwrap();
     assert_eq!(taken.leases[0].attempts, [1]);
 }
 
@@ -130,11 +130,11 @@ async fn the_last_ack_of_a_waiting_member_shares_the_next_write_or_gets_its_own(
         member,
         ..Header::default()
     };
-    let mut taken = running.take(member, &take, WAIT).await.unwrap();
+    let mut taken = running.take(member, None, &take, WAIT).await.unwrap();
     for has_next in [true, false] {
         let before = running.with_state(|state, _| state.writes);
         let submit = ack(taken.leases[0].id);
-        let mut taking = running.take(member, &take, WAIT).boxed();
+        let mut taking = running.take(member, None, &take, WAIT).boxed();
         let mut acking = submit.apply(&running, header).boxed();
         assert!(poll!(&mut taking).is_pending());
         assert!(poll!(&mut acking).is_pending());
@@ -146,4 +146,16 @@ async fn the_last_ack_of_a_waiting_member_shares_the_next_write_or_gets_its_own(
         assert_eq!(acking.await.unwrap().outcomes[0].accepted_count, 1);
         assert_eq!(running.with_state(|state, _| state.writes), before + 1);
     }
+}
+
+#[tokio::test]
+async fn a_refusal_of_dead_letters_is_forgotten_once_none_waits() {
+    let (running, _alive) = queue().await;
+    running.change(|state, _| state.dead_letters_refused_from = Some(tokio::time::Instant::now()));
+    let forgotten = async {
+        while running.with_state(|state, _| state.dead_letters_refused_from.is_some()) {
+            yield_now().await;
+        }
+    };
+    timeout(WAIT, forgotten).await.unwrap();
 }

@@ -6,19 +6,20 @@ use kelda_types::access::{
     Permission, Resource, TokenId,
 };
 
-use super::Audience;
+use super::{Act, Audience};
 use crate::access::Access;
 
-type Granted = (&'static str, Operation, Resource<'static>);
+pub(super) type Granted = (&'static str, Operation, Resource<'static>);
 
-const NOW_MS: i64 = 1000;
+pub(super) const NOW_MS: i64 = 1000;
 const QUEUE: Resource<'_> = Resource::ConsumerGroup("mail");
 const ORDERS: Resource<'_> = Resource::Topic("orders");
 const LETTERS: Resource<'_> = Resource::Topic("mail.dlq");
 /// It may read the dead letters, but not their topic.
 const OPERATOR: Granted = ("cert:operator", Consume, LETTERS);
 
-fn may_copy(grants: &[Granted]) -> bool {
+/// With three tokens in the group `team`, of which only `valid` is.
+pub(super) fn access(grants: &[Granted]) -> Access {
     let token = |(id, name, expire_time_ms, revoke_time_ms): (u64, &str, i64, Option<i64>)| {
         v1::HashedToken {
             token: Some(v1::Token {
@@ -47,7 +48,16 @@ fn may_copy(grants: &[Granted]) -> bool {
     };
     let mut access = Access::default();
     access.add(&added, 0).unwrap();
-    Audience::of("mail", &access, NOW_MS).may_copy("orders", &access)
+    access
+}
+
+fn allows(act: Act, grants: &[Granted]) -> bool {
+    let access = access(grants);
+    Audience::of("mail", &access, NOW_MS).allows(act, "orders", &access)
+}
+
+fn may_copy(grants: &[Granted]) -> bool {
+    allows(Act::Copy, grants)
 }
 
 #[test]
@@ -87,4 +97,13 @@ fn dead_letters_that_tell_nobody_anything_new_need_no_worker() {
     assert!(may_copy(&[OPERATOR, (OPERATOR.0, Consume, ORDERS)]));
     assert!(!may_copy(&[OPERATOR, (OPERATOR.0, Describe, ORDERS)]));
     assert!(!may_copy(&[("cert:a", Manage, LETTERS)]));
+}
+
+#[test]
+fn a_filter_needs_a_worker() {
+    let on_queue = ("cert:a", Consume, QUEUE);
+    for (operation, expected) in [(Consume, true), (Describe, false)] {
+        let grants = [on_queue, ("cert:a", operation, ORDERS)];
+        assert_eq!(allows(Act::Filter, &grants), expected);
+    }
 }

@@ -4,6 +4,7 @@
 mod audience;
 mod backup;
 mod budget;
+mod consumers;
 mod damage;
 mod filter;
 mod filter_properties;

@@ -1,0 +1,171 @@
+//! The last consumers of a queue. While they are away, their present grants decide what it may do by itself (ADR 0053).
+
+use std::sync::Arc;
+
+use kelda_proto::v1::{GroupTopics, QueueConsumer};
+use kelda_types::access::{
+    Identity,
+    Operation::{Consume, Describe},
+    Permission, Principal, Resource,
+};
+
+use super::{
+    Act, ConsumerGroup, Key,
+    audience::{letters_of, reads_letters},
+    includes,
+};
+use crate::{access::Access, protocol};
+
+/// Bytes of all consumers of a queue. The oldest make room.
+const CONSUMERS_BYTES_MAX: usize = 16 << 10;
+/// Bytes of the groups of one consumer, and of its topics.
+const LIST_BYTES_MAX: usize = 2 << 10;
+/// A name counts for at least so many, since it takes more memory than bytes.
+const NAME_BYTES_MIN: usize = 32;
+
+impl ConsumerGroup {
+    /// Stores that a caller asks the queue of this name for these topics, if the cluster speaks a protocol version that has this.
+    pub fn note_consumer(
+        &mut self,
+        (name, asked): (&str, Option<&GroupTopics>),
+        identity: &Identity,
+        access: &Access,
+        spoken: u32,
+    ) {
+        if spoken < protocol::THIRD || !self.is_queue() {
+            return;
+        }
+        let principal = identity.principal.as_str();
+        let stored = &self.settings.consumers;
+        let known = stored.iter().find(|it| it.principal == principal);
+        // The earlier ones come first, so that a caller cannot push a topic out whose grant it has lost.
+        let mut topics = known.map(|it| it.topics.clone()).unwrap_or_default();
+        topics.retain(|it| self.reads(it));
+        let added = self.settings.topic_ids.keys().filter(|it| {
+            includes(asked, it)
+                && !topics.contains(it)
+                && access.allows(identity, Consume, Resource::Topic(it))
+        });
+        let added: Vec<_> = added
+            .take(LIST_BYTES_MAX / NAME_BYTES_MIN)
+            .cloned()
+            .collect();
+        topics.extend(added);
+        let groups = groups_by_need(identity, name, &topics, access);
+        self.put_consumer(QueueConsumer {
+            principal: principal.to_owned(),
+            groups,
+            topics,
+        });
+    }
+
+    /// Adds a consumer or replaces that of its principal, within the limits.
+    pub(super) fn put_consumer(&mut self, mut consumer: QueueConsumer) {
+        keep_fitting(&mut consumer.groups);
+        keep_fitting(&mut consumer.topics);
+        if self.settings.consumers.contains(&consumer)
+            || self.is_table_full()
+            || Principal::parse(&consumer.principal).is_err()
+        {
+            return;
+        }
+        let all = &mut self.settings.consumers;
+        all.retain(|it| it.principal != consumer.principal);
+        all.push(consumer);
+        let mut bytes: usize = all.iter().map(consumer_bytes).sum();
+        while bytes > CONSUMERS_BYTES_MAX {
+            bytes -= consumer_bytes(&all.remove(0));
+        }
+        self.changed.insert(Key::Settings);
+    }
+
+    /// Whether a stored consumer may still consume a topic through the queue of this name, and none that has lost a topic would
+    /// learn of it. Otherwise one call of an administrator would keep the queue working for a team whose grant is removed.
+    pub fn has_consumer_for(&self, act: Act, name: &str, topic: &str, access: &Access) -> bool {
+        let (letters, queue) = (letters_of(name), Resource::ConsumerGroup(name));
+        let would_learn = |it: &Identity| {
+            let may_describe = |resource| access.allows(it, Describe, resource);
+            reads_letters(it, &letters, access)
+                || (act == Act::Filter
+                    && may_describe(queue)
+                    && may_describe(Resource::Topic(topic)))
+        };
+        let (mut has_own, mut has_wide, mut is_exposed) = (false, false, false);
+        for consumer in &self.settings.consumers {
+            let all = identities(consumer, access, self.now.wall_ms);
+            let may = |resource| all.iter().any(|it| access.allows(it, Consume, resource));
+            let has_lost = |it: &String| {
+                let topic = Resource::Topic(it);
+                self.reads(it) && !all.iter().any(|it| access.allows(it, Consume, topic))
+            };
+            if may(Resource::Topic(topic)) {
+                let is_wide = may(Resource::ConsumerGroupPrefix(""));
+                has_wide |= is_wide;
+                has_own |= !is_wide && may(queue);
+            } else if all.iter().any(|it| would_learn(it)) {
+                if consumer.topics.iter().any(has_lost) {
+                    return false;
+                }
+                is_exposed |= may(queue);
+            }
+        }
+        // A worker may have lost a topic that its list never had. A grant for all consumer groups cannot answer for that.
+        has_own || (has_wide && !is_exposed)
+    }
+}
+
+fn has_tokens(principal: &str) -> bool {
+    principal.starts_with("token:")
+}
+
+/// How a consumer could call now. Any valid token of its principal counts, so that a new token needs no call.
+fn identities(consumer: &QueueConsumer, access: &Access, wall_ms: i64) -> Vec<Arc<Identity>> {
+    if has_tokens(&consumer.principal) {
+        let own = access.tokens().filter(|it| {
+            it.identity.principal.as_str() == consumer.principal && it.is_valid(wall_ms)
+        });
+        return own.map(|it| Arc::clone(&it.identity)).collect();
+    }
+    let identity = Identity::parse(&consumer.principal, &consumer.groups);
+    Vec::from_iter(identity.map(Arc::new))
+}
+
+/// A JWT may name hundreds of groups, so those come first that give the grants which matter here.
+fn groups_by_need(
+    identity: &Identity,
+    name: &str,
+    topics: &[String],
+    access: &Access,
+) -> Vec<String> {
+    if has_tokens(identity.principal.as_str()) {
+        return Vec::new();
+    }
+    let letters = letters_of(name);
+    let resources = topics.iter().chain([&letters]);
+    let needed: Vec<_> = resources
+        .map(|it| Resource::Topic(it))
+        .chain([Resource::ConsumerGroup(name)])
+        .filter_map(|it| access.allowing_grant(identity, &Permission::new(Consume, it)))
+        .map(|it| it.principal)
+        .collect();
+    let mut groups: Vec<_> = identity.groups.iter().collect();
+    groups.sort_by_cached_key(|it| (!needed.contains(it), *it));
+    groups.iter().map(|it| it.as_str().to_owned()).collect()
+}
+
+fn name_bytes(name: &str) -> usize {
+    name.len().max(NAME_BYTES_MIN)
+}
+
+fn consumer_bytes(consumer: &QueueConsumer) -> usize {
+    let names = consumer.groups.iter().chain(&consumer.topics);
+    names.map(|it| name_bytes(it)).sum::<usize>() + name_bytes(&consumer.principal)
+}
+
+fn keep_fitting(names: &mut Vec<String>) {
+    let mut bytes = 0;
+    names.retain(|it| {
+        bytes += name_bytes(it);
+        bytes <= LIST_BYTES_MAX
+    });
+}

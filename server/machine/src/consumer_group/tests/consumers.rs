@@ -1,0 +1,131 @@
+//! The consumers that the queue `group` of the topic `t` stores, and what their grants let it do.
+
+use kelda_proto::v1::ImportGroupRequest;
+use kelda_types::access::{
+    Identity,
+    Operation::{Admin, Consume, Describe},
+    Resource,
+};
+
+use super::{
+    audience::{Granted, NOW_MS, access},
+    *,
+};
+
+const QUEUE: Resource<'_> = Resource::ConsumerGroup("group");
+const TOPIC: Resource<'_> = Resource::Topic("t");
+const LETTERS_TOPIC: Resource<'_> = Resource::Topic("group.dlq");
+const ADMIN: Granted = ("cert:admin", Admin, Resource::Cluster);
+
+fn queue() -> Rig {
+    Rig::speaking(protocol::THIRD, GroupMode::Queue, 1)
+}
+
+/// Returns whether the call has changed a row.
+fn call(rig: &mut Rig, principal: &str, groups: &[String], grants: &[Granted]) -> bool {
+    let identity = Identity::parse(principal, groups).unwrap();
+    let spoken = rig.catalog.protocol();
+    rig.group
+        .note_consumer(("group", None), &identity, &access(grants), spoken);
+    let has_changed = rig.group.has_changes();
+    rig.commit();
+    has_changed
+}
+
+/// Whether the next coordinator may copy, and whether it may filter.
+fn may(rig: &Rig, grants: &[Granted]) -> [bool; 2] {
+    let now = Now {
+        steady_ms: 0,
+        wall_ms: NOW_MS,
+    };
+    let group = ConsumerGroup::restore(&rig.rows(), now, 1).unwrap();
+    [Act::Copy, Act::Filter].map(|act| group.has_consumer_for(act, "group", "t", &access(grants)))
+}
+
+#[test]
+fn a_consumer_counts_with_the_present_grants_of_its_groups_however_many_it_has() {
+    let groups = Vec::from_iter((100..600).map(|it| format!("cert-group:{it}")));
+    let grants = [
+        ("cert-group:598", Consume, QUEUE),
+        ("cert-group:599", Consume, TOPIC),
+    ];
+    let mut rig = queue();
+    assert_eq!(may(&rig, &grants), [false; 2]);
+    assert!(call(&mut rig, "cert:a", &groups, &grants));
+    assert!(!call(&mut rig, "cert:a", &groups, &grants));
+    assert_eq!(may(&rig, &grants), [true; 2]);
+    assert_eq!(may(&rig, &grants[..1]), [false; 2]);
+    assert_eq!(may(&rig, &grants[1..]), [false; 2]);
+}
+
+#[test]
+fn the_bearer_of_a_token_counts_while_its_principal_has_a_valid_one() {
+    let grants = [("token-group:team", Admin, Resource::Cluster)];
+    for (name, expected) in [("valid", true), ("expired", false), ("revoked", false)] {
+        let (mut rig, groups) = (queue(), [grants[0].0.to_owned()]);
+        call(&mut rig, &format!("token:{name}"), &groups, &grants);
+        assert_eq!(may(&rig, &grants), [expected; 2], "{name}");
+    }
+}
+
+#[test]
+fn no_consumer_answers_for_one_that_has_lost_the_topic_and_would_learn_of_it() {
+    let (mut rig, on_queue) = (queue(), ("cert:team", Consume, QUEUE));
+    call(&mut rig, "cert:team", &[], &[("cert:team", Consume, TOPIC)]);
+    call(&mut rig, "cert:team", &[], &[on_queue]);
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    call(&mut rig, "cert:other", &[], &[]);
+    for (kept, expected) in [
+        (on_queue, [true, true]),
+        (("cert:team", Describe, TOPIC), [true, false]),
+        (("cert:team", Consume, LETTERS_TOPIC), [false, false]),
+        // It has never had the topic.
+        (("cert:other", Consume, LETTERS_TOPIC), [true, true]),
+    ] {
+        assert_eq!(may(&rig, &[ADMIN, on_queue, kept]), expected, "{kept:?}");
+    }
+}
+
+#[test]
+fn an_administrator_does_not_answer_for_a_worker_that_was_stored_without_the_topic() {
+    let (mut rig, on_queue) = (queue(), ("cert:team", Consume, QUEUE));
+    call(&mut rig, "cert:team", &[], &[on_queue]);
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    let mut grants = vec![ADMIN, on_queue, ("cert:team", Consume, LETTERS_TOPIC)];
+    assert_eq!(may(&rig, &grants), [false; 2]);
+    grants.extend([QUEUE, TOPIC].map(|it| ("cert:other", Consume, it)));
+    call(&mut rig, "cert:other", &[], &grants);
+    assert_eq!(may(&rig, &grants), [true; 2]);
+}
+
+#[test]
+fn the_oldest_consumers_make_room_and_older_nodes_get_none() {
+    let mut rig = queue();
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    for number in 0..40 {
+        call(&mut rig, &format!("cert:{number:0500}"), &[], &[]);
+    }
+    assert_eq!(rig.group.settings.consumers.len(), 32);
+    assert_eq!(may(&rig, &[ADMIN]), [false; 2]);
+
+    let mut older = Rig::speaking(protocol::THIRD - 1, GroupMode::Queue, 1);
+    assert!(!call(&mut older, ADMIN.0, &[], &[ADMIN]));
+}
+
+#[test]
+fn a_restored_queue_has_its_consumers() {
+    let mut rig = queue();
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    let mut pages = Export::of("group", rig.rows(), &rig.catalog).unwrap();
+    let request = ImportGroupRequest {
+        page: pages.next().map(Result::unwrap),
+        ..Default::default()
+    };
+    for (spoken, expected) in [(protocol::THIRD, true), (protocol::THIRD - 1, false)] {
+        let mut copy = Rig::empty(1);
+        copy.catalog = catalog(1, spoken, &[("t", 1, 1)]);
+        copy.group.import(&request, &[], &copy.catalog).unwrap();
+        copy.commit();
+        assert_eq!(may(&copy, &[ADMIN]), [expected; 2]);
+    }
+}
