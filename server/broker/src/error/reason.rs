@@ -97,11 +97,14 @@ fn of_refusal(refusal: &Refusal) -> ErrorReason {
     match refusal {
         Refusal::Unknown => ErrorReason::UnknownGroup,
         Refusal::OtherMode(_)
+        | Refusal::NoQueue
+        | Refusal::NoOffsets
         | Refusal::NoMode
         | Refusal::OtherTopics
         | Refusal::OtherFilter
         | Refusal::NoTopics
         | Refusal::SourceGone
+        | Refusal::OffsetTaken
         | Refusal::NotRead => ErrorReason::GroupMismatch,
         Refusal::Active | Refusal::DeadLettersUnwritten => ErrorReason::GroupActive,
         Refusal::SessionEnded(_) => ErrorReason::SessionEnded,

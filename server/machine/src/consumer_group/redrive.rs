@@ -2,6 +2,8 @@
 //!
 //! Such a record has its first offset again, but its bytes are read from the dead-letter topic: the log may have deleted them.
 
+use std::collections::BTreeMap;
+
 use kelda_proto::{
     internal::v1::{GroupRetry, Redriven, RetriedLetter},
     v1::{GroupMode, OffsetRange, RecordState, RedeliveryCause},
@@ -16,6 +18,15 @@ use crate::catalog::Catalog;
 
 /// Separate ranges of redriven dead letters.
 pub const REDRIVEN_RANGES_MAX: usize = 50_000;
+
+/// Where the bytes of a record are that has the place of a dead letter in the queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rival {
+    /// In the dead letter at this offset.
+    Letter(i64),
+    /// In the log of this topic.
+    Logged(String),
+}
 
 impl Refusal {
     /// More than [`REDRIVEN_RANGES_MAX`].
@@ -87,16 +98,8 @@ impl ConsumerGroup {
             return Err(Refusal::SourceGone);
         }
         self.check_budget()?;
-        let is_new = |it: &&RetriedLetter| {
-            let (ranges, end) = (
-                &self.redriven.ranges,
-                it.range.unwrap_or_default().end_offset,
-            );
-            let around = ranges.get(ranges.partition_point(|range| range.end_offset < end));
-            retry.topic_id != self.redriven.topic_id
-                || around.is_none_or(|range| range.start_offset >= end)
-        };
-        let letters: Vec<_> = retry.letters.iter().filter(is_new).collect();
+        let new = retry.letters.iter().filter(|it| self.is_new(retry, it));
+        let letters: Vec<_> = new.collect();
         let deleted = OffsetRange {
             start_offset: 0,
             end_offset: retry.log_start_offset,
@@ -117,6 +120,46 @@ impl ConsumerGroup {
         self.changed.insert(Key::Settings);
         added.ranges.clear();
         self.add_redriven(&added)
+    }
+
+    fn is_new(&self, retry: &GroupRetry, letter: &RetriedLetter) -> bool {
+        let (ranges, end) = (
+            &self.redriven.ranges,
+            letter.range.unwrap_or_default().end_offset,
+        );
+        let around = ranges.get(ranges.partition_point(|range| range.end_offset < end));
+        retry.topic_id != self.redriven.topic_id
+            || around.is_none_or(|range| range.start_offset >= end)
+    }
+
+    /// The index of each dead letter that [`ConsumerGroup::retry`] would take for a record that it has already, with that record.
+    /// A restore gives offsets out again, so the caller must compare their bytes first.
+    pub fn rivals(&self, retry: &GroupRetry) -> Vec<(usize, Rival)> {
+        let mut firsts = BTreeMap::new();
+        let mut rival_of = |letter: &RetriedLetter| {
+            let id = PartitionId::new(letter.topic_id, letter.partition);
+            let (at, topic) = ((id, letter.offset), &self.partitions.get(&id)?.topic);
+            let present = self.queue.state(at).map(|_| self.queue.record(at));
+            match present.map(|it| it.past().letter) {
+                Some(None) => letter
+                    .predates_restore
+                    .then(|| Rival::Logged(topic.clone())),
+                // A retry from a new dead-letter topic drops the records of the old one.
+                Some(Some(other)) if retry.topic_id == self.redriven.topic_id => {
+                    Some(Rival::Letter(other))
+                }
+                _ => {
+                    let own = letter.range?.end_offset.saturating_sub(1);
+                    let first = *firsts.entry(at).or_insert(own);
+                    (first != own).then_some(Rival::Letter(first))
+                }
+            }
+        };
+        let letters = retry.letters.iter().enumerate();
+        letters
+            .filter(|(_, it)| self.is_new(retry, it))
+            .filter_map(|(index, it)| Some((index, rival_of(it)?)))
+            .collect()
     }
 
     fn put_back(&mut self, letter: &RetriedLetter) {

@@ -25,6 +25,15 @@ async fn reject(operator: &Operator, value: &str, count: usize) {
     .await;
 }
 
+async fn has_restored_topic(operator: &Operator) {
+    eventually("the queue has the restored topic", async || {
+        let id = operator.json("topic describe jobs")["id"].clone();
+        let group = operator.json("group describe q");
+        (group["partitions"][0]["topic_id"] == id).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_recovery_remembers_that_a_restored_log_was_empty() {
     let mut operator = with_queue().await;
@@ -56,12 +65,7 @@ async fn a_dead_letter_of_a_later_topic_of_that_name_is_not_retried_in_the_resto
     );
     reject(&operator, "later", 1).await;
     operator.script("kelda topic delete jobs; kelda backup restore b --topic jobs");
-    eventually("the queue has the restored topic", async || {
-        let id = operator.json("topic describe jobs")["id"].clone();
-        let group = operator.json("group describe q");
-        (group["partitions"][0]["topic_id"] == id).then_some(())
-    })
-    .await;
+    has_restored_topic(&operator).await;
 
     operator.says("dlq retry q", 1, REFUSED);
     operator.ok("dlq redrive q");
@@ -69,4 +73,21 @@ async fn a_dead_letter_of_a_later_topic_of_that_name_is_not_retried_in_the_resto
         operator.ok("consume jobs -g q --follow --max 2"),
         "saved\nlater\n"
     );
+}
+
+#[tokio::test]
+async fn two_dead_letters_of_an_offset_that_the_restored_log_has_deleted_take_turns() {
+    let operator = with_queue().await;
+    reject(&operator, "first", 1).await;
+    operator.script("kelda backup create b; kelda topic delete jobs; kelda topic create jobs");
+    reject(&operator, "other", 2).await;
+    operator.script("kelda topic delete jobs; kelda backup restore b --topic jobs");
+    has_restored_topic(&operator).await;
+    operator.ok("topic trim jobs --before latest");
+
+    let consume = || operator.ok("consume jobs -g q --follow --max 1");
+    operator.says("dlq retry q", 1, "when the workers have finished that one");
+    assert_eq!(consume(), "first\n");
+    operator.ok("dlq retry q");
+    assert_eq!(consume(), "other\n");
 }

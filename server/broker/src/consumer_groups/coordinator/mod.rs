@@ -17,6 +17,7 @@ mod feed;
 mod filter;
 mod operations;
 mod polls;
+mod retry;
 mod running;
 pub(super) mod survey;
 mod takers;

@@ -23,6 +23,7 @@ use kelda_proto::{
     },
 };
 use kelda_types::{Amount, Offset, PartitionNumber};
+pub(super) use restored::is_same_record;
 pub(super) use store::read_letter;
 use store::{BYTES_MAX, LETTERS_MAX, Wanted};
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
     internal::v1::RetriedLetter,
-    v1::{DeadLetter, ErrorReason},
+    v1::{DeadLetter, ErrorReason, LogRecord},
 };
 use kelda_types::access::{Operation, Resource};
 
@@ -52,14 +52,18 @@ impl ConsumerGroupCaller<may::ManageGroup> {
 async fn owns_offset(reader: &Reader, id: PartitionId, letter: &DeadLetter) -> Result<bool, Error> {
     let offset = letter.source_offset;
     let page = match reader.page(&letter.source_topic, id, offset).await {
-        // The log has nothing there that the queue could deliver.
+        // The log has nothing there that the queue could deliver. The coordinator keeps two dead letters of one offset apart.
         Err(error) if error.deleted().is_some() || error.is_corrupt() => return Ok(true),
         // The next records will get this offset.
         Err(error) if error.reason() == ErrorReason::OffsetOutOfRange => return Ok(false),
         page => page?,
     };
     let found = page.records_from(offset).next().map(|it| it.decode());
-    Ok(found.zip(letter.record.as_ref()).is_some_and(|(it, own)| {
-        (&it.key, &it.value, it.timestamp_ms) == (&own.key, &own.value, own.timestamp_ms)
-    }))
+    let both = found.as_ref().zip(letter.record.as_ref());
+    Ok(both.is_some_and(|(it, own)| is_same_record(it, own)))
+}
+
+/// Whether they have all in common that a dead letter keeps.
+pub(in crate::consumer_groups) fn is_same_record(a: &LogRecord, b: &LogRecord) -> bool {
+    (&a.key, &a.value, &a.headers, a.timestamp_ms) == (&b.key, &b.value, &b.headers, b.timestamp_ms)
 }

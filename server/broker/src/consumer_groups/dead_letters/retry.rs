@@ -78,11 +78,15 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         if retry.letters.is_empty() {
             return Err(self.refused(Refusal::SourceGone));
         }
-        self.filter_again(letters, &mut retry.letters)
-            .boxed()
-            .await?;
+        if let Err(error) = self.filter_again(letters, &mut retry.letters).boxed().await {
+            return Err(self.redact_misfit(error, None).boxed().await);
+        }
         store.redriven = self.call(&retry).await?;
-        Ok(retry.letters.len())
+        let offsets = letters[..retry.letters.len()].iter();
+        let offsets = offsets.map(|it| it.message.offset);
+        Ok(offsets
+            .take_while(|it| store.pending_from(*it) > *it)
+            .count())
     }
 
     /// Members must not get records that no filter has matched. It may leave all but the first of `retried` to the next round.
