@@ -62,7 +62,7 @@ pub use cluster::{
 };
 pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, EncodeLeased, LeasedRecord, Outcome, Submitted,
-    random,
+    random, without_filter,
 };
 pub use error::{Error, Violation};
 pub use produce::{PendingProduce, ProduceOptions, Producer, restore::Restorer};

@@ -8,14 +8,18 @@ use kelda_proto::v1::{
     subscribe_response::Event,
 };
 use kelda_server::telemetry::clock::now_ms;
+use prost::Message as _;
 use support::{
     secure::{SecureChannel, SecureNode},
     wait::{eventually, eventually_after},
 };
 
-use super::calls::{
-    call, commit, fill, grant, holder, lacks, permission, produce, receive, subscribe, succeed,
-    topics,
+use super::{
+    calls::{
+        call, commit, fill, grant, holder, lacks, next, open, permission, produce, receive,
+        subscribe, succeed, topics,
+    },
+    tenants::wire::schema_of,
 };
 
 const TEAM: &str = "manage topic shop.*, produce topic shop.*, consume topic shop.*, manage group shop.*, consume group shop.*";
@@ -93,12 +97,83 @@ async fn a_queue_reads_a_topic_only_for_a_caller_that_may_consume_it() {
         "{told}"
     );
     assert_eq!(described.counts.unwrap().dead_letters, 0);
+    assert!(described.has_hidden_topics && !describe(&admin).await.has_hidden_topics);
     assert_eq!(describe(&admin).await.group.unwrap().filter, FILTER);
 
     // No record was passed over meanwhile.
     let add = message!(AddGrantsRequest, grants: grant("shop", "consume topic secret"));
     succeed(&admin, "Auth/AddGrants", add).await;
     assert_eq!(work_until(&team, "secret", 4).await[2..], ["secret"; 2]);
+}
+
+/// What a member of `shop.log` hears first of a failure of its filter.
+async fn first_failure(caller: &SecureChannel) -> String {
+    let hello = message!(SubscribeHello, group: "shop.log", topics: topics("shop.own"), instance_id: "only");
+    let credit = message!(Credit, records: 10, bytes: 10_000);
+    let credit =
+        message!(SubscribeRequest, message: v1::subscribe_request::Message::Credit(credit));
+    let requests = [subscribe(hello), credit].map(|it| it.encode_to_vec());
+    let opened = open(caller, "Consume/Subscribe", requests.into(), true).await;
+    let mut stream = opened.expect("it may join");
+    loop {
+        let event = next::<v1::SubscribeResponse>(&mut stream).await;
+        let told = format!("{event:?}");
+        if event.is_err() || told.contains("cannot be read") {
+            return told;
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_failure_of_a_hidden_filter_quotes_it() {
+    let (node, team) = revoked().await;
+    let admin = node.admin();
+    succeed(
+        &admin,
+        "Group/CommitOffsets",
+        commit("shop.log", "shop.own"),
+    )
+    .await;
+    let update = message!(UpdateGroupRequest, group: "shop.log", topics: topics("secret shop.own"), filter: FILTER.to_owned());
+    succeed(&admin, "Group/UpdateGroup", update).await;
+    let record = |value: &'static str| message!(LogRecord, value: Bytes::from(value));
+    succeed(
+        &team,
+        "Produce/Produce",
+        produce_one("shop.own", record("{}")),
+    )
+    .await;
+    work_until(&team, "shop.own", 1).await;
+    let peek = message!(PeekDeadLetterRequest, group: "shop.jobs");
+    let peeked: v1::PeekDeadLetterResponse =
+        call(&team, "Group/PeekDeadLetter", peek).await.unwrap();
+    let mut told = vec![
+        (peeked.dead_letter.unwrap().detail, "no such key"),
+        (first_failure(&team).await, "no such key"),
+    ];
+
+    let schema = message!(UpdateSchemaRequest, topic: "shop.own", schema: schema_of("M", &[]));
+    succeed(&team, "Schema/UpdateSchema", schema).await;
+    succeed(
+        &team,
+        "Produce/Produce",
+        produce_one("shop.own", record("")),
+    )
+    .await;
+    let throttle = eventually("the queue stalls", || async {
+        succeed(&team, "Group/Receive", receive("shop.jobs", "shop.own")).await;
+        let throttle = describe(&team).await.throttles.pop()?;
+        let whole = describe(&admin).await.throttles.pop()?;
+        whole.message.contains("salary").then_some(throttle.message)
+    })
+    .await;
+    let retry = message!(RetryDeadLettersRequest, group: "shop.jobs");
+    let retried = call::<()>(&team, "Group/RetryDeadLetters", retry).await;
+    let misfits = [throttle, format!("{retried:?}"), first_failure(&team).await];
+    told.extend(misfits.map(|it| (it, "does not fit")));
+    for (text, cause) in told {
+        assert!(text.contains(cause) && !text.contains("salary"), "{text}");
+    }
 }
 
 #[tokio::test]

@@ -216,7 +216,7 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
     /// Members, assignment and lag.
     pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
         let mut described = self.call(&DescribeGroupRequest::default()).await?;
-        self.redact_description(&mut described);
+        self.redact_description(&mut described).await;
         Ok(described)
     }
 

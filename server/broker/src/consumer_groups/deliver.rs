@@ -91,7 +91,7 @@ impl ConsumerGroupCaller {
             }
         };
         self.require_taken(&taken).await?;
-        self.redact_throttles(&mut taken.throttles);
+        self.redact_throttles(&mut taken.throttles).await;
         let mut delivery = Delivery {
             response: ReceiveResponse {
                 gaps: taken.gaps,

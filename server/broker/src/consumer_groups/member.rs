@@ -95,7 +95,7 @@ impl ConsumerGroupCaller {
             .call_waiting(&watch, WATCH_WAIT, consumer.as_ref())
             .await?;
         self.require_offered(offered_topics(&news)).await?;
-        self.redact_throttles(&mut news.throttles);
+        self.redact_throttles(&mut news.throttles).await;
         Ok(news)
     }
 

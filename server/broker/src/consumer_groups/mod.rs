@@ -49,6 +49,7 @@ use crate::{
 pub(super) use coordinator::survey::coordinated_tables;
 pub use deliver::{Delivery, EncodeLeased, LeasedRecord};
 pub use member::{Outcome, Submitted};
+pub use redact::without_filter;
 
 /// The consumer groups of the cluster, as this node serves them.
 pub struct ConsumerGroups {

@@ -1,6 +1,7 @@
 //! Takes the topics that a caller may not see out of a coordinator's responses. With them go the consumer group's filter, which
 //! names their fields, and its counts, which tell what their records hold.
 
+use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::GroupTerms,
     v1::{
@@ -14,9 +15,12 @@ use super::{ConsumerGroupCaller, dead_letters::topic_name};
 use crate::{Error, Visibility, may, proof::HIDDEN_NAME};
 
 const HIDDEN_THROTTLE: &str = "records are held back in a topic that you may not see";
+/// The text of [`Error::InvalidFilter`] begins so, and goes on with parts of the filter.
+const INVALID_FILTER: &str = "invalid filter: ";
+const MISFIT: &str = "the filter of the consumer group does not fit these topics: change it, or use another consumer group";
 
 impl<P: may::OnGroup> ConsumerGroupCaller<P> {
-    pub(super) fn redact_description(&self, described: &mut DescribeGroupResponse) {
+    pub(super) async fn redact_description(&self, described: &mut DescribeGroupResponse) {
         let visible = self.proof.visibility();
         let count = described.partitions.len();
         described
@@ -38,7 +42,8 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
                 ..GroupCounts::default()
             };
         }
-        self.redact_throttles(&mut described.throttles);
+        described.has_hidden_topics = has_hidden;
+        self.redact_throttles(&mut described.throttles).await;
     }
 
     /// Returns the filter of the consumer group, which the welcome may no longer have. `named` is that of the member's hello.
@@ -62,15 +67,18 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         {
             return error;
         }
-        Error::InvalidFilter {
-            line: 1,
-            column: 1,
-            message: "the filter of the consumer group does not fit these topics: use another consumer group".to_owned(),
-        }
+        without_filter(error)
     }
 
     /// A throttle concerns the whole consumer group, and its message names a topic as `topic NAME`.
-    pub(super) fn redact_throttles(&self, throttles: &mut [GroupThrottle]) {
+    pub(super) async fn redact_throttles(&self, throttles: &mut [GroupThrottle]) {
+        for throttle in throttles.iter_mut() {
+            if throttle.message.contains(INVALID_FILTER)
+                && !self.sees_all_topics().boxed().await.unwrap_or(false)
+            {
+                hide_misfit(&mut throttle.message);
+            }
+        }
         let visible = self.proof.visibility();
         // Other words follow `topic`, too, and the topic of a partition may be deleted by now.
         let is_hidden = |before: &str, name: &str| {
@@ -87,6 +95,35 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
                 (throttle.message, throttle.damage) = (HIDDEN_THROTTLE.to_owned(), None);
             }
         }
+    }
+}
+
+/// An error for a caller that may not see the filter of its consumer group.
+pub fn without_filter(mut error: Error) -> Error {
+    if error.reason() == ErrorReason::InvalidFilter {
+        return Error::InvalidFilter {
+            line: 1,
+            column: 1,
+            message: MISFIT.to_owned(),
+        };
+    }
+    if let Error::FilterFailed { cause, .. } = &mut error {
+        unquote_filter(cause);
+    }
+    error
+}
+
+/// Takes the parts of a filter out of the cause of its failure. Those of a failure on a record stand in quotes.
+pub(super) fn unquote_filter(cause: &mut String) {
+    hide_misfit(cause);
+    if let Some(start) = cause.find(" '") {
+        cause.truncate(start);
+    }
+}
+
+fn hide_misfit(message: &mut String) {
+    if let Some(start) = message.find(INVALID_FILTER) {
+        message.replace_range(start.., MISFIT);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_broker::Error;
+use kelda_broker::{Error, without_filter};
 use kelda_machine::consumer_group::Unreported;
 use kelda_proto::internal::v1::UnmatchedRecords;
 use tokio::time::sleep;
@@ -18,6 +18,8 @@ const FAILURE_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct Filtering {
     /// Empty: none. The coordinator ends the stream when the filter changes.
     pub(super) filter: Arc<str>,
+    /// Whether the member may not see the filter.
+    is_hidden: bool,
     pub(super) unreported: Unreported,
     report_delay: Slot<()>,
     is_report_due: bool,
@@ -26,10 +28,20 @@ pub(super) struct Filtering {
 }
 
 impl Filtering {
-    pub(super) fn new(filter: &str) -> Self {
+    pub(super) fn new(filter: &str, is_hidden: bool) -> Self {
         Self {
             filter: filter.into(),
+            is_hidden,
             ..Self::default()
+        }
+    }
+
+    /// An error of a read as the member may hear it.
+    pub(super) fn redact(&self, error: Error) -> Error {
+        if self.is_hidden {
+            without_filter(error)
+        } else {
+            error
         }
     }
 

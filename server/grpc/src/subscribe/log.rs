@@ -122,14 +122,14 @@ impl LogFeed {
         caller: ConsumerGroupCaller,
         format: Format,
         share: Share,
-        filter: &str,
+        filtering: Filtering,
     ) -> Self {
         Self {
             context,
             caller: Arc::new(caller),
             format,
             share,
-            filtering: Filtering::new(filter),
+            filtering,
             topic_ids: None,
             partitions: BTreeMap::new(),
             waiting: FuturesUnordered::new(),
@@ -305,6 +305,7 @@ impl LogFeed {
             (key, read) = self.reading.done() => (key, read.map(|read| self.send(key, read, outbox))),
             () = self.filtering.wait() => return,
         };
+        let done = done.map_err(|error| self.filtering.redact(error));
         if let (Err(error), Some(partition)) = (done, self.active(key)) {
             if matches!(error, Error::FilterFailed { .. }) {
                 return self.filtering.fail(error);

@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{
     Context, Sender, Slot,
+    filtering::Filtering,
     hello::Joined,
     inbox::Inbox,
     liveness::{Liveness, Pace, Times},
@@ -101,7 +102,7 @@ impl Stream {
                 joined.caller.clone(),
                 joined.format,
                 share,
-                &joined.filter,
+                Filtering::new(&joined.filter, joined.filter != joined.welcome.filter),
             ))),
             _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
         };

@@ -1,5 +1,6 @@
 //! The coordinator's part in the filter of a consumer group: checks it, and applies it to the records that a queue reads.
 
+use kelda_admission::auth::Mode;
 use kelda_machine::consumer_group::{Judged, PartitionId, selected};
 use kelda_proto::{
     internal::v1::{GroupTerms, Scanned},
@@ -8,7 +9,7 @@ use kelda_proto::{
 use tokio::task::coop::consume_budget;
 
 use super::{feed::found, running::Running};
-use crate::Error;
+use crate::{Error, consumer_groups::redact::unquote_filter};
 
 impl Running {
     /// Checks the filter against the topics that a member's terms add to the consumer group.
@@ -81,6 +82,13 @@ impl Running {
             consume_budget().await;
         }
         Ok(())
+    }
+
+    /// Makes the cause of a failure of the filter fit for a dead letter, whose readers may not be allowed to see the filter.
+    pub(super) fn fit_detail(&self, cause: &mut String) {
+        if self.context.auth != Mode::Off {
+            unquote_filter(cause);
+        }
     }
 
     /// The state of a record that the history has as done, since it does not store those that did not match.
