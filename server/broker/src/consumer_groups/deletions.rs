@@ -23,6 +23,10 @@ const ANSWER_MS_MAX: u32 = 10_000;
 /// How long a trim waits until its losses are counted.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A queue may work off a long backlog in so many rounds, if each frees so many records.
+const ROUNDS_MAX: i64 = 1000;
+const ROUND_RECORDS_MIN: i64 = 100;
+
 /// How far the consumer groups let logs delete.
 #[derive(Clone, Default)]
 pub(crate) struct Plan {
@@ -32,7 +36,7 @@ pub(crate) struct Plan {
     failed: BTreeMap<i32, Error>,
 }
 
-/// The hold of each partition that lets its log delete least.
+/// The hold of each partition that lets its log delete least, with the lowest [`Hold::working_offset`] of all.
 #[derive(Clone, Default)]
 pub(super) struct Lowest(pub(super) BTreeMap<PartitionId, Hold>);
 
@@ -70,14 +74,23 @@ impl Plan {
 impl Lowest {
     pub(super) fn add(&mut self, hold: Hold) {
         let id = PartitionId::new(hold.topic_id, hold.partition);
-        if self
-            .0
-            .get(&id)
-            .is_none_or(|lowest| hold.offset < lowest.offset)
-        {
+        let Some(lowest) = self.0.get_mut(&id) else {
             self.0.insert(id, hold);
+            return;
+        };
+        let working = [lowest.working_offset, hold.working_offset];
+        if hold.offset < lowest.offset {
+            *lowest = hold;
         }
+        lowest.working_offset = working.into_iter().flatten().min();
     }
+}
+
+/// Whether the queue of a hold works off its backlog so quickly that the log waits for it.
+pub(crate) fn gets_on(deletion: &Deletion, hold: &Hold) -> bool {
+    let start = deletion.start_offset;
+    let expected = ROUND_RECORDS_MIN.max((deletion.oversize_end_offset - start) / ROUNDS_MAX);
+    hold.is_unfinished && hold.offset.min(deletion.end_offset) - start >= expected
 }
 
 impl ConsumerGroups {
@@ -199,5 +212,28 @@ impl ConsumerGroups {
             }
         }
         plan
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_hold_tells_where_the_slowest_working_queue_is() {
+        let mut holds = [(0, None), (700, Some(700)), (500, Some(500))];
+        for _ in 0..holds.len() {
+            holds.rotate_left(1);
+            let mut lowest = Lowest::default();
+            for (offset, working_offset) in holds {
+                lowest.add(Hold {
+                    offset,
+                    working_offset,
+                    ..Hold::default()
+                });
+            }
+            let found = lowest.0.values().map(|it| (it.offset, it.working_offset));
+            assert_eq!(Vec::from_iter(found), [(0, Some(500))]);
+        }
     }
 }

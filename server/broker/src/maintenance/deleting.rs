@@ -146,7 +146,8 @@ impl Deleter {
                 ..deletion.clone()
             };
             candidate.deletion.start_offset = end_offset;
-            return Some((deleted, hold.is_unfinished.then_some(candidate)));
+            let goes_on = hold.is_unfinished || hold.working_offset.is_some();
+            return Some((deleted, goes_on.then_some(candidate)));
         }
         if hold.is_unfinished || hold.offset < deletion.oversize_end_offset {
             tracing::warn!(

@@ -1,7 +1,8 @@
 //! For how long a consumer group has kept a log from deleting its records, and when that ends (ADR 0034).
 //!
 //! After a patience the records are *overdue*: their queue gives them up in spite of leases, its filter and refused dead letters.
-//! Beyond `retention_bytes`, the log deletes them a minute later whatever the queue says. A new leader starts the time anew.
+//! Beyond `retention_bytes`, the log deletes them a minute later whatever the queue says, but none that another queue is
+//! quickly working off. A new leader starts the time anew.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -11,15 +12,14 @@ use kelda_proto::{
 };
 use tokio::{sync::Notify, time::Instant};
 
+use crate::consumer_groups::deletions::gets_on;
+
 /// The patience beyond `retention_bytes`, where the disk fills meanwhile.
 const SIZE_PATIENCE: Duration = Duration::from_secs(10);
 /// After this time the log does not wait for the queue's answer either. Elections and restarts take less than the difference.
 const SIZE_PATIENCE_MAX: Duration = Duration::from_secs(70);
 /// The patience beyond `retention_ms` alone. It outlasts the longest lease, so a slow worker loses no record.
 const AGE_PATIENCE: Duration = Duration::from_secs(24 * 3600);
-/// A queue may work off a long backlog in so many rounds, if each frees so many records.
-const ROUNDS_MAX: i64 = 1000;
-const ROUND_RECORDS_MIN: i64 = 100;
 /// Marks within one patience, and in all.
 const MARKS_PER_PATIENCE: u32 = 10;
 const MARKS_MAX: usize = 256;
@@ -86,11 +86,12 @@ impl Holding {
         now: Instant,
         changed: &Arc<Notify>,
     ) -> i64 {
-        let (start, oversize) = (deletion.start_offset, deletion.oversize_end_offset);
+        let oversize = deletion.oversize_end_offset;
         let mut end = hold.offset.min(deletion.end_offset);
-        let expected = ROUND_RECORDS_MIN.max((oversize - start) / ROUNDS_MAX);
-        if !hold.is_unfinished || end - start < expected {
-            end = end.max(self.by_size.end_after(SIZE_PATIENCE_MAX, now).min(oversize));
+        // A coordinator of release 0.3 sets no `working_offset`.
+        if !gets_on(deletion, hold) {
+            let forced = self.by_size.end_after(SIZE_PATIENCE_MAX, now).min(oversize);
+            end = end.max(forced.min(hold.working_offset.unwrap_or(i64::MAX)));
         }
         self.by_size.note(now, (end, oversize), SIZE_PATIENCE);
         let blocked_end = if hold.is_blocked {
@@ -179,6 +180,19 @@ mod tests {
             let now = start + SIZE_PATIENCE_MAX;
             assert_eq!(holding.note(&deletion, &hold, now, &changed), deleted);
         }
+    }
+
+    #[test]
+    fn a_queue_that_is_stuck_costs_another_one_none_of_the_records_that_it_works_off() {
+        let (mut holding, start) = (Holding::default(), Instant::now());
+        let (deletion, changed) = (deletion(1_000_000, 1_000_000), Arc::default());
+        let hold = Hold {
+            working_offset: Some(5000),
+            ..blocked(0)
+        };
+        assert_eq!(holding.note(&deletion, &hold, start, &changed), 0);
+        let now = start + SIZE_PATIENCE_MAX;
+        assert_eq!(holding.note(&deletion, &hold, now, &changed), 5000);
     }
 
     #[test]
