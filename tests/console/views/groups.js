@@ -226,7 +226,7 @@ scenario(
     await work("fenced", 1, { action: "ACK" });
     await open("#/groups/fenced", { token: cluster.token("fenced", "--group", "fenced") });
     // The count of acks would tell of a topic that this token may not describe.
-    await states(page, { Acked: 0, Lag: "≥ 0" });
+    await states(page, { Acked: "hidden", Lag: "≥ 0", Leased: "≥ 0" });
     await sees(page, "you need a grant to describe them");
     for (const name of ["Pause", "Reset"]) assert(await buttonOf(page, name).isDisabled());
     await page.locator("main").getByRole("link", { name: "Dead letters" }).click();

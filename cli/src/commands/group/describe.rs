@@ -14,7 +14,7 @@ use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOpt
 /// lost_records, log_start_offset, topic_id}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
 /// dropped, redeliveries_nacked, redeliveries_lease_expired, redeliveries_member_lost, redeliveries_released,
 /// redeliveries_redriven, damaged, filtered}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged}}],
-/// coordinator_partition, coordinator_id. The state is active, disconnected or stalled.
+/// coordinator_partition, coordinator_id, has_hidden_topics. The state is active, disconnected or stalled.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the consumer group

@@ -5,6 +5,7 @@ use kelda_proto::v1::{
     GroupTopics,
 };
 
+use super::list::Row;
 use crate::{
     commands::node_names::NodeNames,
     output::{Table, counted, pairs},
@@ -12,15 +13,16 @@ use crate::{
 };
 
 /// Consumer groups in one table.
-pub(super) fn table(groups: &[ConsumerGroup]) -> String {
-    let mut table = Table::new(["NAME", "MODE", "STATE", "MEMBERS", "TOPICS"]);
-    for group in groups {
+pub(super) fn table(rows: &[Row]) -> String {
+    let mut table = Table::new(["NAME", "MODE", "STATE", "MEMBERS", "TOPICS", "LAG"]);
+    for Row { group, lag_records } in rows {
         table.row([
             group.name.clone(),
             mode(group),
             state(group),
             group.member_count.to_string(),
             topics(group, &[]),
+            lag_records.map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
         ]);
     }
     table.render()
@@ -79,6 +81,12 @@ pub(super) fn description(
     if counts.skipped > 0 {
         let lost = counted(counts.skipped, "unprocessed record");
         facts.push(("lost", format!("retention or a trim deleted {lost}")));
+    }
+    if described.has_hidden_topics {
+        let is_count = |name: &str| name.starts_with("total ") || name == "redelivered after";
+        facts.retain(|(name, _)| *name == "total rebalances" || !is_count(name));
+        let why = "hidden, since you may not describe all its topics";
+        facts.push(("totals", why.to_owned()));
     }
     let throttles = described.throttles.iter();
     facts.extend(throttles.map(|it| ("held back", it.message.clone())));

@@ -17,8 +17,8 @@ use crate::{
 
 /// Print a line with the members and lag of a consumer group whenever they change, until interrupted
 ///
-/// JSON: one object per line, with epoch, member_count, lag_records, lag_ms (null if unknown), leased_records, and counts
-/// and throttles as in `kelda group describe`.
+/// JSON: one object per line, with epoch, member_count, lag_records, lag_ms (null if unknown), leased_records, and counts,
+/// throttles and has_hidden_topics as in `kelda group describe`.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     /// Name of the consumer group
@@ -45,6 +45,7 @@ struct Line {
     throttles: Vec<GroupThrottle>,
     #[serde(skip)]
     mode: GroupMode,
+    has_hidden_topics: bool,
 }
 
 impl Watch {
@@ -81,6 +82,7 @@ impl Line {
             leased_records: partitions.map(|it| it.leased_records).sum(),
             counts: described.counts.unwrap_or_default(),
             throttles: described.throttles,
+            has_hidden_topics: described.has_hidden_topics,
             mode: described.group.unwrap_or_default().mode(),
         }
     }
@@ -92,6 +94,8 @@ impl Line {
         ];
         if self.mode == GroupMode::Log {
             parts.push(counted(self.counts.rebalances, "rebalance"));
+        } else if self.has_hidden_topics {
+            parts.push(format!("{} leased, totals hidden", self.leased_records));
         } else {
             parts.extend([
                 format!("{} leased", self.leased_records),

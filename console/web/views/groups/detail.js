@@ -80,7 +80,8 @@ function sections(view, group, nodeName) {
     format: format.duration,
     key: `age/${name}`,
   });
-  const members = membersTable(queue, nodeName);
+  let hasHiddenTopics = false;
+  const members = membersTable(queue, nodeName, () => hasHiddenTopics);
   const partitions = partitionsTable(queue);
   const records = recordsCard(view, name, queue);
   return {
@@ -95,9 +96,11 @@ function sections(view, group, nodeName) {
     ],
     /** @param {v1.DescribeGroupResponseJson} state */
     show(state) {
+      hasHiddenTopics = Boolean(state.hasHiddenTopics);
       const now = lagOf(state);
-      lag.add([now.isExact ? Number(now.records) : undefined]);
-      age.add([now.isExact ? now.ms : undefined]);
+      const isKnown = now.isExact && !hasHiddenTopics;
+      lag.add([isKnown ? Number(now.records) : undefined]);
+      age.add([isKnown ? now.ms : undefined]);
       patch(top, h("div.status.stack", findings(state)), headline(state));
       patch(bottom, totals(state), settings(state, nodeName));
       members.set(state.members ?? []);

@@ -2,7 +2,7 @@
 
 import { card, facts, format, h, link, notice, stats } from "../../kit.js";
 import { visible } from "../../values/bytes.js";
-import { isQueue, sum } from "./words.js";
+import { hidden, isQueue, sum } from "./words.js";
 
 /** @typedef {v1.DescribeGroupResponseJson} State */
 
@@ -59,6 +59,12 @@ export function findings(state) {
           link("Show the offsets", ["groups", group.name ?? ""], { state: "lost" }),
         ),
       ),
+    state.hasHiddenTopics &&
+      notice(
+        "info",
+        "Some of its topics are hidden",
+        h("p", "The figures leave them out. Ask an administrator for describe on all its topics."),
+      ),
     missing.length > 0 &&
       notice(
         "info",
@@ -70,11 +76,13 @@ export function findings(state) {
 
 /** @param {State} state */
 export function headline(state) {
-  const { group = {}, partitions = [] } = state;
+  const { group = {}, partitions = [], hasHiddenTopics } = state;
+  /** @param {Numeric} value */
+  const count = (value) => `${hasHiddenTopics ? "≥ " : ""}${format.count(value)}`;
   const lag = lagOf(state);
   const hint = lag.records ? `oldest waits ${format.duration(lag.ms)}` : "nothing is due";
   const first =
-    partitions.length && lag.isExact
+    partitions.length && lag.isExact && !hasHiddenTopics
       ? { label: "Lag", value: format.count(lag.records), hint }
       : { label: "Lag", value: `≥ ${format.count(lag.records)}`, hint: "not all is known" };
   if (!isQueue(group)) {
@@ -84,13 +92,13 @@ export function headline(state) {
       { label: "Members", value: format.count(group.memberCount) },
       {
         label: "Partitions",
-        value: format.count(partitions.length),
+        value: count(partitions.length),
         hint: `${format.count(unowned)} without an owner`,
       },
     ]);
   }
   /** @param {"leased" | "delayed" | "scheduled" | "blocked"} kind */
-  const total = (kind) => format.count(sum(partitions, (it) => it[`${kind}Records`]));
+  const total = (kind) => count(sum(partitions, (it) => it[`${kind}Records`]));
   return stats([
     first,
     { label: "Leased", value: total("leased"), hint: "with a worker" },
@@ -105,7 +113,7 @@ export function headline(state) {
 }
 
 /** @param {State} state */
-export function totals({ group = {}, counts = {} }) {
+export function totals({ group = {}, counts = {}, hasHiddenTopics }) {
   const rows = {
     ...(isQueue(group)
       ? {
@@ -124,7 +132,10 @@ export function totals({ group = {}, counts = {} }) {
     "Dropped by a reset": counts.dropped,
     "Skipped as damaged": counts.damaged,
   };
-  const pairs = Object.entries(rows).map(([label, count]) => [label, format.count(count)]);
+  const pairs = Object.entries(rows).map(([label, count]) => [
+    label,
+    hasHiddenTopics && label !== "Rebalances" ? hidden() : format.count(count),
+  ]);
   return card({ title: "Since it was created" }, facts(pairs));
 }
 

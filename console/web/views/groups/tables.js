@@ -2,12 +2,15 @@
 
 import { badge, big, format, h, link, table } from "../../kit.js";
 import { visible } from "../../values/bytes.js";
-import { known, placeOf, recordLink } from "./words.js";
+import { hidden, known, placeOf, recordLink } from "./words.js";
 
 const PAGE_SIZE = 16;
 
-/** @param {boolean} queue @param {(id?: string) => string} nodeName @returns {Table<v1.GroupMemberJson>} */
-export function membersTable(queue, nodeName) {
+/**
+ * @param {boolean} queue @param {(id?: string) => string} nodeName
+ * @param {() => boolean} hasHiddenTopics @returns {Table<v1.GroupMemberJson>}
+ */
+export function membersTable(queue, nodeName, hasHiddenTopics) {
   /** @param {v1.GroupMemberJson} member */
   const load = (member) => big(queue ? member.leasedRecords : member.partitionCount);
   const others = queue ? "Workers that lease with single calls" : "Readers that only commit";
@@ -36,7 +39,8 @@ export function membersTable(queue, nodeName) {
         title: queue ? "Leased" : "Partitions",
         numeric: true,
         sort: load,
-        cell: (it) => format.count(load(it)),
+        // The node reports 0 for a member that has a hidden topic.
+        cell: (it) => (hasHiddenTopics() && !load(it) ? hidden() : format.count(load(it))),
       },
     ],
   });

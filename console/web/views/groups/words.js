@@ -30,6 +30,9 @@ export function known(value, show = format.count) {
   return value === undefined ? h("span.muted", { title: "Not known" }, "–") : show(value);
 }
 
+/** Stands for a count that would tell of a topic which the user may not describe. */
+export const hidden = () => h("span.muted", "hidden");
+
 /** @template T @param {T[]} rows @param {(row: T) => Numeric | undefined} value */
 export const sum = (rows, value) => rows.reduce((total, it) => total + big(value(it)), 0n);
 
