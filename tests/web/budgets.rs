@@ -8,7 +8,8 @@ use kelda_proto::{
 };
 use kelda_server::config::Config;
 use prost::Message as _;
-use support::{TestNode, config, pages::Page, secure::SecureNode};
+use support::{TestNode, config, pages::Page, secure::SecureNode, wait::eventually};
+use tokio::io::AsyncWriteExt as _;
 
 use crate::client::{Http, reason};
 
@@ -102,6 +103,61 @@ async fn the_items_of_any_request_must_fit_into_the_budget() {
     let unknown_fields = b"\x78\0".repeat((1 << 20) + 1);
     let page = send("/kelda.v1.TopicService/GetTopic", unknown_fields).await;
     assert_eq!(reason(&page), "MALFORMED_RECORDS");
+}
+
+#[tokio::test]
+async fn an_ordinary_produce_passes_although_a_small_budget_cannot_hold_it() {
+    let node = TestNode::start(Config {
+        receive_bytes: 34 << 20,
+        ..config(None)
+    })
+    .await;
+    node.create_topic("t", 16).await;
+    let header = v1::Header {
+        key: "h".to_owned(),
+        value: vec![0; 50].into(),
+    };
+    let records = (0..2200).map(|key: u32| LogRecord {
+        key: Some(key.to_string().into()),
+        headers: vec![header.clone(); 60],
+        ..Default::default()
+    });
+    let request = v1::ProduceRequest {
+        topic: "t".to_owned(),
+        payload: payload::records(records.collect()),
+        ..Default::default()
+    };
+    let body = request.encode_to_vec();
+    let request = post(node.node.address(), PRODUCE, "application/proto", &body);
+    let page = request.send().await;
+    assert_eq!(page.status, 200, "{}", page.text());
+}
+
+#[tokio::test]
+async fn a_tenant_that_fills_the_budget_leaves_room_to_another_at_its_address() {
+    let node = SecureNode::start_with(|config| config.receive_bytes = 34 << 20).await;
+    node.create_topic("t", 1).await;
+    let (at, token) = (node.address(), node.token("greedy", Vec::new()).await);
+    let head = format!(
+        "POST {PRODUCE} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {token}\r\n\
+        content-type: application/proto\r\ncontent-length: 9000000\r\n\r\n"
+    );
+    let begun = [head.as_bytes(), &vec![0; 512 << 10]].concat();
+    let mut unfinished = Vec::new();
+    for _ in 0..58 {
+        let mut socket = node.secrets.anonymous().connect(at).await.unwrap();
+        socket.write_all(&begun).await.unwrap();
+        socket.flush().await.unwrap();
+        unfinished.push(socket);
+    }
+    eventually("only the reserve is left", async || {
+        let used = node.metric(r#"kelda_budget_used_bytes{budget="receive"}"#);
+        (used.await > Some(30.1e6)).then_some(())
+    })
+    .await;
+    let request = Http::post(at, "/topics/t", vec![0; 1_000_000]);
+    let page = request.caller(&node.secrets.admin()).send().await;
+    assert!((200..300).contains(&page.status), "{}", page.text());
 }
 
 #[tokio::test]

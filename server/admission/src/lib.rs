@@ -8,6 +8,7 @@ mod answer;
 pub mod audit;
 pub mod auth;
 mod bucket;
+mod client;
 mod deadline;
 mod foreign_errors;
 mod guarded;
@@ -24,6 +25,7 @@ mod shed;
 pub mod stacks;
 
 pub use answer::{Answer, Room, is_unread};
+pub use client::{Client, Held, LateClient, TURNS_MAX, Turn};
 pub use deadline::{Deadline, DeadlineConfig};
 pub use foreign_errors::{from_decoder, too_large, undecodable};
 pub use keys::{KeyedStream, Keys, LoadedKey, PROBE, Plain, PlainGuard};
@@ -33,7 +35,7 @@ pub use peer_identity::{
     AGE_HEADER, BEGAN_HEADER, CLUSTER_HEADER, Caller, FIRST_RELEASE, FROM_HEADER, JOIN, Known,
     PROOF_HEADER, PeerIdentity, REMOVED, START_HEADER, SUPERSEDED, TO_HEADER, said,
 };
-pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
+pub use pool::{Full, Kind, Pool, Taken};
 pub use quota::{Exceeded, FromRoute, Limiter, Usage};
 pub use receive::{PUBLIC_BYTES_MAX, ReceiveBody, Received};
 pub use shed::ShedConfig;

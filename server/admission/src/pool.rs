@@ -3,28 +3,20 @@
 //! A connection takes what there is as long as it holds no more than it leaves to others: alone it gets half, and the next
 //! one half of the rest. The last eighth is only for addresses that hold no more than is free. So a client that takes all
 //! it can get leaves room for those who come later, and honest ones meet no limit but that of the node.
-//!
-//! Who waits for something in a line with others first takes a [`Turn`], so that the line is never full of one client.
 
-use std::{
-    net::IpAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use http::Extensions;
 use kelda_telemetry::{Budget, Metrics};
-use kelda_types::quota::site;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::Client;
 
 /// Part of a pool that is only for addresses that hold little.
 const RESERVED_PART: usize = 8;
 /// A smaller pool is not divided.
 const DIVIDED_FROM: usize = 64;
-/// Turns that a connection has at a time, and an address.
-pub const TURNS_MAX: usize = 3;
 
 /// What there is a pool of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,130 +43,6 @@ pub enum Kind {
     Unread,
     /// Bytes of answers.
     Answered,
-}
-
-const KINDS: usize = Kind::Answered as usize + 1;
-
-/// What somebody holds of each pool, and the turns that are left.
-#[derive(Debug)]
-pub struct Held {
-    amounts: [AtomicUsize; KINDS],
-    turns: Arc<Semaphore>,
-    scan_turns: Arc<Semaphore>,
-    schema_turns: Arc<Semaphore>,
-}
-
-impl Default for Held {
-    fn default() -> Self {
-        Self {
-            amounts: Default::default(),
-            turns: Arc::new(Semaphore::new(TURNS_MAX)),
-            scan_turns: Arc::new(Semaphore::new(TURNS_MAX)),
-            schema_turns: Arc::new(Semaphore::new(1)),
-        }
-    }
-}
-
-impl Held {
-    fn of(&self, kind: Kind) -> &AtomicUsize {
-        &self.amounts[kind as usize]
-    }
-}
-
-async fn acquire(turns: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    let turn = Arc::clone(turns).acquire_owned().await;
-    turn.expect("nobody closes it")
-}
-
-/// A turn of a connection and of its address; given back when it is dropped.
-#[derive(Debug)]
-pub struct Turn {
-    _connection: OwnedSemaphorePermit,
-    _address: OwnedSemaphorePermit,
-}
-
-/// Whose requests they are. Whoever serves a connection puts it among the extensions of each of them.
-#[derive(Debug, Default)]
-pub struct Client {
-    connection: Held,
-    address: Arc<Held>,
-    ip: Option<IpAddr>,
-    /// How many times a stream of the connection was left unread for a quota.
-    pub(super) pauses: AtomicUsize,
-    pub(super) auth: super::auth::Connection,
-}
-
-impl Client {
-    /// A connection from an address.
-    pub fn new(ip: IpAddr, address: Arc<Held>) -> Self {
-        Self {
-            address,
-            ip: Some(ip),
-            ..Self::default()
-        }
-    }
-
-    /// Its address, as far as that tells parties apart; `None` for calls that came by no connection.
-    pub fn site(&self) -> Option<IpAddr> {
-        self.ip.map(site)
-    }
-
-    /// Its whole address.
-    pub(super) fn ip(&self) -> Option<IpAddr> {
-        self.ip.map(|ip| ip.to_canonical())
-    }
-
-    /// Whether it connects from a loopback address.
-    pub fn is_loopback(&self) -> bool {
-        self.ip.is_some_and(|ip| ip.to_canonical().is_loopback())
-    }
-
-    /// Whether it is from the address that holds this.
-    pub fn is_of(&self, address: &Arc<Held>) -> bool {
-        Arc::ptr_eq(&self.address, address)
-    }
-
-    /// Whose request has these extensions; nobody's if it came by no connection.
-    pub fn of(request: &Extensions) -> Arc<Self> {
-        request.get().cloned().unwrap_or_default()
-    }
-
-    /// Waits for a turn.
-    pub async fn turn(&self) -> Turn {
-        Turn {
-            _connection: acquire(&self.connection.turns).await,
-            _address: acquire(&self.address.turns).await,
-        }
-    }
-
-    /// Waits for a turn to apply a filter. Scans have a low priority, so other work must not wait for their turns.
-    pub async fn scan_turn(&self) -> Turn {
-        Turn {
-            _connection: acquire(&self.connection.scan_turns).await,
-            _address: acquire(&self.address.scan_turns).await,
-        }
-    }
-
-    /// Waits for its only turn to compile or compare schemas. That can take seconds, so other work must not wait for it.
-    pub async fn schema_turn(&self) -> Turn {
-        Turn {
-            _connection: acquire(&self.connection.schema_turns).await,
-            _address: acquire(&self.address.schema_turns).await,
-        }
-    }
-
-    /// Whether a request of it is being answered. Its first health watch does not count: idle clients keep one open too.
-    pub fn is_busy(&self) -> bool {
-        [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
-            .into_iter()
-            .chain([Kind::Authentications])
-            .any(|kind| self.holds(kind))
-    }
-
-    /// Whether its connection has taken anything of this kind.
-    pub(super) fn holds(&self, kind: Kind) -> bool {
-        self.connection.of(kind).load(Relaxed) > 0
-    }
 }
 
 /// A number of things that clients share.
@@ -231,13 +99,13 @@ impl Pool {
     fn admits(&self, client: &Client, taken: usize, amount: usize) -> Result<(), Full> {
         let free = self.size.saturating_sub(taken);
         let reserved = self.size / RESERVED_PART;
-        let address = client.address.of(self.kind).load(Relaxed);
+        let address = client.of_address(self.kind).load(Relaxed);
         let left = if address > free {
             free.saturating_sub(reserved)
         } else {
             free
         };
-        let connection = client.connection.of(self.kind).load(Relaxed);
+        let connection = client.of_connection(self.kind).load(Relaxed);
         let whose = if amount > free {
             "node"
         } else if amount > left {
@@ -314,6 +182,11 @@ impl Taken {
         self.amount.fetch_add(amount, Relaxed);
     }
 
+    /// Asks the client's waiting streams to end, because it has long found no room in this pool.
+    pub fn crowd_out(&self) {
+        self.client.crowd_out(self.pool.size);
+    }
+
     /// Gives some of it back, or all there is.
     pub fn give_back(&self, amount: usize) {
         // Small messages take nothing, and so touch nothing that other threads share.
@@ -339,8 +212,8 @@ impl Taken {
     }
 
     fn held(&self, change: impl Fn(&AtomicUsize) -> usize) {
-        change(self.client.connection.of(self.pool.kind));
-        change(self.client.address.of(self.pool.kind));
+        change(self.client.of_connection(self.pool.kind));
+        change(self.client.of_address(self.pool.kind));
     }
 }
 
@@ -357,6 +230,7 @@ impl Drop for Taken {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Held;
 
     fn clients(count: usize, address: &Arc<Held>) -> Vec<Arc<Client>> {
         let client = || Arc::new(Client::new([127, 0, 0, 1].into(), Arc::clone(address)));
@@ -423,6 +297,6 @@ mod tests {
         );
         assert_eq!(pool.taken(), 20);
         drop(taken);
-        assert_eq!(client.connection.of(Kind::Answered).load(Relaxed), 0);
+        assert_eq!(client.of_connection(Kind::Answered).load(Relaxed), 0);
     }
 }

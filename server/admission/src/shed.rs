@@ -21,9 +21,9 @@ use tower::Service;
 use tower_layer::Layer;
 
 use super::{
-    Methods,
+    Client, Methods,
     guarded::{Guard, GuardedBody},
-    pool::{Client, Full, Kind, Pool, Taken},
+    pool::{Full, Kind, Pool, Taken},
     reply::Reply,
 };
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use http::Extensions;
 use kelda_telemetry::Metrics;
 use tonic_web::{GrpcWebLayer, GrpcWebService};
 use tower::ServiceBuilder;
@@ -169,9 +168,9 @@ impl ClientStack {
             .service(translator)
     }
 
-    /// Room among the requests of the node, for one with these extensions while it is translated.
-    pub fn received(&self, request: &Extensions) -> Received {
-        self.receive.received(request)
+    /// Room among the requests of the node, for one of this client while it is translated.
+    pub fn received(&self, client: &Arc<crate::Client>) -> Received {
+        self.receive.received(client)
     }
 
     /// Puts what pages need around them.

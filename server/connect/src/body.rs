@@ -33,14 +33,45 @@ thread_local! {
 }
 
 type Resize = dyn Fn(usize) -> Result<(), Status> + Send + Sync;
-type Turns = dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
+type Wait = dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
 
 /// One request's share of a memory budget, until it is dropped. The default has no limit.
 #[derive(Default)]
 pub struct Room {
     bytes: usize,
     resize: Option<Box<Resize>>,
-    turns: Option<Box<Turns>>,
+    turns: Turns,
+}
+
+/// One client's turns on the blocking pool. The default never waits for one.
+#[derive(Clone, Default)]
+pub struct Turns(Option<Arc<Wait>>);
+
+impl Turns {
+    /// As [`offload`], in the turn of the client.
+    ///
+    /// # Errors
+    /// Those of the work.
+    pub async fn offload<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let Some(wait) = self.0.as_ref().filter(|_| bytes > INLINE_BYTES_MAX) else {
+            return offload(bytes, work).await;
+        };
+        let turn = wait();
+        // A task of its own: a response that nobody polls must not keep a turn.
+        let task = tokio::spawn(async move {
+            let turn = turn.await;
+            let work = move || {
+                let _turn = turn;
+                work()
+            };
+            offload(bytes, work).await
+        });
+        AbortOnDropHandle::new(task).await.map_err(internal)?
+    }
 }
 
 impl Room {
@@ -49,7 +80,7 @@ impl Room {
         Self {
             bytes: 0,
             resize: Some(Box::new(resize)),
-            turns: None,
+            turns: Turns::default(),
         }
     }
 
@@ -59,8 +90,13 @@ impl Room {
         mut self,
         turns: impl Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync + 'static,
     ) -> Self {
-        self.turns = Some(Box::new(turns));
+        self.turns = Turns(Some(Arc::new(turns)));
         self
+    }
+
+    /// The turns of its client.
+    pub fn turns(&self) -> Turns {
+        self.turns.clone()
     }
 
     /// As [`offload`], in the turn of the client.
@@ -72,15 +108,8 @@ impl Room {
         bytes: usize,
         work: impl FnOnce(Self) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let turn = match &self.turns {
-            Some(turns) if bytes > INLINE_BYTES_MAX => Some(turns().await),
-            _ => None,
-        };
-        offload(bytes, move || {
-            let _turn = turn;
-            work(self)
-        })
-        .await
+        let turns = self.turns();
+        turns.offload(bytes, move || work(self)).await
     }
 
     /// Takes so many bytes more.
@@ -88,7 +117,14 @@ impl Room {
     /// # Errors
     /// The refusal of a budget that is full.
     pub fn take(&mut self, bytes: usize) -> Result<(), Status> {
-        let total = self.bytes.saturating_add(bytes);
+        self.fit(self.bytes.saturating_add(bytes))
+    }
+
+    pub(crate) fn give_back(&mut self, bytes: usize) -> Result<(), Status> {
+        self.fit(self.bytes.saturating_sub(bytes))
+    }
+
+    fn fit(&mut self, total: usize) -> Result<(), Status> {
         self.resize
             .as_ref()
             .map_or(Ok(()), |resize| resize(total))?;

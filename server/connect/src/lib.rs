@@ -8,6 +8,7 @@ mod body;
 mod encoding;
 mod error;
 mod gathered;
+mod gunzip;
 mod json;
 pub mod openapi;
 mod precheck;
@@ -18,7 +19,7 @@ mod service;
 mod tests;
 
 pub use backend::{Backend, Grpc, Messages, Translated};
-pub use body::{Room, offload, read_body};
+pub use body::{Room, Turns, offload, read_body};
 pub use encoding::Encoding;
 pub use error::{error_json, error_response, http_status, malformed, refusal};
 pub use gathered::Gathered;

@@ -12,10 +12,10 @@ use serde_json::json;
 use tonic::{Status, body::Body};
 
 use crate::{
-    Encoding, Messages,
+    Encoding, Messages, Turns,
     backend::envelope,
     encoding::gzip,
-    error_json, error_response, offload,
+    error_json, error_response,
     request::{COMPRESSED, Codec, Form, STREAM_ENCODING, content_type},
     to_json,
 };
@@ -33,6 +33,7 @@ pub(crate) struct Responder {
     codec: Codec,
     accepted: Encoding,
     descriptor: MessageDescriptor,
+    turns: Turns,
 }
 
 impl Responder {
@@ -41,6 +42,7 @@ impl Responder {
         codec: Codec,
         descriptor: MessageDescriptor,
         request: &HeaderMap,
+        turns: Turns,
     ) -> Self {
         let accepted = match form {
             Form::Stream => Encoding::accepted(request, &STREAM_ACCEPT_ENCODING),
@@ -51,6 +53,7 @@ impl Responder {
             codec,
             accepted,
             descriptor,
+            turns,
         }
     }
 
@@ -117,7 +120,9 @@ impl Responder {
             return Ok(Some((message, Encoding::Identity)));
         }
         let responder = self.clone();
-        offload(message.len(), move || responder.convert(message).map(Some)).await
+        let bytes = message.len();
+        let convert = move || responder.convert(message).map(Some);
+        self.turns.offload(bytes, convert).await
     }
 
     fn convert(&self, mut message: Bytes) -> Result<(Bytes, Encoding), Status> {

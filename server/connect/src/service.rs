@@ -10,7 +10,7 @@ use prost_types::method_options::IdempotencyLevel;
 use tonic::{Status, body::Body};
 
 use crate::{
-    Backend, Messages,
+    Backend, Messages, Room,
     precheck::{PRODUCE_REQUEST, Precheck},
     refusal,
     request::{Codec, Form, Unread, form_of, translate_head},
@@ -107,17 +107,28 @@ impl Connect {
         call: Call<'a>,
         request: Request<Body>,
     ) -> BoxFuture<'a, Response<Body>> {
+        let room = self.backend.room(request.extensions());
         let responder = Responder::new(
             call.form,
             call.codec,
             call.method.output(),
             request.headers(),
+            room.turns(),
         );
         // Without the box, every crate that awaits this compiles it again.
-        Box::pin(async move { responder.respond(self.forward(call, request).await).await })
+        Box::pin(async move {
+            responder
+                .respond(self.forward(call, request, room).await)
+                .await
+        })
     }
 
-    async fn forward(&self, call: Call<'_>, request: Request<Body>) -> Result<Messages, Status> {
+    async fn forward(
+        &self,
+        call: Call<'_>,
+        request: Request<Body>,
+        room: Room,
+    ) -> Result<Messages, Status> {
         let (mut head, body) = request.into_parts();
         translate_head(&mut head)?;
         // `buf curl` asks reflection by Connect. Envelopes of protobuf are gRPC's messages as they are.
@@ -134,7 +145,6 @@ impl Connect {
             );
             return Err(refusal(ErrorReason::Unimplemented, &message, &[]));
         }
-        let room = self.backend.room(&head.extensions);
         let input = call.method.input();
         // The service itself finds the topic in protobuf.
         let precheck = (call.codec == Codec::Json && input.full_name() == PRODUCE_REQUEST)

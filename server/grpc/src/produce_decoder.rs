@@ -37,6 +37,8 @@ const INLINE_ITEMS_MAX: usize = 4096;
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// A valid message has no more than this beside its batch.
 const ENVELOPE_BYTES_MAX: usize = 1 << 10;
+/// Release 0.3 took every valid produce, however small its budget was. One that grows by no more than this still passes.
+const GROWTH_MAX: usize = 4;
 
 /// A message that is decoded, or will be by a task of its own: a stream that nobody polls must not keep a turn.
 type Decoding<M> = Either<Ready<Result<M, Status>>, BoxFuture<'static, Result<M, Status>>>;
@@ -122,8 +124,12 @@ impl Decoder {
     }
 
     fn measured<M: WithRecords>(&self, encoded: Bytes, size: Size) -> Result<M, Status> {
-        self.room.fit_decoded(size.bytes)?;
         let length = encoded.len();
+        if size.bytes <= GROWTH_MAX * length {
+            self.room.fit_decoded_alone(size.bytes)?;
+        } else {
+            self.room.fit_decoded(size.bytes)?;
+        }
         let mut message = M::decode(encoded).map_err(|error| malformed(&error.to_string()))?;
         // A slice would keep the whole message in flight, where only the batch counts.
         if let Some(batch) = message.batch()

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use kelda_connect::{Room, offload};
+use kelda_connect::Room;
 use kelda_proto::{
     rpc,
     v1::{
@@ -147,11 +147,13 @@ impl Decoder {
             .room
             .get_or_insert_with(|| backend.room(&head.extensions));
         room.take(message.len())?;
-        offload(message.len(), move || {
-            let response: DecodeValuesResponse = decode(message)?;
-            response.values.into_iter().map(outcome).collect()
-        })
-        .await
+        let turns = room.turns();
+        turns
+            .offload(message.len(), move || {
+                let response: DecodeValuesResponse = decode(message)?;
+                response.values.into_iter().map(outcome).collect()
+            })
+            .await
     }
 }
 

@@ -3,7 +3,7 @@
 //! A receipt is `TOPIC:PARTITION:OFFSET:LEASE`. That is all that a settlement needs, so any node takes it.
 
 use http::Response;
-use kelda_connect::{error_json, error_response, offload};
+use kelda_connect::{error_json, error_response};
 use kelda_proto::v1::{
     GroupGap, GroupMode, GroupThrottle, GroupTopics, OffsetRange, QueueConfig, ReceiveRequest,
     ReceiveResponse, SettleAction, SettleRequest, SettleResponse, Settlement,
@@ -114,11 +114,12 @@ impl Receive {
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
         let mut decoder = Decoder::new(caller.clone());
+        let turns = caller.backend.room(&caller.head.extensions).turns();
         let mut messages = caller.clone().unary(RECEIVE, &self.request, body).await?;
         let message = messages.next().await?.ok_or_else(unexpected)?;
         // Before the status is read: until then, the message counts in the budget of answers.
         let bytes = message.len();
-        let mut leased: ReceiveResponse = offload(bytes, move || decode(message)).await?;
+        let mut leased: ReceiveResponse = turns.offload(bytes, move || decode(message)).await?;
         let mut values = Values::default();
         if !self.is_raw
             && leased
@@ -139,10 +140,11 @@ impl Receive {
                 lease.lease_left_ms = lease.lease_left_ms.saturating_sub(spent_ms).max(0);
             }
         }
-        let response = offload(bytes + values.json_bytes, move || {
-            Ok(received(&leased, &values))
-        })
-        .await?;
+        let response = turns
+            .offload(bytes + values.json_bytes, move || {
+                Ok(received(&leased, &values))
+            })
+            .await?;
         messages.next().await?;
         Ok(response)
     }

@@ -26,7 +26,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tower::Service;
 use tower_layer::Layer;
 
-use super::pool::{Client, Kind, Pool, Taken};
+use super::{
+    Client,
+    pool::{Kind, Pool, Taken},
+};
 
 /// Largest piece that is handed to HTTP/2 at a time. A client that takes one in a minute reads.
 const PIECE_BYTES_MAX: usize = 256 << 10;

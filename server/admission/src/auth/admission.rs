@@ -169,6 +169,9 @@ impl Admission {
         if self.rule.is_revocable() {
             call.client.auth.watch(&call);
         }
+        if let Some(client) = call.caller.client(&call.client) {
+            client.take_over(request.extensions_mut());
+        }
         request
             .extensions_mut()
             .insert(Authorizer::checking(Arc::clone(&call)));

@@ -22,6 +22,7 @@ use super::{
     freshness::{Source, Standing},
     metrics::{self, Refusals},
     parse,
+    parties::Parties,
 };
 use crate::audit::AuditLog;
 
@@ -35,6 +36,7 @@ pub struct Authenticator {
     pub(super) verifier: Option<Verifier>,
     pub(super) failures: Failures,
     pub(super) waiting: Waiting,
+    pub(super) parties: Parties,
     pub(super) refusals: Arc<Refusals>,
     audit: Arc<AuditLog>,
 }
@@ -89,6 +91,7 @@ impl Authenticator {
             verifier,
             failures: Failures::new(config.failures_per_minute),
             waiting: Waiting::new(),
+            parties: Parties::default(),
             audit: Arc::new(AuditLog::new(metrics)),
         })
     }

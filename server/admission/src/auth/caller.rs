@@ -1,12 +1,13 @@
 //! Whom credentials stand for, and whether they still hold. The calls of a connection share one [`Caller`].
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kelda_jwt::{Refusal, Trust, Verified};
 use kelda_tls::ClientCertificate;
 use kelda_types::access::{Identity, Operation, Permission, Principal, Resource, TokenId};
 
 use super::{Authenticator, Denied, authenticator::View, freshness::Standing, parse, token};
+use crate::Client;
 
 /// See the module.
 pub(super) struct Caller {
@@ -18,6 +19,7 @@ pub(super) struct Caller {
     pub(super) expire_time_ms: Option<i64>,
     /// What `view` says of the credentials.
     verdict: Result<(), Denied>,
+    client: OnceLock<Arc<Client>>,
 }
 
 /// Not `Debug`: it may hold a secret.
@@ -61,6 +63,7 @@ impl Caller {
             identity: Arc::new(Identity::anonymous()),
             expire_time_ms: None,
             verdict: Err(Denied::Missing),
+            client: OnceLock::new(),
         }
     }
 
@@ -193,6 +196,13 @@ impl Caller {
             Admin(_) | Token(_) | Certificate(_) | Jwt(_)
         )
         .then_some(&*self.identity)
+    }
+
+    /// The client that its principal is on its connection; `None` without a principal.
+    pub(super) fn client(&self, connection: &Client) -> Option<&Arc<Client>> {
+        let principal = &self.identified()?.principal;
+        let make = || self.authenticator.parties.client(principal, connection);
+        Some(self.client.get_or_init(make))
     }
 
     pub(super) fn token_id(&self) -> Option<String> {

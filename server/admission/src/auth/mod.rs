@@ -19,6 +19,7 @@ mod layer;
 mod metrics;
 mod pages;
 pub mod parse;
+mod parties;
 mod rules;
 pub mod token;
 

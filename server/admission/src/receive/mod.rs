@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Extensions, Request};
+use http::Request;
 use http_body::{Body, Frame, SizeHint};
 use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::{Budget, Metrics, Shed};
@@ -29,10 +29,10 @@ use tower::Service;
 use tower_layer::Layer;
 
 use super::{
-    Methods,
+    Client, Methods, Turn,
     auth::Rule,
     foreign_errors::too_large,
-    pool::{Client, Full, Kind, Pool, Taken, Turn},
+    pool::{Full, Kind, Pool, Taken},
     reply::Reply,
     shed::overloaded,
 };
@@ -99,10 +99,10 @@ impl ReceiveLayer {
         }
     }
 
-    /// The room of a request with these extensions, still empty.
-    pub(super) fn received(&self, request: &Extensions) -> Received {
+    /// The room of a request of this client, still empty.
+    pub(super) fn received(&self, client: &Arc<Client>) -> Received {
         Received {
-            taken: Taken::new(&self.room, &Client::of(request)),
+            taken: Taken::new(&self.room, client),
             decoded: AtomicUsize::new(0),
             metrics: Arc::clone(&self.metrics),
         }
@@ -114,7 +114,7 @@ impl Received {
     /// read further.
     pub fn pause(&self) {
         self.release();
-        self.taken.client().pauses.fetch_add(1, Relaxed);
+        self.taken.client().connection.pauses.fetch_add(1, Relaxed);
     }
 
     /// Gives back all room.
@@ -147,6 +147,11 @@ impl Received {
             return Err(too_large_decoded(size, limit).into_status());
         }
         self.set_decoded(needs)
+    }
+
+    /// As [`Received::fit_decoded`], but a request that is too large for the budget gets all of it, and is then the only one.
+    pub fn fit_decoded_alone(&self, bytes: usize) -> Result<(), Status> {
+        self.fit_decoded(bytes.min(FREE_DECODED_BYTES + self.decoded_max()))
     }
 
     /// Adds room for copies that may have up to so many bytes. That is only a bound, so it is cut to the size of the budget.
@@ -263,7 +268,7 @@ where
 
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
         let method = self.layer.methods.get(request.uri().path());
-        let received = Arc::new(self.layer.received(request.extensions()));
+        let received = Arc::new(self.layer.received(&Client::of(request.extensions())));
         request.extensions_mut().insert(Arc::clone(&received));
         let request = request.map(|inner| ReceiveBody {
             messages: method.client_streaming.then(Messages::default),
@@ -380,7 +385,7 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
             if *this.held <= FREE_BYTES {
                 return Poll::Pending;
             }
-            let pauses = this.received.taken.client().pauses.load(Relaxed);
+            let pauses = this.received.taken.client().connection.pauses.load(Relaxed);
             loop {
                 let begin = || (Box::pin(sleep(PROGRESS_WAIT)), pauses);
                 let (wait, pauses_before) = this.patience.get_or_insert_with(begin);

@@ -1,19 +1,21 @@
 //! Limits of request bodies.
 
-use std::{thread, time::Duration};
+use std::{io::Write as _, thread, time::Duration};
 
 use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, header::ACCEPT_ENCODING};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
 use super::*;
 use crate::{
     Encoding::{self, Gzip, Identity},
-    encoding::{Wanted, gunzip, gzip},
+    encoding::gzip,
     offload, read_body,
 };
 
@@ -76,20 +78,59 @@ async fn gzip_may_have_several_members_but_not_any_number() {
     assert_eq!(status_of(read([&member[..], b"x"].concat()).await), 400);
 }
 
-#[test]
-fn gzip_is_not_read_on_for_a_call_that_has_ended() {
-    let abandoned = CancellationToken::new();
-    let compressed = gzip(&Vec::from_iter((0..100_000_u32).flat_map(u32::to_be_bytes))).unwrap();
-    let (ending, taken) = (abandoned.clone(), Arc::new(AtomicUsize::new(0)));
-    let shown = Arc::clone(&taken);
-    let mut room = Room::new(move |bytes| {
-        shown.store(bytes, Relaxed);
-        ending.cancel();
-        Ok(())
+/// So many bytes, and a body that stores them in gzip without compression.
+fn stored(count: u32) -> (Vec<u8>, Body) {
+    let bytes = Vec::from_iter((0..count / 4).flat_map(u32::to_be_bytes));
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::none());
+    encoder.write_all(&bytes).unwrap();
+    let compressed = Bytes::from(encoder.finish().unwrap());
+    (bytes, Body::new(Full::new(compressed)))
+}
+
+#[tokio::test]
+async fn long_gzip_lets_others_have_turns_in_between() {
+    let ((bytes, body), turns) = (stored(1 << 20), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&turns);
+    let room = Room::default().with_turns(move || {
+        counted.fetch_add(1, Relaxed);
+        Box::pin(async { Box::new(()) as Box<dyn Send> })
     });
-    let rest = &compressed[..];
-    assert!(gunzip(Wanted { rest, abandoned }, 1 << 20, &mut room).is_err());
-    assert!((1..100_000).contains(&taken.load(Relaxed)));
+    let (read, _) = read_body(body, Gzip, 2 << 20, room).await.unwrap();
+    assert!(read == bytes);
+    assert!(turns.load(Relaxed) >= 4);
+}
+
+#[tokio::test]
+async fn gzip_is_not_read_on_for_a_call_that_has_ended() {
+    let (room, taken) = room_of(usize::MAX);
+    let ended = CancellationToken::new();
+    let ending = ended.clone();
+    let room = room.with_turns(move || {
+        ending.cancel();
+        Box::pin(async { Box::new(()) as Box<dyn Send> })
+    });
+    let reading = Box::pin(read_body(stored(1 << 20).1, Gzip, 2 << 20, room));
+    assert!(ended.run_until_cancelled(reading).await.is_none());
+    // The room has the other reference.
+    while Arc::strong_count(&taken) > 1 {
+        tokio::task::yield_now().await;
+    }
+    assert!((1 << 20..3 << 19).contains(&taken.load(Relaxed)));
+}
+
+#[tokio::test]
+async fn work_that_nobody_polls_keeps_no_turn() {
+    let line = Arc::new(Semaphore::new(0));
+    let of_room = Arc::clone(&line);
+    let room = Room::default().with_turns(move || {
+        let turn = Arc::clone(&of_room).acquire_owned();
+        Box::pin(async { Box::new(turn.await) as Box<dyn Send> })
+    });
+    let turns = room.turns();
+    let mut unread = Box::pin(turns.offload(usize::MAX, || Ok(())));
+    assert!(futures::poll!(&mut unread).is_pending());
+    line.add_permits(1);
+    turns.offload(usize::MAX, || Ok(())).await.unwrap();
 }
 
 #[test]

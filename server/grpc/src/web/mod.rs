@@ -12,8 +12,8 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
-use kelda_admission::{Client, FromRoute, stacks::ClientStack};
+use http::{Extensions, HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
+use kelda_admission::{FromRoute, LateClient, stacks::ClientStack};
 use kelda_connect::{Backend, Connect, Grpc, Room};
 use kelda_rest::TypeOf;
 use kelda_telemetry::clock;
@@ -58,14 +58,8 @@ impl Site {
         console: ConsoleFiles,
         type_of: TypeOf,
     ) -> Self {
-        let budget = stack.clone();
-        let backend = Backend::new(grpc).with_budget(move |request| {
-            let (received, client) = (budget.received(request), Client::of(request));
-            Room::new(move |bytes| received.fit(bytes)).with_turns(move || {
-                let client = Arc::clone(&client);
-                Box::pin(async move { Box::new(client.turn().await) as Box<dyn Send> })
-            })
-        });
+        let budget = Arc::new(stack.clone());
+        let backend = Backend::new(grpc).with_budget(move |request| room(&budget, request));
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
@@ -100,12 +94,28 @@ impl Site {
     }
 }
 
+/// The room and the turns of a request. They are first used after its authentication, so they are those of its principal.
+fn room(stack: &Arc<ClientStack>, request: &Extensions) -> Room {
+    let (stack, late, received) = (Arc::clone(stack), LateClient::of(request), OnceLock::new());
+    let of_turns = late.clone();
+    let resize = move |bytes| {
+        received
+            .get_or_init(|| stack.received(late.get()))
+            .fit(bytes)
+    };
+    Room::new(resize).with_turns(move || {
+        let client = Arc::clone(of_turns.get());
+        Box::pin(async move { Box::new(client.turn().await) as Box<dyn Send> })
+    })
+}
+
 impl Translators {
     async fn translate(
         self: Arc<Self>,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Infallible> {
         let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
+        LateClient::offer(request.extensions_mut());
         let mut response = if kelda_rest::serves(request.uri().path()) {
             request.extensions_mut().insert(FromRoute);
             Box::pin(kelda_rest::serve(
