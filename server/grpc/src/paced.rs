@@ -10,7 +10,7 @@ use futures::{
 use kelda_broker::{Throttle, Throttled};
 use kelda_proto::v1::ProduceStreamRequest;
 use kelda_types::Amount;
-use tonic::Status;
+use tonic::{Status, body::Body};
 
 use super::{framing::Requests, produce_decoder::Decoder};
 
@@ -56,6 +56,17 @@ impl Paced {
     /// Takes the time that the stream has waited.
     pub(super) fn take_throttled_ms(&self) -> i64 {
         self.throttled.take_ms()
+    }
+
+    /// Whether its next message waits for a quota or for a turn.
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Waiting(_) | State::Decoding(..))
+    }
+
+    /// Drops all that it has not handed out.
+    pub(super) fn discard(&mut self) {
+        self.requests = Requests::new(Body::empty());
+        self.state = State::New;
     }
 
     /// Safe to cancel. The caller must be done with the records of the message before.

@@ -262,10 +262,22 @@ impl Open {
                     self.closed = Some(Err(status(&Error::NotReady)));
                     None
                 }
+                error = self.context.client.crowded_out(), if self.closed.is_none() => {
+                    self.give_way(error);
+                    None
+                }
             };
             if let Some(ack) = ack {
                 return Ok(Some(self.respond(ack)));
             }
+        }
+    }
+
+    /// Ends a stream that waits, so that its connection is read again. The appends that it has taken still get their acks.
+    fn give_way(&mut self, error: Status) {
+        if self.queueing.is_some() || self.requests.is_waiting() {
+            self.requests.discard();
+            self.closed = Some(Err(error));
         }
     }
 

@@ -32,7 +32,7 @@ use super::{
     relay::Relay,
     socket::Socket,
     tls::{Stream, Transport, Turns},
-    unread::{CountedBody, CountedStream, STREAM_WINDOW},
+    unread::{CONNECTION_WINDOW, CountedBody, CountedStream, STREAM_WINDOW},
 };
 
 /// How long a client may let an answer wait that it does not read. The streams of Kelda end earlier, and say why; this is
@@ -173,7 +173,7 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
         .http2()
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(16 << 20)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(128 << 10)
         .max_concurrent_streams(streams_max)
         .max_header_list_size(16 << 10)

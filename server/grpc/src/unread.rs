@@ -3,6 +3,9 @@
 //! HTTP/2 buffers up to its windows, and hyper neither tells how much that is nor narrows a window. So a connection counts what it
 //! reads from its socket, less what the bodies of its requests hand out. That is too much, by headers and by bytes that HTTP/2
 //! discards, but it is 0 again whenever all bodies are empty. While the budget is full, the connection reads no further.
+//!
+//! That also holds up its pings and its other calls. So after a few seconds its waiting streams end, with an error that clients retry.
+//! All of them do, because nothing tells which one has the bytes.
 
 use std::{
     io, mem,
@@ -22,11 +25,15 @@ use kelda_admission::Taken;
 use kelda_types::lock::Locked as _;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 
 /// The most that HTTP/2 holds for one request.
 pub(super) const STREAM_WINDOW: u32 = 4 << 20;
+/// The same for one connection. No more can be ahead of a ping.
+pub(super) const CONNECTION_WINDOW: u32 = 16 << 20;
+/// How long a connection may be behind its client for lack of room: well below the timeouts of pings and of members' sessions.
+const BEHIND_MAX: Duration = Duration::from_secs(3);
 /// Bytes of a connection that need no room, so that its small requests go on while others have taken all.
 const FREE_BYTES: usize = 32 << 10;
 /// A connection reads so much in a row, and then lets the other connections of its thread go first.
@@ -88,6 +95,8 @@ pub(super) struct CountedStream<S> {
     /// Bytes since it last made HTTP wait. They may belong to requests that have no body yet.
     round: usize,
     waiting: Option<Pin<Box<Sleep>>>,
+    /// When it first lacked room, and the bytes that it has read since; `None` once it has caught up with what was sent by then.
+    behind: Option<(Instant, usize)>,
 }
 
 impl<S> CountedStream<S> {
@@ -97,6 +106,7 @@ impl<S> CountedStream<S> {
             unread,
             round: 0,
             waiting: None,
+            behind: None,
         }
     }
 }
@@ -117,7 +127,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
             unread.state.locked().reader = None;
             unread.reduce(0, 0);
         }
-        if !unread.has_room(cx.waker()) || round >= ROUND_BYTES {
+        let has_room = unread.has_room(cx.waker());
+        if !has_room {
+            let (since, _) = this.behind.get_or_insert_with(|| (Instant::now(), 0));
+            if since.elapsed() >= BEHIND_MAX {
+                unread.taken.crowd_out();
+            }
+        }
+        if !has_room || round >= ROUND_BYTES {
             let waiting = || Box::pin(sleep(LOOK_AGAIN));
             if round > 0 || this.waiting.insert(waiting()).as_mut().poll(cx).is_ready() {
                 cx.waker().wake_by_ref();
@@ -127,10 +144,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
         this.waiting = None;
         let filled = buffer.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buffer);
-        if let came @ 1.. = buffer.filled().len() - filled {
+        let came = buffer.filled().len() - filled;
+        if came > 0 {
             this.round = round + came;
             unread.state.locked().bytes += came;
         }
+        let behind = this.behind.map(|(since, bytes)| (since, bytes + came));
+        this.behind = behind.filter(|(_, bytes)| came > 0 && *bytes < CONNECTION_WINDOW as usize);
         read
     }
 }
@@ -289,7 +309,7 @@ mod tests {
 
     use futures::{FutureExt as _, channel::mpsc};
     use http_body_util::{BodyExt as _, StreamBody};
-    use kelda_admission::{Kind, Pool};
+    use kelda_admission::{Client, Kind, Pool};
     use tokio::{
         io::{AsyncReadExt as _, Repeat, repeat},
         time::timeout,
@@ -304,6 +324,7 @@ mod tests {
 
     /// A connection with one request, whose client sends without end.
     struct Fixture {
+        client: Arc<Client>,
         unread: Arc<Unread>,
         stream: CountedStream<Repeat>,
         sender: mpsc::Sender<Piece>,
@@ -312,11 +333,13 @@ mod tests {
 
     impl Fixture {
         fn new(pool: &Arc<Pool>) -> Self {
-            let unread = Arc::new(Unread::new(Taken::new(pool, &Arc::default())));
+            let client = Arc::default();
+            let unread = Arc::new(Unread::new(Taken::new(pool, &client)));
             let (sender, frames) = mpsc::channel(1000);
             Self {
                 stream: CountedStream::new(repeat(0), Some(Arc::clone(&unread))),
                 body: CountedBody::new(StreamBody::new(frames), Some(&unread)),
+                client,
                 sender,
                 unread,
             }
@@ -367,5 +390,27 @@ mod tests {
         fixture.receive(500).await;
         drop(others);
         assert_eq!(fixture.receive(10).await, 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_streams_are_asked_to_end_only_if_their_connection_stays_behind() {
+        let mut fixture = Fixture::new(&Pool::new(Kind::Unread, POOL_BYTES));
+        let client = Arc::clone(&fixture.client);
+        let asked = tokio::spawn(async move { client.crowded_out().await });
+        // Each round is out of room for half a second.
+        for _ in 0..8 {
+            fixture.receive(500).await;
+            for _ in 0..CONNECTION_WINDOW as usize / PIECE {
+                fixture.read_all();
+                fixture.receive(1).await;
+            }
+        }
+        assert!(!asked.is_finished());
+        // A trickle is not enough.
+        for _ in 0..8 {
+            fixture.receive(500).await;
+            fixture.read_all();
+        }
+        assert!(asked.is_finished());
     }
 }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use kelda_proto::v1::consume_response::Event;
 
-use kelda_server::broker::Throttle;
+use kelda_server::{broker::Throttle, config::Config};
 
 use super::*;
 use support::{
@@ -101,6 +101,35 @@ async fn of_streams_that_send_together_one_passes_and_the_others_wait_unread() {
     for mut stream in waiting {
         outcome(stream.ack().await.expect("open").expect("an ack")).expect("written");
     }
+}
+
+#[tokio::test]
+async fn waiting_streams_that_keep_their_connection_from_being_read_end_with_a_retry() {
+    let node = TestNode::start(Config {
+        receive_bytes: 34 << 20,
+        ..support::config(None)
+    })
+    .await;
+    node.create_topic(TOPIC, 1).await;
+    node.create_topic("other", 1).await;
+    let mut idle = Appender::open(&node, hello("other")).await.expect("open");
+    let mut streams = vec![waiting_stream(&node).await];
+    streams.push(Appender::open(&node, hello(TOPIC)).await.expect("open"));
+    let large = v1::ProduceAppend {
+        payload: payload::records(vec![record(&"x".repeat(1_000_000))]),
+        ..Default::default()
+    };
+    // A connection gets about 4 MiB of the budget.
+    for stream in &streams {
+        for _ in 0..4 {
+            stream.send(large.clone()).await;
+        }
+    }
+    let end = streams[0].ack().await.expect_err("the stream ends");
+    assert_eq!(end.code(), Code::ResourceExhausted, "{end}");
+    assert!(end.get_details_retry_info().is_some());
+    outcome(idle.ack_of(append(1)).await).expect("written");
+    assert!(node.values(TOPIC, 0, 500).await.is_empty());
 }
 
 #[tokio::test]
