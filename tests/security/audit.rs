@@ -9,7 +9,8 @@ use support::{
     secure::{SecureChannel, SecureCluster, SecureNode},
     wait::{eventually, soon},
 };
-use tonic::Code;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 const AUDIT: &str = "__audit";
 
@@ -204,16 +205,9 @@ async fn floods_of_calls_and_refusals_displace_no_earlier_event() {
         events(&admin, name, 2).await;
     };
     honest_calls("earlier").await;
-    let request = v1::UpdateTopicRequest {
-        name: AUDIT.to_owned(),
-        config: Some(v1::TopicConfig {
-            retention_bytes: Some(64 << 10),
-            ..Default::default()
-        }),
-        ..Default::default()
-    };
-    let mut topics = TopicServiceClient::new(secure.admin(0));
-    topics.update_topic(request).await.unwrap();
+    set_retention(&secure.admin(0), AUDIT, 64 << 10)
+        .await
+        .unwrap();
 
     for number in 0..8 {
         let flooder = tenant(&format!("flooder{number}")).await;
@@ -240,6 +234,100 @@ async fn floods_of_calls_and_refusals_displace_no_earlier_event() {
         Some(0.0)
     );
     assert!(metrics.metric("kelda_audit_overflow_events_total") > Some(0.0));
+}
+
+async fn set_retention(channel: &SecureChannel, topic: &str, bytes: i64) -> Result<(), Status> {
+    let request = v1::UpdateTopicRequest {
+        name: topic.to_owned(),
+        config: Some(v1::TopicConfig {
+            retention_bytes: Some(bytes),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mut topics = TopicServiceClient::new(channel.clone());
+    soon("an update", topics.update_topic(request))
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn a_caller_cannot_flush_its_own_changes() {
+    let secure = SecureCluster::start_with(1, &["--retention-interval=100ms"]).await;
+    let address = secure.cluster[0].address();
+    let admin = secure.secrets.admin().client(address).await;
+    let manage = v1::Permission {
+        operation: v1::Operation::Manage.into(),
+        resource_kind: v1::ResourceKind::Topic.into(),
+        name: "own.".to_owned(),
+        prefix: true,
+    };
+    let token = secure.token("tenant", vec![manage]).await;
+    let tenant = secure.secrets.bearer(&token).channel(address);
+    secure.create_topic("own.t", 1, 1).await;
+    events(&admin, "CreateTopic", 1).await;
+    set_retention(&secure.admin(0), AUDIT, 32 << 10)
+        .await
+        .unwrap();
+
+    let mut changes = 0_i64;
+    let refusal = loop {
+        if let Err(refusal) = set_retention(&tenant, "own.t", 7_000_000_001_000 + changes).await {
+            break refusal;
+        }
+        changes += 1;
+        assert!(changes < 200, "nothing slows the caller");
+        let failures = Vec::from_iter((0..4).map(|it| format!("own.{changes}-{it:0190}")));
+        futures::future::join_all(failures.iter().map(|it| delete(&tenant, it))).await;
+        // The writer must not fall far behind, with so small a log.
+        if changes % 8 == 0 {
+            events(&admin, "7000000001", changes.cast_unsigned()).await;
+        }
+    };
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+    assert!(refusal.get_details_retry_info().is_some());
+    eventually("retention has deleted failures", async || {
+        let partitions = admin.topics().get(AUDIT).await.ok()?.partitions;
+        (partitions.get(2)?.log_start_offset() > 0).then_some(())
+    })
+    .await;
+    let kept = events(&admin, "7000000001", changes.cast_unsigned()).await;
+    assert!(kept.iter().any(|it| it["partition"] == 3), "{kept:?}");
+
+    set_retention(&secure.admin(0), AUDIT, 1 << 20)
+        .await
+        .unwrap();
+    eventually("a larger log frees the caller", async || {
+        set_retention(&tenant, "own.t", 1 << 20).await.ok()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_node_logs_who_has_altered_or_deleted_the_audit_log() {
+    let secure = SecureCluster::start(1).await;
+    let admin = secure.secrets.admin();
+    let admin = admin.client(secure.cluster[0].address()).await;
+    secure.create_topic("orders", 1, 1).await;
+    events(&admin, "CreateTopic", 1).await;
+    set_retention(&secure.admin(0), AUDIT, 1 << 20)
+        .await
+        .unwrap();
+    assert_eq!(delete(&secure.admin(0), "orders").await, Code::Ok);
+    assert_eq!(delete(&secure.admin(0), AUDIT).await, Code::Ok);
+    let traces = eventually("the traces", async || {
+        let log = secure.cluster[0].log();
+        let traces = log
+            .lines()
+            .filter(|it| it.contains("changed the audit log"));
+        let traces = Vec::from_iter(traces.map(str::to_owned));
+        (traces.len() >= 2).then_some(traces)
+    })
+    .await;
+    for (trace, method) in traces.iter().zip(["UpdateTopic", "DeleteTopic"]) {
+        let words = [method, AUDIT, "bootstrap:admin"];
+        assert!(words.iter().all(|it| trace.contains(it)), "{trace}");
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! Writes the audit events of this node to the topic `__audit`; docs/run/access.md has the format.
 //!
-//! Administrative calls and refusals have a partition each. Events beyond their caller's share of it go to a third one, which is
-//! added when it is first needed. So retention by size deletes only from that one, and a reader that follows the topic misses nothing.
+//! Administrative calls and refusals have a partition each. Events beyond their caller's share of it go to a third one, or a fourth
+//! if they are changes. These are added when they are first needed. So retention by size deletes only from them, and a reader that
+//! follows the topic misses nothing.
 
 use std::{
     collections::VecDeque,
@@ -36,6 +37,8 @@ use super::{
 
 const PARTITIONS: u32 = 2;
 const OVERFLOW: PartitionNumber = PartitionNumber(2);
+/// No flood of refusals or failures reaches it.
+const CHANGES_OVERFLOW: PartitionNumber = PartitionNumber(3);
 const RETENTION_MS: i64 = 90 * 24 * 60 * 60 * 1000;
 const RETENTION_BYTES: i64 = 256 << 20;
 /// More than the log adds to the value of a record.
@@ -172,6 +175,7 @@ impl AuditWriter {
     /// Nothing if the topic has no limit on its size.
     async fn room(&self, partition: usize) -> Result<Option<Room>, Error> {
         let topic = self.topic().await?;
+        self.log.set_limit(topic.config.retention_bytes);
         let Some(retention_bytes) = topic.config.retention_bytes else {
             return Ok(None);
         };
@@ -191,7 +195,7 @@ impl AuditWriter {
         }))
     }
 
-    /// Turns the oldest batch into appends, for its own partition and for the overflow.
+    /// Turns the oldest batch into appends, for its own partition and for the overflow partitions.
     fn place(&self, unwritten: &mut Unwritten, mut room: Option<Room>) {
         let Some((partition, batch)) = unwritten.batches.pop_front() else {
             return;
@@ -200,20 +204,29 @@ impl AuditWriter {
         if let Some(room) = &room {
             shares.release(room);
         }
-        let (mut kept, mut overflow) = (Vec::new(), Vec::new());
+        let (mut kept, mut overflow, mut changes) = (Vec::new(), Vec::new(), Vec::new());
         for entry in batch.entries.iter().chain(&batch.gap()) {
             let record = record(&self.node, entry);
             let bytes = value_bytes(&record) as u64 + RECORD_OVERHEAD_BYTES;
-            let admit = |room| shares.admit(&entry.event, bytes, room);
-            if room.as_mut().is_none_or(admit) {
-                kept.push(record);
-            } else {
+            if let Some(room) = &mut room
+                && !shares.admit(&entry.event, bytes, room)
+            {
                 self.overflowed.fetch_add(entry.count, Relaxed);
-                overflow.push(record);
+                self.log.count_overflow(&entry.event, bytes, room);
+                match entry.event.is_change {
+                    true => changes.push(record),
+                    false => overflow.push(record),
+                }
+            } else {
+                kept.push(record);
             }
         }
         let own = PartitionNumber(partition as i32);
-        for (partition, records) in [(own, kept), (OVERFLOW, overflow)] {
+        for (partition, records) in [
+            (own, kept),
+            (OVERFLOW, overflow),
+            (CHANGES_OVERFLOW, changes),
+        ] {
             let appends = appends(records).into_iter();
             unwritten.appends.extend(appends.map(|it| (partition, it)));
         }
@@ -224,7 +237,7 @@ impl AuditWriter {
         let (proof, client) = (Proof::own(AUDIT_TOPIC), Client::default());
         while let Some((partition, records)) = unwritten.appends.front() {
             let topic = self.topic().boxed().await?;
-            if *partition == OVERFLOW && !self.add_overflow(&topic).boxed().await? {
+            if !self.add_partition(&topic, *partition).boxed().await? {
                 self.log.count_dropped(records.len() as u64);
                 unwritten.appends.pop_front();
                 continue;
@@ -262,16 +275,20 @@ impl AuditWriter {
         Ok(())
     }
 
-    /// Returns whether the topic has the overflow partition. If the cluster has no place for it, other events must not wait.
-    async fn add_overflow(&self, topic: &TopicHandle) -> Result<bool, Error> {
+    /// Returns whether the topic has this partition. If the cluster has no place for it, other events must not wait.
+    async fn add_partition(
+        &self,
+        topic: &TopicHandle,
+        partition: PartitionNumber,
+    ) -> Result<bool, Error> {
         use ErrorReason::{LimitReached, NotEnoughNodes};
-        if topic.partition_count() > PARTITIONS {
+        if topic.partition_count() > partition.0.cast_unsigned() {
             return Ok(true);
         }
         let proof = Proof::own(AUDIT_TOPIC);
         match self
             .topics
-            .add_partitions(&proof, None, OVERFLOW.0 + 1)
+            .add_partitions(&proof, None, partition.0 + 1)
             .await
         {
             Err(error) if matches!(error.reason(), LimitReached | NotEnoughNodes) => Ok(false),

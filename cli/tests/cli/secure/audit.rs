@@ -89,6 +89,33 @@ fn events_beyond_a_share_are_read_followed_and_selected_like_the_others() {
 }
 
 #[test]
+fn changes_beyond_a_share_are_read_and_followed() {
+    let (site, _broker) = Site::secure("");
+    site.write("app", &site.ok("auth token create app --manage a"));
+    eventually("the topic", || site.ok("audit").contains("CreateToken"));
+    site.ok("topic alter __audit --retention-bytes 4KiB");
+    let mut command = site.program("timeout");
+    let mut child = command
+        .args(["60", KELDA, "audit", "--follow", "--principal", "app"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    site.ok("topic create a");
+    for _ in 0..2 {
+        site.ok("topic alter a --retention-bytes 1MiB --token-file app");
+        assert!(lines.next().unwrap().unwrap().contains("UpdateTopic"));
+    }
+    drop(lines);
+    assert!(child.wait().unwrap().success());
+    assert!(
+        site.ok("consume __audit --partition 3")
+            .contains("token:app")
+    );
+    assert_eq!(outcomes(&site, "--principal app"), ["succeeded 1"; 2]);
+}
+
+#[test]
 fn a_broker_without_authentication_has_no_audit_log_and_leaves_the_name_to_users() {
     let broker = Broker::ephemeral();
     assert!(

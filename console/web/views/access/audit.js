@@ -20,8 +20,8 @@ import { flag, parsePartitions } from "../topics/input.js";
 import { eventOf } from "./event.js";
 
 const TOPIC = "__audit";
-/** By partition. A flood adds the last one, which has no option in `kelda audit`. */
-const KINDS = ["administrative", "refused", "overflow"];
+/** By partition. Floods add the last two, which have no option in `kelda audit`. */
+const KINDS = ["administrative", "refused", "overflow", "overflow of changes"];
 /** @type {Map<string, Tone>} */
 const TONES = new Map([
   ["succeeded", "ok"],

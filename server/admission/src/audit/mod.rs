@@ -1,7 +1,9 @@
 //! The audit events of a node, until `broker/audit.rs` has written them to their topic. A call never waits for that.
 //!
-//! No caller can displace the events of another: `queue.rs` sees to that while they wait, and `shares.rs` in the topic.
+//! No caller can displace the events of another: `queue.rs` sees to that while they wait, and `shares.rs` in the topic. Nor can
+//! it hide a change of its own: changes have their own shares, and `pace.rs` slows a caller that exceeds them.
 
+mod pace;
 mod queue;
 mod shares;
 
@@ -14,13 +16,18 @@ use std::{
     },
 };
 
+use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::{Metrics, clock};
 use kelda_types::{lock::Locked as _, quota::site};
 use serde::Serialize;
 use tokio::sync::Notify;
 
-use self::queue::{Limits, Queue};
 pub use self::shares::{Room, Shares};
+use self::{
+    pace::Pace,
+    queue::{Limits, Queue},
+};
+use crate::reply::Reply;
 
 /// Administrative calls that wait.
 const CALLS: Limits = Limits {
@@ -49,6 +56,9 @@ pub struct AuditEvent {
     /// Whether it has valid credentials and may do everything.
     #[serde(skip)]
     pub is_admin: bool,
+    /// Whether it may have changed a topic, a consumer group, the cluster or its access. A gap may stand for such events.
+    #[serde(skip)]
+    pub is_change: bool,
     /// Id of its token.
     pub token_id: Option<String>,
     /// Its address.
@@ -107,6 +117,7 @@ pub struct AuditBatch {
 pub struct AuditLog {
     calls: Mutex<Queue>,
     refusals: Mutex<Queue>,
+    pace: Mutex<Pace>,
     recorded: Notify,
     call_recorded: Notify,
     dropped: Arc<AtomicU64>,
@@ -115,7 +126,8 @@ pub struct AuditLog {
 /// The caller that an event counts for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Source {
-    Admin(String),
+    /// An administrator, or without a name the node.
+    Admin(Option<String>),
     Principal(String),
     /// A caller without credentials.
     Address(Option<IpAddr>),
@@ -127,6 +139,7 @@ impl AuditLog {
         Self {
             calls: Mutex::new(Queue::new(CALLS)),
             refusals: Mutex::new(Queue::new(REFUSALS)),
+            pace: Mutex::default(),
             recorded: Notify::new(),
             call_recorded: Notify::new(),
             dropped: metrics.instruments().tally(
@@ -177,6 +190,28 @@ impl AuditLog {
         self.dropped.fetch_add(count, Relaxed);
     }
 
+    /// Takes note of the topic's `retention_bytes`.
+    pub fn set_limit(&self, retention_bytes: Option<u64>) {
+        self.pace.locked().set_limit(retention_bytes);
+    }
+
+    /// Counts an event of so many bytes that is beyond its caller's share. Administrators could delete the log anyway.
+    pub fn count_overflow(&self, event: &AuditEvent, bytes: u64, room: &Room) {
+        if event.is_change && !event.is_admin {
+            self.pace
+                .locked()
+                .count(event.principal.clone(), bytes, room);
+        }
+    }
+
+    /// The refusal of a caller that must wait before its next change.
+    pub(crate) fn refusal(&self, principal: Option<&str>) -> Option<Reply> {
+        let (wait, limit) = self.pace.locked().wait(principal)?;
+        let message = "the caller's changes have filled its share of the audit log: wait and try again, or have the retention_bytes of __audit raised";
+        let refusal = Reply::new(ErrorReason::Overloaded, message).with("limit", &limit);
+        Some(refusal.with_retry_after(wait))
+    }
+
     /// Waits until an event was recorded since this last returned.
     pub async fn recorded(&self) {
         self.recorded.notified().await;
@@ -201,7 +236,9 @@ impl AuditBatch {
             count: self.dropped,
             event: AuditEvent {
                 principal: None,
-                is_admin: false,
+                // The node itself says this, so no flood must use up its room.
+                is_admin: true,
+                is_change: true,
                 token_id: None,
                 address: None,
                 method: String::new(),
@@ -227,7 +264,7 @@ impl Source {
 impl AuditEvent {
     fn source(&self) -> Source {
         match self.principal.clone() {
-            Some(principal) if self.is_admin => Source::Admin(principal),
+            principal if self.is_admin => Source::Admin(principal),
             Some(principal) => Source::Principal(principal),
             None => Source::Address(self.address.map(site)),
         }
@@ -256,6 +293,7 @@ mod tests {
         AuditEvent {
             principal: None,
             is_admin: false,
+            is_change: outcome == Outcome::Succeeded,
             token_id: None,
             address: Some([10, 0, 0, host].into()),
             method: "/metrics".to_owned(),
@@ -328,6 +366,15 @@ mod tests {
                 assert_eq!(batch.entries.len() as u64 + batch.dropped, 8505);
             }
         }
+    }
+
+    #[test]
+    fn a_change_gets_into_a_queue_that_its_caller_has_filled_with_failures() {
+        let log = log();
+        (0..8200).for_each(|it| log.record(event(Outcome::Failed, 1, &it)));
+        log.record(event(Outcome::Succeeded, 1, &"change"));
+        (0..10).for_each(|it| log.record(event(Outcome::Failed, 1, &it)));
+        assert_eq!(log.take()[0].entries[8191].event.detail, "change");
     }
 
     #[test]

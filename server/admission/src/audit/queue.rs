@@ -14,12 +14,26 @@ pub(super) struct Limits {
     pub(super) sums_equal_events: bool,
 }
 
+/// A caller's changes, or its other events.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Lane {
+    source: Source,
+    is_change: bool,
+}
+
+impl Lane {
+    /// Events that changed nothing give way first.
+    fn weight(&self) -> usize {
+        self.source.weight() * if self.is_change { 1 } else { 4 }
+    }
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Queue {
     limits: Limits,
     /// Each entry has its place in the order of arrival. No list is empty.
-    by_source: HashMap<Source, Vec<(u64, AuditEntry)>>,
+    by_source: HashMap<Lane, Vec<(u64, AuditEntry)>>,
     len: usize,
     arrivals: u64,
     pub(super) dropped: u64,
@@ -38,7 +52,10 @@ impl Queue {
 
     /// Returns the number of events that were dropped: this one, or those that gave way to it.
     pub(super) fn push(&mut self, event: AuditEvent) -> u64 {
-        let source = event.source();
+        let source = Lane {
+            source: event.source(),
+            is_change: event.is_change,
+        };
         let own = self.by_source.get_mut(&source);
         let own = own.map(Vec::as_mut_slice).unwrap_or_default();
         if self.limits.sums_equal_events

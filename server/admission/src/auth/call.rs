@@ -2,7 +2,10 @@
 
 use std::{
     collections::HashSet,
-    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll},
 };
 
@@ -19,12 +22,13 @@ use tonic::body::Body;
 use super::{
     Denied, Mode,
     caller::{Caller, Credentials},
-    rules::{AUTH_SERVICE, Rule},
+    rules::{AUTH_SERVICE, PER_RECORD, Rule},
     token,
 };
 use crate::{
     Client,
     audit::{AuditEvent, Outcome},
+    reply::Reply,
 };
 
 /// Different refusals of one call that are audited.
@@ -42,6 +46,8 @@ pub(super) struct Call {
     pub(super) was_authenticated: bool,
     /// Whether it has passed a check of a permission.
     pub(super) was_allowed: AtomicBool,
+    /// Whether it was allowed to delete, trim or alter the audit log.
+    manages_audit: AtomicBool,
     /// What an administrative call does.
     pub(super) detail: Mutex<String>,
     /// Only those of a revocable call.
@@ -96,6 +102,7 @@ impl Call {
             rule,
             uri,
             was_allowed: AtomicBool::new(false),
+            manages_audit: AtomicBool::new(false),
             detail: Mutex::default(),
             permissions: Mutex::default(),
             refusals: Mutex::default(),
@@ -107,6 +114,21 @@ impl Call {
 
     pub(super) fn rule(&self) -> Rule {
         self.rule
+    }
+
+    /// Whether its success is a change, which the audit log must keep whatever its caller does next.
+    fn changes(&self) -> bool {
+        let path = self.uri.path();
+        self.rule == Rule::AuditedWrite && !PER_RECORD.iter().any(|it| path.ends_with(it))
+    }
+
+    /// Its refusal, if the audit log cannot take another change of its caller yet.
+    pub(super) fn held_back(&self) -> Option<Reply> {
+        if !self.changes() {
+            return None;
+        }
+        let principal = self.caller.identified().map(|it| it.principal.to_string());
+        self.caller.authenticator.audit().refusal(principal.as_deref())
     }
 
     /// Checks and remembers a permission. The credentials are checked again: a request may come long after its headers.
@@ -121,6 +143,9 @@ impl Call {
         self.caller.check(clock::now_ms())?;
         if !self.caller.is_granted(operation, resource) {
             return Err(self.caller.lacks(permission(operation, resource)));
+        }
+        if operation == Operation::Manage && resource == Resource::Topic(AUDIT_TOPIC) {
+            self.manages_audit.store(true, Relaxed);
         }
         if let Some(mut permissions) = permissions {
             permissions.insert(permission(operation, resource));
@@ -166,18 +191,31 @@ impl Call {
             _ => path.trim_start_matches('/'),
         };
         let identity = self.caller.identified();
-        self.caller.authenticator.audit().record(AuditEvent {
+        let event = AuditEvent {
             principal: identity.map(|it| it.principal.to_string()),
             is_admin: identity.is_some()
                 && self.was_authenticated
                 && self.caller.is_granted(Operation::Admin, Resource::Cluster),
+            is_change: matches!(outcome, Outcome::Succeeded | Outcome::Cancelled) && self.changes(),
             token_id: self.caller.token_id(),
             address: self.client.ip(),
             method: method.to_owned(),
             outcome,
             reason: reason.to_owned(),
             detail: token::masked(detail),
-        });
+        };
+        // The next such call could remove this event from the topic.
+        if event.is_change && self.manages_audit.load(Relaxed) {
+            tracing::warn!(
+                principal = event.principal.as_deref(),
+                token_id = event.token_id.as_deref(),
+                address = event.address.map(tracing::field::display),
+                method,
+                detail = event.detail.as_str(),
+                "an administrator has changed the audit log"
+            );
+        }
+        self.caller.authenticator.audit().record(event);
     }
 
     /// Ends the call if it has lost its credentials or one of its permissions.

@@ -92,6 +92,9 @@ where
                 Err(denied) => return Ok(denied.reply().into_response()),
             };
             let audited = Audited::of(&call);
+            if let Some(refusal) = call.held_back() {
+                return Ok(with_audit(refusal.into_response(), &call, audited));
+            }
             let response = inner.call(request).await?;
             Ok(with_audit(response, &call, audited))
         }))

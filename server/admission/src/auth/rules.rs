@@ -22,6 +22,10 @@ pub enum Rule {
 /// Enforced with `--auth report` too.
 pub(super) const AUTH_SERVICE: &str = "/kelda.v1.AuthService/";
 
+/// Administrative calls that applications make for single records or batches, at any rate.
+pub(super) const PER_RECORD: [&str; 3] =
+    ["/CancelScheduled", "/DiscardDeadLetter", "/RestoreRecords"];
+
 /// Whether a method or a page has a rule. Without one, a node with authentication does not serve it.
 pub fn has_rule(path: &str) -> bool {
     Rule::of_method(path) != Rule::Unknown || Rule::of_page(path) != Rule::Unknown
