@@ -43,6 +43,16 @@ impl Violation {
         })
     }
 
+    /// Replaces a complaint about the bytes of a value that is JSON, which would only confuse its sender.
+    #[cold]
+    pub(crate) fn explain_json(&mut self, value: &[u8]) {
+        let is_json = value.starts_with(b"{") && value.trim_ascii_end().ends_with(b"}");
+        if is_json && self.rule.starts_with("wire.") {
+            "not protobuf but JSON: send the binary form of the message"
+                .clone_into(&mut self.message);
+        }
+    }
+
     /// Puts a name or a subscript before the path, which grows while the recursion returns.
     #[cold]
     pub(crate) fn within(mut self: Box<Self>, step: &str) -> Box<Self> {

@@ -155,6 +155,7 @@ impl Batch<'_> {
                     "the batch takes too many steps to check: send fewer records at once",
                 );
             }
+            violation.explain_json(value);
             *violation
         })
     }

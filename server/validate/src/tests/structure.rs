@@ -51,6 +51,18 @@ fn damage_is_found_and_located_at_any_depth() {
 }
 
 #[test]
+fn json_in_place_of_protobuf_is_called_so() {
+    let subject = proto3("string id = 1;");
+    let is_called_json = |value: &[u8]| {
+        let violation = subject.validator.check(value, &OPTIONS).unwrap_err();
+        violation.message.contains("JSON")
+    };
+    assert!(is_called_json(b"{\"id\":\"1\"}"));
+    assert!(is_called_json(b"{}\r\n"));
+    assert!(!is_called_json(b"\x0a\x05{}"));
+}
+
+#[test]
 fn a_bad_byte_is_found_at_every_place_of_a_string() {
     let subject = proto3("string s = 1; bytes b = 2;");
     for length in 1..70 {
