@@ -97,7 +97,7 @@ pub enum Error {
         window_bytes: u64,
         limit_bytes: usize,
     },
-    #[error("offset {offset} is outside [{log_start}, {end}]: use an offset in this range")]
+    #[error("{}", out_of_range(*offset, *log_start, *end))]
     OffsetOutOfRange {
         offset: i64,
         log_start: Offset,
@@ -343,6 +343,14 @@ pub enum Error {
     Internal { detail: String },
 }
 
+/// A read may start at the end of a log, but a question about a record cannot name it.
+fn out_of_range(offset: i64, log_start: Offset, end: Offset) -> String {
+    if offset == i64::from(end) {
+        return format!("offset {offset} has no record yet: the next record will get it");
+    }
+    format!("offset {offset} is outside [{log_start}, {end}]: use an offset in this range")
+}
+
 impl From<Denied> for Error {
     fn from(denied: Denied) -> Self {
         Self::Denied(Box::new(denied))
@@ -381,10 +389,14 @@ impl Error {
     /// The same error for who wants to write or read.
     pub(super) fn needs_topic(self) -> Self {
         match self {
-            Self::UnknownTopic { topic, .. } => Self::UnknownTopic {
-                topic,
-                advice: "create it first",
-            },
+            Self::UnknownTopic { topic, .. } => {
+                let advice = if topic.ends_with(kelda_proto::DEAD_LETTER_SUFFIX) {
+                    "check the name; a queue creates this topic with its first dead letter"
+                } else {
+                    "check the name, or create it first"
+                };
+                Self::UnknownTopic { topic, advice }
+            }
             other => other,
         }
     }

@@ -44,14 +44,12 @@ impl ConsumerGroup {
             GroupMode::Unspecified => defaults.mode,
             mode => mode,
         };
-        if self.exists() {
-            self.check_mode(mode == self.settings.mode())?;
-        }
+        self.check_same_mode(mode)?;
         let config = terms.config.unwrap_or_default();
         let needs_queue = config != QueueConfig::default() || defaults.mode != GroupMode::Log;
         if needs_queue && mode == GroupMode::Log {
             return Err(if self.exists() {
-                Refusal::OtherMode(mode)
+                Refusal::NoQueue
             } else {
                 Refusal::NoMode
             });

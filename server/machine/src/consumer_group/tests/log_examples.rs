@@ -173,9 +173,10 @@ fn terms_that_do_not_fit_are_refused_and_change_nothing() {
             config,
             ..log.clone()
         }),
-        other_mode
+        Err(Refusal::NoQueue)
     );
-    assert_eq!(rig.group.take(None, &asking(1, 1), 1).map(drop), other_mode);
+    let taken = rig.group.take(None, &asking(1, 1), 1);
+    assert_eq!(taken.map(drop), Err(Refusal::NoQueue));
     assert!(!rig.group.has_changes());
     // An older coordinator would give every member all topics.
     let mut rig = Rig::speaking(protocol::FIRST, GroupMode::Log, 2);
