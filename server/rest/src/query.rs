@@ -6,7 +6,7 @@ use kelda_proto::v1::{ErrorReason, StartPosition};
 use kelda_types::parse::{
     duration::duration,
     number::whole,
-    start::start,
+    start,
     text::{clean, word},
 };
 use percent_encoding::percent_decode_str;
@@ -151,7 +151,7 @@ pub(crate) fn milliseconds<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
 }
 
 /// Parses a time. People type the `+` of its zone as it is, which in a URL means a space.
-pub(crate) fn zoned<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, String> {
+pub(crate) fn zoned<T>(text: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
     parse(text).or_else(|cause| {
         let restored = text
             .rsplit_once(' ')
@@ -160,16 +160,7 @@ pub(crate) fn zoned<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Resu
     })
 }
 
-/// A start as the command line takes it, or an age such as `10m`, `-10m` or `10m ago`.
+/// A start as the command line takes it.
 pub(crate) fn start_or_age(text: &str, now_ms: i64) -> Result<StartPosition, String> {
-    match word(text).as_str() {
-        "start" => Ok(StartPosition::earliest()),
-        "end" => Ok(StartPosition::latest()),
-        _ => zoned(text, start).or_else(|cause| {
-            let age = clean(text).trim_start_matches('-').trim_end_matches("ago");
-            let age_ms =
-                milliseconds(age).map_err(|_| format!("{cause}; an age such as 10m works too"))?;
-            Ok(StartPosition::at_time_ms(now_ms.saturating_sub(age_ms)))
-        }),
-    }
+    zoned(text, |it| start::start_or_age(it, now_ms))
 }

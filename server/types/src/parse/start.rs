@@ -1,8 +1,9 @@
-//! Where to start reading: `earliest`, `latest`, an offset, or `@` and a time.
+//! Where to start reading: `earliest`, `latest`, an offset, `@` and a time, or an age.
 
 use kelda_proto::v1::{Boundary, StartPosition, start_position::Position};
 
 use super::{
+    duration::duration,
     epoch,
     number::whole,
     text::{clean, word},
@@ -14,7 +15,7 @@ const CUT_AHEAD_MS_MAX: i64 = 2 * 86_400_000;
 /// The smallest number of nine digits, from which on a number is taken for seconds.
 const DUE_MS_MIN: i64 = 100_000_000;
 
-/// Reads the value of `--from`.
+/// Reads a position that means the same at any time.
 pub fn start(typed: &str) -> Result<StartPosition, String> {
     let position = match word(typed).as_str() {
         "earliest" => Position::Boundary(Boundary::Earliest.into()),
@@ -25,6 +26,21 @@ pub fn start(typed: &str) -> Result<StartPosition, String> {
     Ok(StartPosition {
         position: Some(position),
     })
+}
+
+/// Reads where a reader starts: a position, or an age such as `10m`, `-10m` or `10m ago`.
+pub fn start_or_age(typed: &str, now_ms: i64) -> Result<StartPosition, String> {
+    match word(typed).as_str() {
+        "start" => Ok(StartPosition::earliest()),
+        "end" => Ok(StartPosition::latest()),
+        _ => start(typed).or_else(|cause| {
+            let age = clean(typed).trim_start_matches('-').trim_end_matches("ago");
+            let age =
+                duration(age).map_err(|_| format!("{cause}; an age such as 10m works too"))?;
+            let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+            Ok(StartPosition::at_time_ms(now_ms.saturating_sub(age_ms)))
+        }),
+    }
 }
 
 /// Reads a time as milliseconds since 1970. It may have the `@` that a position needs.
@@ -113,6 +129,16 @@ mod tests {
             assert_eq!(cut(typed, 0), Ok(start(typed).unwrap()), "{typed}");
         }
         assert_eq!(due_time("1970-01-01"), Ok(0));
+    }
+
+    #[test]
+    fn an_age_counts_back_from_now_but_a_number_stays_an_offset() {
+        for typed in ["10m", "-10m", "10 minutes ago", " 600s\r"] {
+            let wanted = StartPosition::at_time_ms(400_000);
+            assert_eq!(start_or_age(typed, 1_000_000), Ok(wanted), "{typed}");
+        }
+        assert_eq!(start_or_age("10M", 0), Ok(StartPosition::at(10_000_000)));
+        assert!(start_or_age("-2", 0).is_err());
     }
 
     fn position(text: &str) -> Option<Position> {
