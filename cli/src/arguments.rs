@@ -7,7 +7,7 @@ use clap::{
 use kelda_server::config::unknown_variables;
 
 use crate::{
-    client::{ClientOptions, token},
+    client::{ClientOptions, Warnings, token},
     commands::{
         audit::Audit,
         auth::Auth,
@@ -33,13 +33,13 @@ use crate::{
         topic::Topic,
     },
     failure::{EXIT_CODES_HELP, Exit, Failure},
-    output::write_stderr,
+    output::{write_line, write_stderr},
     parse::line::Line,
 };
 
 /// Kelda: a durable, partitioned log that speaks gRPC. Broker and command line in one binary.
 #[derive(Debug, Parser)]
-#[command(name = "kelda", after_help = EXIT_CODES_HELP)]
+#[command(name = "kelda", after_help = EXIT_CODES_HELP, mut_subcommands = with_ls)]
 #[command(version = env!("VERSION_WITH_COMMIT"), propagate_version = true)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -108,6 +108,8 @@ enum Command {
     Profile(Profile),
     Completions(Completions),
     ManPages(ManPages),
+    /// Print the version of this binary; `kelda cluster nodes` shows those of the nodes
+    Version,
 }
 
 impl Arguments {
@@ -152,7 +154,13 @@ impl Arguments {
             options.resolve()?;
         }
         let context = options.target.context.clone();
-        Self::dispatch(self.command, options).map_err(|failure| match context {
+        let outcome = match Self::dispatch(self.command, options.clone()) {
+            Err(failure) if self.needs_broker && failure.suspect().is_some() => {
+                block_on(async { Err(options.suggest(failure).await) })
+            }
+            outcome => outcome,
+        };
+        outcome.map_err(|failure| match context {
             Some(name) if failure.exit() != Exit::Interrupted => {
                 failure.context(format!("context {name}"))
             }
@@ -186,7 +194,16 @@ impl Arguments {
             Command::Profile(command) => block_on(command.run(&options)),
             Command::Completions(command) => command.run(),
             Command::ManPages(command) => command.run(),
+            Command::Version => write_line(concat!("kelda ", env!("VERSION_WITH_COMMIT"))),
         }
+    }
+}
+
+/// Makes `ls` an alias of every `list`.
+fn with_ls(command: clap::Command) -> clap::Command {
+    match command.get_name() {
+        "list" => command.visible_alias("ls"),
+        _ => command.mut_subcommands(with_ls),
     }
 }
 
@@ -235,7 +252,8 @@ fn needs_broker(typed: &ArgMatches) -> bool {
                     | "secrets"
                     | "context"
                     | "completions"
-                    | "man-pages",
+                    | "man-pages"
+                    | "version",
                 _
             ) | ("cluster", Some("recover"))
                 | ("backup", Some("list" | "verify" | "prune"))
@@ -256,7 +274,7 @@ pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Re
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let result = runtime.block_on(command);
+    let result = tracing::subscriber::with_default(Warnings, || runtime.block_on(command));
     // A thread that is still reading standard input must not keep the process.
     runtime.shutdown_background();
     result

@@ -43,6 +43,24 @@ Exit codes:
 pub(crate) struct Failure {
     exit: Exit,
     message: String,
+    /// The name that the broker did not accept, which may be mistyped.
+    suspect: Option<Box<Name>>,
+}
+
+/// A name as the user gave it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Name {
+    pub(crate) kind: NameKind,
+    pub(crate) text: String,
+}
+
+/// What a name should stand for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NameKind {
+    Topic,
+    /// A topic that has a schema.
+    Schema,
+    ConsumerGroup,
 }
 
 impl Failure {
@@ -51,6 +69,7 @@ impl Failure {
         Self {
             exit,
             message: message.into(),
+            suspect: None,
         }
     }
 
@@ -75,6 +94,36 @@ impl Failure {
             message: format!("{doing}: {}", self.message),
             ..self
         }
+    }
+
+    /// Adds a cure that only the command knows, such as one of its flags.
+    pub(crate) fn or_advise(self, advice: &str) -> Self {
+        Self {
+            message: format!("{}, or {advice}", self.message),
+            ..self
+        }
+    }
+
+    /// The name that may be mistyped.
+    pub(crate) fn suspect(&self) -> Option<&Name> {
+        self.suspect.as_deref()
+    }
+
+    /// The same failure with another such name, or with none.
+    pub(crate) fn with_suspect(self, name: Option<Name>) -> Self {
+        Self {
+            suspect: name.map(Box::new),
+            ..self
+        }
+    }
+
+    /// Asks whether this name was meant. The question replaces the advice for something that does not exist.
+    pub(crate) fn did_you_mean(self, nearest: &str) -> Self {
+        let message = match self.message.split_once(" does not exist: ") {
+            Some((name, _)) => format!("{name} does not exist: did you mean {nearest}?"),
+            None => format!("{}; did you mean {nearest}?", self.message),
+        };
+        Self { message, ..self }
     }
 
     /// What the process ends with.

@@ -87,10 +87,12 @@ impl Contexts {
 
     pub(crate) fn get(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
-            Failure::new(
-                Exit::Usage,
-                format!("there is no context {name}: see kelda context list"),
-            )
+            let message = format!("there is no context {name}: see kelda context list");
+            let failure = Failure::new(Exit::Usage, message);
+            match super::nearest::among(name, self.contexts.keys()) {
+                Some(nearest) => failure.did_you_mean(nearest),
+                None => failure,
+            }
         })
     }
 }

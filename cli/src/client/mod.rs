@@ -2,9 +2,11 @@
 
 pub(crate) mod contexts;
 mod explain;
+pub(crate) mod nearest;
 mod target;
 pub(crate) mod tls;
 pub(crate) mod token;
+mod warnings;
 
 use std::{
     path::PathBuf,
@@ -20,6 +22,7 @@ use self::target::Target;
 pub(crate) use self::{
     explain::{is_refusal, refused, with_flags},
     target::Security,
+    warnings::Warnings,
 };
 use crate::{
     failure::{Exit, Failure},
@@ -57,6 +60,8 @@ pub(crate) struct ClientOptions {
     #[arg(skip)]
     pub(crate) is_server_given: bool,
     /// How long to wait for a connection, and then for each request including its retries
+    ///
+    /// Without this option, a command that follows or watches waits through any outage once it has connected.
     #[arg(
         long,
         global = true,
@@ -118,6 +123,17 @@ impl ClientOptions {
     /// Connects to the first broker that can serve.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         self.connect_with(self.options()).await
+    }
+
+    /// The same for a command that runs until it is stopped. Unless `--timeout` is given, its calls and streams wait through
+    /// every outage.
+    pub(crate) async fn connect_to_follow(&self) -> Result<Client, Failure> {
+        let mut options = self.options();
+        if !self.is_timeout_given {
+            options.call_timeout = Duration::MAX;
+            options.retry.attempts = u32::MAX;
+        }
+        self.connect_with(options).await
     }
 
     /// The same with other timeouts than those of [`Self::options`].

@@ -3,6 +3,7 @@
 mod bench;
 mod consume;
 mod crash;
+mod daily;
 mod dev;
 mod doctor;
 mod errors;
@@ -11,6 +12,8 @@ mod health;
 mod json;
 mod kills;
 mod library;
+mod mistakes;
+mod outages;
 mod pipes;
 mod produce;
 mod proxy;

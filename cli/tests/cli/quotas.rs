@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::support::{Broker, PATIENCE, json};
 
-const NOTE: &str = "note: a quota of the broker slows this command: see kelda quota list";
+const WARNING: &str = "warning: a quota slows the ";
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -85,7 +85,7 @@ fn produce_says_why_it_is_slow_while_it_waits_and_in_its_summary() {
             .try_for_each(|line| sender.send(line))
     });
     let line = || lines.recv_timeout(PATIENCE).expect("a line");
-    while line() != NOTE {}
+    while !line().starts_with(WARNING) {}
     broker.ok(&words("quota set topic bytes-in 1MiB"));
     assert!(line().ends_with(" s for quotas"));
     assert!(child.wait().expect("it ends").success());
@@ -99,5 +99,5 @@ fn consume_says_once_why_it_is_slow() {
     broker.produce(&words("orders --batch-bytes 1"), "a\nb\nc\nd\n");
     let ended = broker.kelda(&words("consume orders"));
     assert_eq!((ended.code, &*ended.stdout), (0, "a\nb\nc\nd\n"));
-    assert_eq!(ended.stderr.matches(NOTE).count(), 1, "{ended:?}");
+    assert_eq!(ended.stderr.matches(WARNING).count(), 1, "{ended:?}");
 }

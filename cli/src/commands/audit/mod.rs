@@ -23,9 +23,10 @@ use crate::{
 
 /// Lines of a summary, which is kept in memory.
 const SUMMARY_MAX: usize = 100_000;
-/// The partition for events beyond their caller's share. The first such event adds it.
+/// The partitions for events beyond their caller's share, and for such changes. The first event that needs one adds it.
 const OVERFLOW: i32 = 2;
-/// Pause between two looks for the topic, or for that partition.
+const CHANGES_OVERFLOW: i32 = 3;
+/// Pause between two looks for the topic, or for those partitions.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Read the audit log: refused calls and administrative calls, oldest first
@@ -69,7 +70,11 @@ fn since(typed: &str) -> Result<i64, String> {
 
 impl Audit {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        let client = options.connect().await?;
+        let client = if self.follow {
+            options.connect_to_follow().await?
+        } else {
+            options.connect().await?
+        };
         tokio::select! {
             read = Box::pin(self.read(&client)) => read,
             () = closed_stdout() => Ok(()),
@@ -82,11 +87,13 @@ impl Audit {
             return Ok(());
         }
         let start = StartPosition::at_time_ms(self.since);
-        let has_overflow = has_overflow(client).await?;
+        let count = partition_count(client).await?;
+        let overflow = |number| Partition::new(client, number, (number < count).then_some(start));
         let mut partitions = [
             Partition::new(client, 0, (!self.refused).then_some(start)),
             Partition::new(client, 1, (!self.administrative).then_some(start)),
-            Partition::new(client, OVERFLOW, has_overflow.then_some(start)),
+            overflow(OVERFLOW),
+            overflow(CHANGES_OVERFLOW),
         ];
         let mut summary = BTreeMap::new();
         while let Some(entry) = partition::oldest(&mut partitions).await? {
@@ -103,18 +110,21 @@ impl Audit {
         summary.values().try_for_each(|it| self.print(it))?;
         if self.follow {
             let print = |it: &Entry| self.print(it);
-            let [calls, refusals, mut overflow] = partitions;
-            let overflowing = async {
-                if !has_overflow {
-                    wait_for_overflow(client).await?;
-                    overflow = Partition::new(client, OVERFLOW, Some(start));
-                }
-                overflow.follow(print).await
+            let [calls, refusals, overflow, changes] = partitions;
+            let once_added = |known, number: i32| async move {
+                let partition = if number < count {
+                    known
+                } else {
+                    wait_for_partition(client, number).await?;
+                    Partition::new(client, number, Some(start))
+                };
+                partition.follow(print).await
             };
             tokio::try_join!(
                 calls.follow(print),
                 refusals.follow(print),
-                Box::pin(overflowing)
+                Box::pin(once_added(overflow, OVERFLOW)),
+                Box::pin(once_added(changes, CHANGES_OVERFLOW))
             )?;
         }
         Ok(())
@@ -160,12 +170,12 @@ impl Audit {
     }
 }
 
-async fn has_overflow(client: &Client) -> Result<bool, Failure> {
-    Ok(client.topics().get(AUDIT_TOPIC).await?.partition_count > OVERFLOW)
+async fn partition_count(client: &Client) -> Result<i32, Failure> {
+    Ok(client.topics().get(AUDIT_TOPIC).await?.partition_count)
 }
 
-async fn wait_for_overflow(client: &Client) -> Result<(), Failure> {
-    while !has_overflow(client).await? {
+async fn wait_for_partition(client: &Client, number: i32) -> Result<(), Failure> {
+    while partition_count(client).await? <= number {
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())

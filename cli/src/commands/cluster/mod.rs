@@ -50,7 +50,7 @@ impl Cluster {
             Self::Status(command) => command.run(&client.await?).await,
             Self::Nodes(command) => command.run(&client.await?).await,
             Self::Health(command) => command.run(options).await,
-            Self::Watch(command) => command.run(&client.await?).await,
+            Self::Watch(command) => command.run(&options.connect_to_follow().await?).await,
             Self::Plan(command) => command.run(&client.await?).await,
             Self::Rebalance(command) => command.run(&client.await?).await,
             Self::Drain(command) => command.run(&client.await?, options).await,

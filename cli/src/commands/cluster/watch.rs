@@ -9,12 +9,11 @@ use kelda_proto::v1::{
     watch_cluster_response::Event,
 };
 use serde::Serialize;
-use tokio::time::sleep;
 
-use super::{AGAIN, state};
+use super::state;
 use crate::{
     commands::node_names::NodeNames,
-    failure::Failure,
+    failure::{Exit, Failure},
     output::{OutputOption, closed_stdout, counted},
 };
 
@@ -62,20 +61,17 @@ impl Watch {
     }
 
     async fn watch(&self, client: &Client) -> Result<(), Failure> {
+        let mut stream = client.cluster().watch().await?;
+        let mut nodes = BTreeMap::new();
         loop {
-            let mut stream = client.cluster().watch().await?;
-            let mut nodes = BTreeMap::new();
-            let broken = loop {
-                match stream.message().await {
-                    Ok(Some(message)) => self.show(message, &mut nodes)?,
-                    Ok(None) => break None,
-                    Err(status) => break Some(Error::from(status)),
+            match stream.message().await.map_err(Error::from) {
+                Ok(Some(message)) => self.show(message, &mut nodes)?,
+                Ok(None) => return Ok(()),
+                // The library resumes a broken stream until --timeout has passed.
+                Err(error) if error.retryable() => {
+                    return Err(Failure::new(Exit::Unreachable, error.to_string()));
                 }
-            };
-            // The next node tells the state anew.
-            match broken {
-                Some(error) if !error.retryable() => return Err(error.into()),
-                _ => sleep(AGAIN).await,
+                Err(error) => return Err(error.into()),
             }
         }
     }

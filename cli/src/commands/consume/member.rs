@@ -9,7 +9,7 @@ use std::{
 };
 
 use kelda_client::{Client, Notice};
-use kelda_proto::v1::{DescribeGroupResponse, GroupPartition, GroupTopics};
+use kelda_proto::v1::{DescribeGroupResponse, ErrorReason, GroupPartition, GroupTopics};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::Notify,
@@ -20,6 +20,7 @@ use super::{
     Consume, Form, attempts::Attempts, decoder::Decoder, exec::Exec, handler::Handler, terms,
 };
 use crate::{
+    client::nearest,
     commands::group::selects,
     failure::{Exit, Failure},
     interrupt,
@@ -43,11 +44,8 @@ impl Consume {
         form: Form,
         decoder: Decoder,
     ) -> Result<(), Failure> {
-        if let Some(topic) = &self.topic
-            && !self.follow
-        {
-            // A consumer group would wait for a misspelled topic.
-            client.topics().get(topic).await?;
+        if let Some(topic) = &self.topic {
+            Box::pin(check_topic(client, topic, self.follow)).await?;
         }
         let mut hello = self
             .member
@@ -109,6 +107,20 @@ impl Consume {
         }
         outcome.into_inner()
     }
+}
+
+/// A consumer group would wait in silence for a misspelled topic.
+async fn check_topic(client: &Client, topic: &str, follows: bool) -> Result<(), Failure> {
+    match client.topics().get(topic).await {
+        Err(error) if !follows => return Err(error.into()),
+        Err(error) if error.reason() == Some(ErrorReason::UnknownTopic) => {
+            let missing = nearest::no_topic(client, topic).await;
+            write_stderr(&format!("warning: {missing}, so the member waits for it"));
+        }
+        // The join reports any other error, or outlasts it.
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Tells of the first SIGINT or SIGTERM, and ends with the second.

@@ -6,6 +6,7 @@ mod exec;
 mod form;
 mod group;
 mod handler;
+mod last;
 mod member;
 mod startable;
 mod terms;
@@ -21,8 +22,10 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use kelda_client::{Consumer, Event};
-use kelda_proto::v1::{ConsumeRequest, OutOfRangePolicy, PartitionStart, StartPosition};
+use kelda_client::{Client, Consumer, Error, Event};
+use kelda_proto::v1::{
+    ConsumeRequest, ErrorReason, OutOfRangePolicy, PartitionStart, StartPosition,
+};
 use tokio::time::timeout;
 
 use self::{
@@ -36,7 +39,6 @@ use crate::{
     commands::{
         group::QueueOptions,
         options::{filter, partition},
-        quota::note_throttled,
     },
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
@@ -46,6 +48,12 @@ use crate::{
         start::start,
     },
 };
+
+const EXAMPLES: &str = "\
+Examples:
+  kelda consume orders --last 10 --follow
+  kelda consume orders --from 10m --filter 'value.total > 100' -o json
+  kelda consume orders --group billing --mode queue --follow --exec ./bill.sh";
 
 /// Read records of a topic; by default, all that it holds
 ///
@@ -60,14 +68,18 @@ use crate::{
 /// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
 /// the consumer group has no lag in its topics. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
 #[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
     /// Name of the topic; a consumer group that exists knows its topics
     #[arg(required_unless_present = "group")]
     topic: Option<String>,
-    /// Position to start from: earliest, latest, an offset, or a time such as @2026-01-31T12:00:00Z or @1769860800000
-    /// [default: earliest]
-    #[arg(long, value_name = "POSITION", value_parser = start)]
+    /// Position to start from: earliest, latest, an offset, an age such as 10m, or a time such as @2026-01-31T12:00:00Z or
+    /// @1769860800000 [default: earliest]
+    #[arg(long, value_name = "POSITION", value_parser = start, allow_hyphen_values = true)]
     from: Option<StartPosition>,
+    /// Start this many records before the end of each partition; --filter then selects among them
+    #[arg(long, value_name = "N", conflicts_with_all = ["from", "group"])]
+    last: Option<u64>,
     /// Read only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N", value_parser = partition())]
     partitions: Vec<i32>,
@@ -130,6 +142,8 @@ impl Consume {
         // A worker may well start during an outage, or before its broker.
         let client = if self.follow && self.member.exec.is_some() {
             options.wait_for_broker().await?
+        } else if self.follow && self.member.group.is_none() {
+            options.connect_to_follow().await?
         } else {
             options.connect().await?
         };
@@ -137,7 +151,7 @@ impl Consume {
         if let Some(group) = &self.member.group {
             return Box::pin(self.run_member(&client, group, form, decoder)).await;
         }
-        let mut consumer = client.consume(self.request()).await?;
+        let mut consumer = Box::pin(self.open(&client)).await.map_err(with_advice)?;
         let mut writer = Writer::new();
         let interrupted = interrupt::listen()?;
         let copied = tokio::select! {
@@ -152,7 +166,16 @@ impl Consume {
             }
         };
         writer.flush().await?;
-        copied
+        // The name was right when the stream opened.
+        copied.map_err(|failure| failure.with_suspect(None))
+    }
+
+    async fn open(&self, client: &Client) -> Result<Consumer, Error> {
+        let request = match self.last {
+            Some(records) => last::start_before_end(client, self.request(), records).await?,
+            None => self.request(),
+        };
+        client.consume(request).await
     }
 
     fn form(&self) -> Result<Form, Failure> {
@@ -208,13 +231,9 @@ impl Consume {
         let topic = self.topic.as_deref().unwrap_or_default();
         let mut left = self.max.unwrap_or(u64::MAX);
         while left > 0 && !writer.is_closed() {
-            let throttled_before = consumer.throttled();
             let Some(event) = next(consumer, writer).await? else {
                 return Ok(());
             };
-            if throttled_before.is_zero() && !consumer.throttled().is_zero() {
-                note_throttled();
-            }
             match event {
                 Event::Records {
                     partition, records, ..
@@ -265,8 +284,17 @@ impl Consume {
 async fn next(consumer: &mut Consumer, writer: &mut Writer) -> Result<Option<Event>, Failure> {
     let mut next = pin!(consumer.next());
     if let Poll::Ready(event) = poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await {
-        return Ok(event?);
+        return event.map_err(with_advice);
     }
     writer.flush().await?;
-    Ok(next.await?)
+    next.await.map_err(with_advice)
+}
+
+fn with_advice(error: Error) -> Failure {
+    match error.reason() {
+        Some(ErrorReason::OffsetOutOfRange) => {
+            Failure::from(error).or_advise("give --on-out-of-range")
+        }
+        _ => error.into(),
+    }
 }

@@ -11,6 +11,7 @@ use kelda_proto::{
 
 use super::{QueueOptions, topic_exists};
 use crate::{
+    client::nearest,
     commands::options::filter,
     failure::{Exit, Failure},
     output::OutputOption,
@@ -93,7 +94,7 @@ async fn check_topics(client: &Client, group: &str, topics: &GroupTopics) -> Res
     for name in &topics.names {
         if !topic_exists(client, name).await? {
             exit = Exit::NotFound;
-            objections.push(format!("topic {name} does not exist"));
+            objections.push(nearest::no_topic(client, name).await);
         }
     }
     if !lost.is_empty() {

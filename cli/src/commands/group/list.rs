@@ -1,7 +1,13 @@
 //! `kelda group list`.
 
+use std::collections::HashMap;
+
 use clap::Args;
-use kelda_client::Groups;
+use kelda_client::{Client, Error};
+use kelda_proto::v1::{ConsumerGroup, GetGroupStatsRequest};
+use serde::Serialize;
+use tokio::time::timeout;
+use tonic::Code;
 
 use super::view;
 use crate::{
@@ -9,11 +15,14 @@ use crate::{
     output::{OutputOption, write_stderr},
 };
 
-/// List consumer groups, sorted by name
+/// The most names that `GetGroupStats` takes.
+const NAMES_PER_CALL: usize = 1000;
+
+/// List consumer groups with their lag, sorted by name
 ///
 /// JSON: an array of objects with name, mode (log, queue or queue_by_key), topics {names, prefix}, config {lease_ms,
 /// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes,
-/// skip_damaged, filter.
+/// skip_damaged, filter. Only this command adds lag_records, which is null if it is unknown or hidden.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// List only consumer groups whose name starts with this
@@ -23,16 +32,49 @@ pub(crate) struct List {
     output: OutputOption,
 }
 
+/// A consumer group in the list.
+#[derive(Serialize)]
+pub(super) struct Row {
+    #[serde(flatten)]
+    pub(super) group: ConsumerGroup,
+    pub(super) lag_records: Option<i64>,
+}
+
 impl List {
-    pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
-        let listed = groups.list_with_damage(&self.prefix).await?;
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let listed = client.groups().list_with_damage(&self.prefix).await?;
         for partition in &listed.damaged_partitions {
             write_stderr(&format!(
                 "warning: partition {partition} of __groups is damaged, and its consumer groups are not listed: see `kelda group reset-partition --help`"
             ));
         }
-        self.output
-            .output
-            .print(&listed.groups, |all| view::table(all))
+        // The list is of use without them, above all while the cluster is in trouble.
+        let lags = lags(client, &listed.groups).await.unwrap_or_else(|error| {
+            if error.code() != Code::Unimplemented {
+                write_stderr(&format!("warning: the lag is unknown: {error}"));
+            }
+            HashMap::new()
+        });
+        let rows = Vec::from_iter(listed.groups.into_iter().map(|group| Row {
+            lag_records: lags.get(&group.name).copied(),
+            group,
+        }));
+        self.output.output.print(&rows, |all| view::table(all))
     }
+}
+
+/// The broker leaves out each lag that it does not know, or that the caller may not see.
+async fn lags(client: &Client, groups: &[ConsumerGroup]) -> Result<HashMap<String, i64>, Error> {
+    let (mut lags, after) = (HashMap::new(), client.options().request_timeout);
+    let mut service = client.stats_service();
+    for some in groups.chunks(NAMES_PER_CALL) {
+        let request = GetGroupStatsRequest {
+            groups: some.iter().map(|it| it.name.clone()).collect(),
+        };
+        let answer = timeout(after, Box::pin(service.get_group_stats(request))).await;
+        let stats = answer.map_err(|_| Error::Timeout { after })??.into_inner();
+        let known = stats.groups.into_iter();
+        lags.extend(known.filter_map(|it| Some((it.group, it.lag_records?))));
+    }
+    Ok(lags)
 }

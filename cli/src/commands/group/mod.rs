@@ -45,10 +45,13 @@ pub(crate) enum Group {
 impl Group {
     /// Runs the command.
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        let client = options.connect().await?;
+        let client = match self {
+            Self::Watch(_) => options.connect_to_follow().await?,
+            _ => options.connect().await?,
+        };
         let groups = client.groups();
         match self {
-            Self::List(command) => command.run(&groups).await,
+            Self::List(command) => command.run(&client).await,
             Self::Describe(command) => command.run(&client).await,
             Self::Record(command) => command.run(&client).await,
             Self::Watch(command) => command.run(&groups).await,

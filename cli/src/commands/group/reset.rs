@@ -3,7 +3,7 @@
 use clap::Args;
 use kelda_client::Groups;
 use kelda_proto::v1::{
-    OffsetReset, ResetOffsetsRequest, StartPosition, reset_offsets_request::Target,
+    ErrorReason, OffsetReset, ResetOffsetsRequest, StartPosition, reset_offsets_request::Target,
 };
 
 use crate::{
@@ -70,7 +70,15 @@ impl Reset {
             let resets = groups.reset_offsets(trial).await?;
             write_stderr(&announcement(&request.group, &resets));
         }
-        let resets = groups.reset_offsets(request).await?;
+        let resets = groups
+            .reset_offsets(request)
+            .await
+            .map_err(|error| match error.reason() {
+                Some(ErrorReason::GroupActive) if !self.force => {
+                    Failure::from(error).or_advise("add --force")
+                }
+                _ => error.into(),
+            })?;
         self.output.output.print(&resets, |resets| table(resets))?;
         if self.dry_run {
             write_stderr("note: this was a dry run, so nothing has changed");

@@ -25,6 +25,7 @@ pub(super) struct Encoder {
     client: Client,
     runtime: Handle,
     topic: String,
+    pub(super) topic_id: u64,
     schema: Schema,
     current: SchemaSummary,
     /// None if the topic only counts, or has a rule that only a newer broker knows.
@@ -61,6 +62,7 @@ impl Encoder {
             client,
             runtime: Handle::current(),
             topic,
+            topic_id: fetched.topic_id,
             schema,
             current,
             validator,

@@ -111,6 +111,31 @@ impl Reading {
         }
     }
 
+    /// The record of a value on the command line. It is one record, even if it is empty or has line feeds.
+    pub(super) fn argument(mut self, value: Bytes) -> Result<Entry, Error> {
+        let takes_json = self.encoder.is_some() && !self.is_raw;
+        let value = if takes_json || self.format != Format::Bytes {
+            text::checked(&value, Encoding::Utf8).map_err(|it| Error::Text(1, it))?
+        } else {
+            value
+        };
+        if self.format == Format::Json {
+            return self.whole_record(1, &value);
+        }
+        let mut record = self.template.split(value);
+        let mut separators = Separators::new(self.template.separator.as_deref());
+        separators.line(record.key.is_some());
+        separators.end();
+        let value = record.value.take().unwrap_or_default();
+        let value = if takes_json {
+            Value::Json(value.slice_ref(value.trim_ascii()))
+        } else {
+            Value::Binary(value)
+        };
+        record.value = Some(self.encode(1, value)?);
+        Ok(self.entry(1, record))
+    }
+
     /// The record of a line of `--input-format json`.
     fn whole_record(&mut self, line: u64, text: &[u8]) -> Result<Entry, Error> {
         let read = match &self.encoder {

@@ -1,11 +1,12 @@
 //! Reads the input on a thread of its own, ahead of what is sent.
 
-use std::{cell::Cell, fs::File, io, path::Path, thread};
+use std::{cell::Cell, ffi::OsStr, fs::File, io, os::unix::ffi::OsStrExt as _, path::Path, thread};
 
+use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::format::{Entry, Error, Reading, Records};
-use crate::failure::Failure;
+use crate::{failure::Failure, output::write_stderr};
 
 /// Blocks of records that may wait to be sent; each is of one read.
 const BLOCKS: usize = 4;
@@ -21,9 +22,15 @@ pub(super) struct Block {
 
 /// Input that is open.
 pub(super) struct Input {
-    source: Box<dyn io::Read + Send>,
+    source: Source,
     /// Bytes that will come, where that is known.
     pub(super) bytes: Option<u64>,
+}
+
+enum Source {
+    Stream(Box<dyn io::Read + Send>),
+    /// A value on the command line.
+    Argument(Bytes),
 }
 
 /// A source that counts its bytes, of which records tell little once they are decoded.
@@ -33,11 +40,24 @@ struct Counted<'a> {
 }
 
 impl Input {
+    /// The input that a value on the command line makes.
+    pub(super) fn argument(value: &OsStr) -> Self {
+        if Path::new(value).is_file() {
+            write_stderr(
+                "note: the value is the name of a file, and is stored as it is: to send the file's lines, use --file",
+            );
+        }
+        Self {
+            source: Source::Argument(Bytes::copy_from_slice(value.as_bytes())),
+            bytes: None,
+        }
+    }
+
     /// Opens a file, or standard input if there is none.
     pub(super) fn open(path: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = path else {
             return Ok(Self {
-                source: Box::new(io::stdin()),
+                source: Source::Stream(Box::new(io::stdin())),
                 bytes: None,
             });
         };
@@ -47,7 +67,7 @@ impl Input {
         })?;
         let bytes = metadata.is_file().then_some(metadata.len());
         Ok(Self {
-            source: Box::new(file),
+            source: Source::Stream(Box::new(file)),
             bytes,
         })
     }
@@ -71,18 +91,18 @@ impl Input {
         sender: &mpsc::Sender<Result<Block, Error>>,
     ) -> Result<(), Error> {
         let bytes = &Cell::new(0);
-        let source = Counted {
-            source: self.source,
-            bytes,
+        let send_only = |entry: Option<Entry>| {
+            let _ = sender.blocking_send(Ok(Block {
+                entries: Vec::from_iter(entry),
+                read_bytes: bytes.get(),
+            }));
+        };
+        let source = match self.source {
+            Source::Stream(source) => Counted { source, bytes },
+            Source::Argument(value) => return reading.argument(value).map(Some).map(send_only),
         };
         if reading.is_one_value() {
-            let entries = Vec::from_iter(reading.one_value(source)?);
-            let read_bytes = bytes.get();
-            let _ = sender.blocking_send(Ok(Block {
-                entries,
-                read_bytes,
-            }));
-            return Ok(());
+            return reading.one_value(source).map(send_only);
         }
         let mut records = Records::open(source, reading)?;
         loop {

@@ -14,16 +14,16 @@ mod send;
 mod summary;
 mod text;
 
-use std::{convert::Infallible, path::PathBuf, pin::pin, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use kelda_client::{Producer, ProducerOptions};
+use kelda_client::{Client, Producer, ProducerOptions};
 use kelda_proto::{
     limits::BATCH_BYTES_DEFAULT,
     v1::{Acks as WireAcks, Header},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 pub(super) use self::text::to_utf8;
 use self::{
@@ -32,15 +32,12 @@ use self::{
     input::Input,
     progress::Progress,
     record::Template,
-    send::{TICK, send},
+    send::send,
     summary::{Counts, Stop},
 };
 use crate::{
     client::ClientOptions,
-    commands::{
-        options::{Compression, milliseconds},
-        quota::note_throttled,
-    },
+    commands::options::{Compression, milliseconds},
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
     output::OutputOption,
@@ -50,7 +47,7 @@ use crate::{
     },
 };
 
-/// Write lines of text as records to a topic, and wait until all are acknowledged
+/// Write a value, or lines of text, as records to a topic, and wait until all are acknowledged
 ///
 /// Each line, without its line feed, is the value of a record. Stops at the first failure. A summary goes to standard
 /// error, or with -o json to standard output: topic, sent, acknowledged, failed (not written, or not known to be
@@ -64,6 +61,9 @@ use crate::{
 pub(crate) struct Produce {
     /// Name of the topic
     topic: String,
+    /// The value of a single record, instead of standard input; on a topic with a schema, a message in ProtoJSON
+    #[arg(conflicts_with = "file", allow_negative_numbers = true)]
+    value: Option<OsString>,
     /// Read this file instead of standard input
     #[arg(long, short = 'F', value_name = "FILE")]
     file: Option<PathBuf>,
@@ -106,7 +106,7 @@ pub(crate) struct Produce {
     /// Maximum size of a batch before compression
     #[arg(long, value_name = "SIZE", default_value = "256KiB", value_parser = batch_size)]
     batch_bytes: usize,
-    /// How long to retry until a record is acknowledged, across lost connections and broker restarts
+    /// How long to retry until a record is acknowledged, across lost connections, broker restarts and a missing grant
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     delivery_timeout: Duration,
     /// Fail if the topic has another id: it was deleted and created again
@@ -127,15 +127,13 @@ enum Acks {
 impl Produce {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         self.check()?;
-        let input = Input::open(self.file.as_deref())?;
-        let client = options.connect().await?;
-        let producer = client
-            .producer(&self.topic, self.producer_options())
-            .await?;
-        let encoder = match producer.schema_version() {
-            0 => None,
-            _ => Some(Encoder::new(client.clone(), self.topic.clone()).await?),
+        let input = match &self.value {
+            // As in other programs, a dash stands for standard input.
+            Some(value) if value != "-" => Input::argument(value),
+            _ => Input::open(self.file.as_deref())?,
         };
+        let client = options.connect().await?;
+        let (producer, encoder) = Box::pin(self.open(&client)).await?;
         let reading = Reading {
             format: self.input_format,
             is_raw: self.raw,
@@ -145,17 +143,16 @@ impl Produce {
         let mut progress = Progress::new(input.bytes);
         let mut counts = Counts::start();
         let mut interrupted = interrupt::listen()?;
-        let mut watching = pin!(watch_quotas(&producer));
         let stop = tokio::select! {
             // Cancelled only to end: what was posted is counted by the producer, the rest was never sent.
             stop = send(
                 input.read(reading),
                 &producer,
+                self.refusal_time_max(options),
                 &mut counts,
                 &mut progress,
             ) => stop,
             Ok(()) = &mut interrupted => Stop::Interrupted,
-            never = &mut watching => match never {},
         };
         // A failure shows in the summary too, where it is counted.
         let settled = if matches!(stop, Stop::Interrupted) {
@@ -165,7 +162,6 @@ impl Produce {
             tokio::select! {
                 _ = producer.flush() => stop,
                 Ok(()) = interrupted => Stop::Interrupted,
-                never = watching => match never {},
             }
         };
         progress.finish();
@@ -175,6 +171,20 @@ impl Produce {
         counts
             .end(&self.topic, summary, settled)
             .finish(self.output.output)
+    }
+
+    /// The encoder is for a topic with a schema.
+    async fn open(&self, client: &Client) -> Result<(Producer, Option<Encoder>), Failure> {
+        let mut options = self.producer_options();
+        let producer = client.producer(&self.topic, options.clone()).await?;
+        if producer.schema_version() == 0 {
+            return Ok((producer, None));
+        }
+        producer.close().await?;
+        let encoder = Encoder::new(client.clone(), self.topic.clone()).await?;
+        // A producer would go on in a new topic of this name, where the encoder's bytes may mean something else.
+        options.topic_id = options.topic_id.or(Some(encoder.topic_id));
+        Ok((client.producer(&self.topic, options).await?, Some(encoder)))
     }
 
     /// Refuses the flags that would have no effect on this input format.
@@ -190,6 +200,14 @@ impl Produce {
             return Ok(());
         };
         Err(Failure::new(Exit::Usage, mistake))
+    }
+
+    /// How long a line waits for a grant that was removed while the command runs.
+    fn refusal_time_max(&self, options: &ClientOptions) -> Duration {
+        if options.is_timeout_given {
+            return self.delivery_timeout.min(options.timeout);
+        }
+        self.delivery_timeout
     }
 
     fn producer_options(&self) -> ProducerOptions {
@@ -220,15 +238,6 @@ impl Produce {
             keeps_partitions: self.keep_partitions,
         }
     }
-}
-
-/// Says once that a quota slows the producer.
-async fn watch_quotas(producer: &Producer) -> Infallible {
-    while producer.summary().throttled.is_none() {
-        sleep(TICK).await;
-    }
-    note_throttled();
-    std::future::pending().await
 }
 
 fn separator(text: &str) -> Result<Bytes, String> {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kelda_client::{Error, Producer};
-use kelda_proto::batch;
-use tokio::time::{MissedTickBehavior, interval};
+use kelda_proto::{batch, v1::ErrorReason};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{
     format::Entry,
@@ -15,12 +15,15 @@ use super::{
 use crate::output::write_stderr;
 
 /// How often it is looked whether records have failed, and the progress is shown, while input is slow.
-pub(super) const TICK: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(250);
+/// Pause before a refused record is offered again. Each refusal is an event in the audit log.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends blocks until there are no more, or something stops it.
 pub(super) async fn send(
     mut blocks: Blocks,
     producer: &Producer,
+    refusal_time_max: Duration,
     counts: &mut Counts,
     progress: &mut Progress,
 ) -> Stop {
@@ -42,9 +45,18 @@ pub(super) async fn send(
             _ = tick.tick() => Vec::new(),
         };
         for mut entry in entries {
-            if let Err(error) = post_fitting(&mut entry, producer, &mut has_dropped_timestamp).await
+            let mut refused_at = None;
+            while let Err(error) =
+                post_fitting(&mut entry, producer, &mut has_dropped_timestamp).await
             {
-                return Stop::refused(entry.line, error);
+                // The producer has not taken the record, so it cannot be stored twice. After a lost one it would be out of order.
+                let may_wait = error.reason() == Some(ErrorReason::PermissionDenied)
+                    && producer.summary().failed == 0;
+                let waited = refused_at.get_or_insert_with(Instant::now).elapsed();
+                if !may_wait || waited >= refusal_time_max {
+                    return Stop::refused(entry.line, error);
+                }
+                sleep(REFUSAL_PAUSE).await;
             }
             counts.sent(&entry.record);
         }

@@ -11,7 +11,7 @@ use kelda_server::{
     types::quota::{Key, Kind, Subject},
 };
 
-use crate::{client::ClientOptions, failure::Failure, output::write_stderr};
+use crate::{client::ClientOptions, failure::Failure};
 
 /// Commands about quotas.
 #[derive(Debug, Subcommand)]
@@ -49,9 +49,4 @@ impl From<KeyArguments> for Key {
     fn from(KeyArguments { subject, kind }: KeyArguments) -> Self {
         Self { subject, kind }
     }
-}
-
-/// Tells the user of another command why it is slow.
-pub(super) fn note_throttled() {
-    write_stderr("note: a quota of the broker slows this command: see kelda quota list");
 }

@@ -27,7 +27,7 @@ pub(crate) struct Alter {
     #[arg(long, value_enum, value_name = "FIELD")]
     reset: Vec<Field>,
     /// New number of partitions, not less than now; keys may map to other partitions afterwards
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     /// New number of replicas of each partition: 1, 3 or 5; they are added or removed in the background
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..), value_name = "N")]

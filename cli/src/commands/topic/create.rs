@@ -19,7 +19,7 @@ pub(crate) struct Create {
     /// Name of the topic: at most 249 letters, digits, '.', '_' and '-'
     name: String,
     /// Number of partitions
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, short, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
     /// Replicas of each partition: 1, 3 or 5 [default: 3, or 1 if the cluster has fewer than 3 nodes]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]

@@ -28,6 +28,8 @@ fn an_ordinary_line_means_the_same_as_a_clean_one() {
     for (typed, clean) in [
         ("topic|list|-o|JSON\r", "topic|list|-o|json"),
         ("topic|list\r", "topic|list"),
+        ("auth|token|ls", "auth|token|list"),
+        ("topic|create|t|-p|3", "topic|create|t|--partitions|3"),
         ("topic|list|--server|a:1, b:2,", "topic|list|--server|a:1,b:2"),
         ("--timeout|1 min|topic|describe| Orders\r", "--timeout|1m|topic|describe|Orders"),
         ("topic|alter|t|--reset|Retention, RETENTION_BYTES", "topic|alter|t|--reset|retention|--reset|retention-bytes"),
@@ -50,6 +52,8 @@ fn an_ordinary_line_means_the_same_as_a_clean_one() {
 fn the_text_of_users_stays_as_it_is() {
     for line in [
         "produce|t|-K| |-H|a= 'b', c |--key= \"k\"\r",
+        "produce|t| 'a', 1,000\r",
+        "produce|t|-5",
         "produce|--key=|-H|a==|--|-t",
         "consume|t|--format| %v, |-g|g|--exec|'a' ",
         "dlq|list|g|--key|1,000",
@@ -63,6 +67,10 @@ fn the_text_of_users_stays_as_it_is() {
 fn a_refusal_names_the_flag_and_the_cause() {
     for (line, cause) in [
         ("consume|t|-n|1.000", "'--max': 1.000 is ambiguous"),
+        ("consume|t|--from|-2", "use --last 2"),
+        ("consume|t|--last|2|--from|0", "cannot be used with"),
+        ("consume|t|--last|2|-g|g", "cannot be used with"),
+        ("produce|t|v|--file|f", "cannot be used with"),
         ("dlq|peek|g|first", "'<OFFSET>': it must be a number"),
         ("consume|t|-p|1,100", "one number or a list"),
         ("topic|trim|t|--before|latest|-p|", "the list is empty"),
@@ -80,7 +88,7 @@ fn a_refusal_names_the_flag_and_the_cause() {
 /// A new name for a value would otherwise make a flag that takes spaces and carriage returns literally.
 #[test]
 fn every_flag_but_those_for_users_text_ignores_the_surroundings_of_its_value() {
-    const TEXTS: [&str; 7] = [
+    const TEXTS: [&str; 8] = [
         "COMMAND",
         "DIRECTORY",
         "EXPRESSION",
@@ -88,6 +96,7 @@ fn every_flag_but_those_for_users_text_ignores_the_surroundings_of_its_value() {
         "KEY",
         "NAME=VALUE",
         "SEPARATOR",
+        "VALUE",
     ];
     let mut commands = vec![Arguments::command()];
     while let Some(command) = commands.pop() {

@@ -11,7 +11,12 @@ use crate::support::{self, eventually};
 fn a_consumer_group_is_listed_described_reset_and_deleted() {
     let broker = with_jobs("a\nb\nc\n");
     ok(&broker, "consume jobs -g g -n 2");
-    assert_shows(&ok(&broker, "group list"), "g log no-members 0 jobs");
+    assert_shows(&ok(&broker, "group list"), "g log no-members 0 jobs 1");
+    let listed = &asked(&broker, "group ls")[0];
+    assert_eq!(
+        [&listed["name"], &listed["lag_records"]],
+        [&json!("g"), &json!(1)]
+    );
     assert_eq!(asked(&broker, "group list --prefix x"), json!([]));
     assert_eq!(
         asked(&broker, "group reset g --to latest --dry-run"),

@@ -5,6 +5,7 @@ mod connections;
 mod contexts;
 mod doctor;
 mod init;
+mod narrow;
 mod secrets;
 mod walk_through;
 

@@ -253,3 +253,33 @@ fn producers_workers_and_readers_of_dead_letters_need_no_further_grant() {
     eventually("its dead letter", || site.run("dlq peek h 0").code == 0);
     shows(&site, "consume h.dlq", JSON);
 }
+
+#[test]
+fn a_value_on_the_command_line_is_converted_and_checked() {
+    let (site, _broker) = shop();
+    site.ok(r#"produce orders {"id":"a"}"#);
+    site.fails(r#"produce orders {"total":-1}"#, 5, "int32.gte");
+    site.fails(
+        r#"produce orders --raw {"id":"b"}"#,
+        5,
+        "not protobuf but JSON",
+    );
+    assert_eq!(site.ok("consume orders"), "{\"id\":\"a\"}\n");
+    site.ok("topic create order");
+    site.fails("schema show order", 4, "did you mean orders?");
+}
+
+#[test]
+fn produce_does_not_write_messages_into_a_new_topic_of_the_name() {
+    let (site, broker) = shop();
+    let mut producer = broker.spawn(&["produce", "orders"]);
+    let mut input = producer.stdin.take().unwrap();
+    writeln!(input, "{JSON}").unwrap();
+    eventually("the record", || !site.ok("consume orders").is_empty());
+    site.ok("topic delete orders --yes");
+    site.ok("topic create orders");
+    writeln!(input, "{JSON}").unwrap();
+    drop(input);
+    wait(producer).expect_error(5);
+    assert_eq!(site.ok("consume orders"), "");
+}

@@ -224,6 +224,7 @@ fn tools(session: &mut Session<'_>) {
         health --live
         profile heap -o heap
         profile cpu --seconds 1 -o cpu
+        version
         completions bash
         man-pages DIR/man
         bench queue --topic b --count 20 -o json",
