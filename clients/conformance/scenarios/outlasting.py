@@ -1,6 +1,7 @@
 """Producers and readers live until they are closed, and say why they wait."""
 
 import asyncio
+import itertools
 
 from caller import DENIED, ENDLESS_MS, REREAD_SECONDS, Files, first_error, foreign_secrets, send_error
 from case import Case
@@ -50,7 +51,7 @@ async def regrant(case: Case) -> None:
     is_error("the reader", before.get("error"), **DENIED)
     is_error("a send", await until("a send fails", probes.error), **DENIED)
     is_error("the next send", await probes.error(), **DENIED)
-    await warns(driver, topic, "grant")
+    await warns(driver, topic, "lacks a permission")
 
     async def is_granted() -> bool:
         return not (await driver.read_all(topic)).get("error")
@@ -64,7 +65,8 @@ async def regrant(case: Case) -> None:
     await asyncio.sleep(REREAD_SECONDS)
     proxy.cut()
     await until("the producer works for another principal", probes.is_stored)
-    await driver.call("close", name=probes.producer)
+    # A library may report the records that have failed at its close.
+    await driver.ask("close", name=probes.producer).answer()
 
     stored = values(await cluster.consume(topic))
     same("records in the log", stored, sorted({*stored, *probes.acked}))
@@ -83,7 +85,8 @@ async def replaced_topic(case: Case) -> None:
     await case.topic(partitions=1, replicas=1)
     await until("the producer writes to the new topic", probes.is_stored)
     await driver.deliver(probes.producer, keyed)
-    await driver.call("close", name=probes.producer)
+    # A library may report the record that has failed at its close.
+    await driver.ask("close", name=probes.producer).answer()
     same("records of the new topic", values(await case.cluster.consume(topic)), [probes.acked[-1], *values(keyed)])
 
 
@@ -103,12 +106,15 @@ async def warnings(case: Case) -> None:
     await all_of(call.ok(), sending.acks(), cluster.produce(inbox, ["late"]))
     same("records after the outage", values((await reading.ok())["records"]), ["late"])
 
+    # The records grow, so that the slow rounds of a busy machine reach the quotas too.
+    sizes = itertools.count(1000, 250)
+
     async def producer_warns() -> bool:
-        await driver.deliver(producer, [record("x" * 1000)])
+        await driver.deliver(producer, [record("x" * next(sizes))])
         return bool(driver.logged(outbox, "quota"))
 
     async def reader_warns() -> bool:
-        await all_of(cluster.produce(inbox, ["x" * 1000]), driver.read(reader, 1))
+        await all_of(cluster.produce(inbox, ["x" * next(sizes)]), driver.read(reader, 1))
         return bool(driver.logged(inbox, "quota"))
 
     async def member_warns() -> None:
