@@ -12,7 +12,7 @@ use kelda_client::{
 };
 use kelda_proto::{
     partitioner::partition_for_key,
-    v1::{Compression, ConsumeRequest, LogRecord},
+    v1::{Compression, ConsumeRequest, LogRecord, watch_cluster_response},
 };
 use kelda_server::config::Config;
 use support::{
@@ -226,4 +226,28 @@ async fn restarts_in_the_middle_of_a_load_lose_and_double_nothing() {
     assert_exactly(&acknowledged, &followed);
     let read = consume(&connect(&node).await, to_end("orders"), |_| false).await;
     assert_exactly(&acknowledged, &read);
+}
+
+#[tokio::test]
+async fn a_watch_resumes_after_a_restart() {
+    use watch_cluster_response::Event::{Change, State};
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = TestNode::start(config(Some(directory.path()))).await;
+    let cluster = connect(&node).await.cluster();
+    let mut watch = cluster.watch().await.expect("opened");
+    let same_port = Config {
+        port: node.node.address().port(),
+        ..config(Some(directory.path()))
+    };
+    let node = node.restart(same_port).await;
+    node.create_topic("later", 1).await;
+    loop {
+        let message = soon("a message", watch.message()).await.expect("resumed");
+        if let Some(State(update) | Change(update)) = message.expect("it has no end").event
+            && update.topics.iter().any(|it| it.name == "later")
+        {
+            return;
+        }
+    }
 }

@@ -11,6 +11,12 @@ use crate::wire::{self, Request};
 
 pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
     let defaults = Options::default();
+    let call_timeout = wire::duration(request.timeout_ms, defaults.call_timeout);
+    if request.from_env == Some(true) {
+        let mut options = Options::from_env()?;
+        options.call_timeout = call_timeout;
+        return Client::connect(options).await;
+    }
     let files = request.cert_file.zip(request.key_file);
     let identity = files.map(|(certificate_file, key_file)| Identity {
         certificate_file,
@@ -24,7 +30,7 @@ pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
             ..Tls::default()
         }),
         token: request.token_file.map(Token::File),
-        call_timeout: wire::duration(request.timeout_ms, defaults.call_timeout),
+        call_timeout,
         ..defaults
     };
     Client::connect(options).await

@@ -47,7 +47,7 @@ async fn main() -> std::io::Result<()> {
         tokio::spawn(async move {
             let id = request.id;
             let answer = match member {
-                Some(member) => member.await,
+                Some(member) => async { member?.await }.await,
                 None => driver.answer(request).await,
             };
             say(&match answer {
@@ -77,6 +77,7 @@ impl Driver {
                 let reading = reader::Reading::open(self.client(), &request).await?;
                 self.add(&request, Named::Reader(Arc::new(reading)));
             }
+            "append" => return producer::append(self.client(), request).await,
             "finish" => self.finish(&request),
             "defaults" => return Ok(admin::defaults()),
             // The end of stdin drops all.

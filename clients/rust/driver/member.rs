@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelda_client::v1::{AssignedPartition, GroupMode, GroupTopics, QueueConfig, SubscribeHello};
-use kelda_client::{Job, JobContext, MemberOptions, Verdict};
+use kelda_client::v1::{AssignedPartition, GroupTopics, QueueConfig, SubscribeHello};
+use kelda_client::{Error, Job, JobContext, MemberOptions, Verdict, parse_mode};
 use serde_json::json;
 use tokio::sync::oneshot;
 
@@ -16,7 +16,7 @@ impl Driver {
     pub(crate) fn add_member(
         self: &Arc<Self>,
         request: &Request,
-    ) -> impl Future<Output = Answer> + use<> {
+    ) -> Result<impl Future<Output = Answer> + use<>, Error> {
         let options = MemberOptions {
             concurrency: request.concurrency.unwrap_or(1),
             job_records_max: request.batch_records.unwrap_or(1),
@@ -30,7 +30,7 @@ impl Driver {
                 say(&json!({"id": id, "event": event, "partitions": numbers}));
             }
         };
-        let member = self.client().member(hello(request), options);
+        let member = self.client().member(hello(request)?, options);
         let mut member = member
             .on_assign(tell("assigned"))
             .on_revoke(tell("revoked"));
@@ -40,12 +40,12 @@ impl Driver {
         let member = Arc::new(member.spawn(move |job, context| driver.handle(id, &job, context)));
         self.add(request, Named::Member(Arc::clone(&member)));
         let is_watched = request.unwatched != Some(true);
-        async move {
+        Ok(async move {
             if is_watched {
                 member.ended().await?;
             }
-            Ok(json!({}))
-        }
+            Ok::<_, Error>(json!({}))
+        })
     }
 
     fn handle(
@@ -95,21 +95,20 @@ impl Driver {
     }
 }
 
-fn hello(request: &Request) -> SubscribeHello {
-    let mode = GroupMode::from_str_name(&wire::constant("GROUP_MODE", &request.mode));
+fn hello(request: &Request) -> Result<SubscribeHello, Error> {
     let config = QueueConfig {
         lease_ms: request.lease_ms,
         attempts_max: request.attempts_max,
         retry_delay_ms: request.retry_delay_ms,
         ..QueueConfig::default()
     };
-    SubscribeHello {
+    Ok(SubscribeHello {
         group: request.group.clone(),
         topics: Some(GroupTopics {
             names: vec![request.topic.clone()],
             ..GroupTopics::default()
         }),
-        mode: mode.expect("a mode").into(),
+        mode: parse_mode(&request.mode)?.into(),
         config: (config != QueueConfig::default()).then_some(config),
         session_timeout_ms: request.session_timeout_ms.unwrap_or_default(),
         processing_timeout_ms: request.processing_timeout_ms.unwrap_or_default(),
@@ -117,5 +116,5 @@ fn hello(request: &Request) -> SubscribeHello {
         instance_id: request.instance_id.clone().unwrap_or_default(),
         filter: request.filter.clone().unwrap_or_default(),
         ..SubscribeHello::default()
-    }
+    })
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kelda_client::v1::{Header, LogRecord};
-use kelda_client::{Client, Error, Producer, ProducerOptions, RecordValue as _};
+use kelda_client::{AppendOptions, Client, Error, Producer, ProducerOptions, RecordValue as _};
 use opentelemetry::trace::{FutureExt as _, SpanContext, TraceContextExt as _, TraceState};
 use opentelemetry::{Context, SpanId, TraceFlags, TraceId};
 use serde_json::{Value, json};
 
-use crate::say;
 use crate::wire::{self, Request};
+use crate::{Answer, say};
 
 pub(crate) async fn open(client: &Client, request: &Request) -> Result<Producer, Error> {
     let defaults = ProducerOptions::default();
@@ -45,6 +45,26 @@ pub(crate) async fn send(producer: &Producer, request: Request) -> Value {
         });
     }
     json!({"results": results})
+}
+
+pub(crate) async fn append(client: &Client, request: Request) -> Answer {
+    let mut options = AppendOptions::default();
+    if let Some(partition) = request.partition {
+        options = options.partition(partition);
+    }
+    if let Some(key) = request.idempotency_key {
+        options = options.idempotency_key(key);
+    }
+    if let Some(offset) = request.expected_offset {
+        options = options.expected_offset(offset.cast_unsigned());
+    }
+    let records = request.records.into_iter().map(LogRecord::from).collect();
+    let context = request.traceparent.as_deref().and_then(context);
+    let appending = client.append(&request.topic, records, options);
+    let appended = appending.with_context(context.unwrap_or_default()).await?;
+    let results = appended.receipts.iter();
+    let results = results.map(|at| json!({"partition": at.partition, "offset": at.offset}));
+    Ok(json!({"results": results.collect::<Value>(), "duplicate": appended.duplicate}))
 }
 
 pub(crate) async fn send_value(producer: &Producer, request: Request) -> Result<(), Error> {

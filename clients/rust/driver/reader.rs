@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use kelda_client::v1::{ConsumeRequest, Header, OutOfRangePolicy, StartPosition};
-use kelda_client::{Client, Error, Position, Reader, RecordValue as _};
+use kelda_client::{Client, Error, Gap, Position, Reader, RecordValue as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -35,15 +35,21 @@ impl Reading {
         };
         consume.filter = request.filter.clone().unwrap_or_default();
         consume.follow = request.follow == Some(true);
-        if request.skip_gaps == Some(true) {
+        consume.skip_damaged = request.skip_damaged == Some(true);
+        let skips_gaps = request.skip_gaps == Some(true);
+        if skips_gaps {
             consume.set_on_out_of_range(OutOfRangePolicy::Earliest);
         }
         let gaps = Arc::<Mutex<Vec<Value>>>::default();
         let seen = Arc::clone(&gaps);
-        let reader = client.reader(consume).await?.on_gap(move |gap| {
+        let on_gap = move |gap: Gap| {
             let gap = json!({"partition": gap.partition, "from_offset": gap.from_offset, "to_offset": gap.to_offset});
             seen.lock().expect("no panic").push(gap);
-        });
+        };
+        let mut reader = client.reader(consume).await?;
+        if skips_gaps {
+            reader = reader.on_gap(on_gap);
+        }
         Ok(Reading {
             reader: Some(reader).into(),
             gaps,
@@ -56,6 +62,7 @@ impl Reading {
         let mut reader = self.reader.lock().await;
         let (mut records, mut error) = (Vec::new(), None);
         while records.len() < count
+            && error.is_none()
             && let Some(reader) = &mut *reader
         {
             tokio::select! {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use kelda_client::v1::{Compression, Header, LogRecord, RecordBatch};
-use kelda_client::{Error, Position};
+use kelda_client::{Error, Position, RecordValue as _};
 use kelda_proto::{batch, limits, partitioner, rpc};
 use prost::Message as _;
 use serde::{Deserialize, Deserializer};
@@ -67,6 +67,10 @@ pub(crate) struct Request {
     pub(crate) extension_limit_ms: Option<u64>,
     pub(crate) delay_ms: Option<u64>,
     pub(crate) unwatched: Option<bool>,
+    pub(crate) from_env: Option<bool>,
+    pub(crate) skip_damaged: Option<bool>,
+    pub(crate) idempotency_key: Option<String>,
+    pub(crate) expected_offset: Option<i64>,
     pub(crate) filter: Option<String>,
     pub(crate) schema: Option<String>,
     compression: Option<String>,
@@ -81,6 +85,8 @@ pub(crate) struct Record {
     value: Option<Base64>,
     headers: Option<Vec<RecordHeader>>,
     timestamp_ms: Option<i64>,
+    deliver_at_ms: Option<i64>,
+    delay_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -112,12 +118,17 @@ impl From<Record> for LogRecord {
             key: it.key,
             value: it.value.0,
         });
-        LogRecord {
+        let made = LogRecord {
             key: record.key.map(|it| it.0),
             value: record.value.map(|it| it.0),
             headers: headers.collect(),
             timestamp_ms: record.timestamp_ms,
+            deliver_at_ms: record.deliver_at_ms,
             ..LogRecord::default()
+        };
+        match record.delay_ms {
+            Some(delay_ms) => made.with_delay(Duration::from_millis(delay_ms)),
+            None => made,
         }
     }
 }

@@ -11,7 +11,7 @@ use kelda_proto::v1::{ErrorReason, GetStatusRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::error::Error;
-use crate::transport::{Channel, Route};
+use crate::transport::{Channel, Route, Unreached};
 
 /// How long a server has for itself before the next one is asked too: far more than one that is well needs.
 const HEAD_START: Duration = Duration::from_millis(300);
@@ -31,11 +31,14 @@ pub(crate) struct Choice {
 ///
 /// # Errors
 /// Why the last one did not answer, if none does.
-pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice, String> {
+pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice, Unreached> {
     let mut next = (0..routes.len()).map(|turn| (first + turn) % routes.len());
     let mut asked = FuturesUnordered::new();
     let mut spare = None;
-    let mut detail = "no server address was given".to_owned();
+    let mut unreached = Unreached {
+        detail: "no server address was given".to_owned(),
+        is_unverified: !routes.is_empty(),
+    };
     loop {
         let has_more = match next.next() {
             Some(server) => {
@@ -51,21 +54,27 @@ pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice
                 Ok(choice) => {
                     spare.get_or_insert(choice);
                 }
-                Err(error) => detail = error,
+                Err(error) => {
+                    unreached.detail = error.detail;
+                    unreached.is_unverified &= error.is_unverified;
+                }
             },
             () = sleep(HEAD_START), if has_more => {}
-            else => return spare.ok_or(detail),
+            else => return spare.ok_or(unreached),
         }
     }
 }
 
 /// Connects to one server, and asks it.
-pub(crate) async fn ask(server: usize, route: &Arc<Route>) -> Result<Choice, String> {
+pub(crate) async fn ask(server: usize, route: &Arc<Route>) -> Result<Choice, Unreached> {
     let channel = route.connect().await?;
     let is_ready = is_ready(channel.clone()).await;
     Ok(Choice {
         server,
-        is_ready: is_ready.map_err(|error| error.to_string())?,
+        is_ready: is_ready.map_err(|error| Unreached {
+            detail: error.to_string(),
+            is_unverified: false,
+        })?,
         channel,
     })
 }

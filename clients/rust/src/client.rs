@@ -26,6 +26,7 @@ use crate::tls::Tls;
 use crate::token::Token;
 use crate::topics::Topics;
 use crate::transport::Channel;
+use crate::wait::Wait;
 
 /// Largest message either way: the largest request, and room for what is around its records.
 pub(crate) const MESSAGE_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX + (1 << 20);
@@ -46,12 +47,13 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 pub struct Options {
     /// Addresses of nodes, `host:port`. Any node takes any call. The first that says that it can serve is used at once,
     /// and until it does not any more while another one does. Commas or line breaks may join several addresses; white space
-    /// and a byte order mark around them do not count.
+    /// and a byte order mark around them do not count. An address may begin with `http://`, or with `https://`, which turns TLS
+    /// on for all.
     pub servers: Vec<String>,
     /// Whether further calls and streams take turns on all servers that can serve. Otherwise they use one at a time.
     /// The bare stubs take turns too, and leave a server once a call has lost its connection.
     pub spread: bool,
-    /// TLS. None: plain HTTP/2.
+    /// TLS. None: plain HTTP/2, unless an address begins with `https://`.
     pub tls: Option<Tls>,
     /// A token of the cluster, or a JWT. Without TLS it is sent in the clear.
     pub token: Option<Token>,
@@ -65,13 +67,27 @@ pub struct Options {
     pub keepalive_timeout: Duration,
     /// How long all attempts of a call or of [`Client::connect`] may take together, and the pauses between them. A producer
     /// goes by its delivery timeout instead, and for a consumer it is how long it may get nowhere. A member uses it for its first join,
-    /// and for its last verdicts when it shuts down.
+    /// and for its last verdicts when it shuts down. The default is [`Options::CALL_TIMEOUT_AUTO`].
     pub call_timeout: Duration,
     /// Connections to each server in use, taken in turn. More than one helps only when a single connection's task
     /// is busy all the time. The client adds connections if it has more streams than these can carry.
     pub channels: usize,
     /// How failed calls are repeated.
     pub retry: Retry,
+}
+
+impl Options {
+    /// As `call_timeout`: a minute. But once a following consumer or a watch has opened, it outlasts every outage, unless
+    /// [`Retry::attempts`] is set.
+    // The struct can gain no field, so a time that nobody sets stands for it.
+    pub const CALL_TIMEOUT_AUTO: Duration = Duration::new(60, 1);
+
+    /// Turns TLS on if an address asks for it.
+    pub(crate) fn imply_tls(&mut self) {
+        if self.servers.iter().any(|it| it.starts_with("https://")) {
+            self.tls.get_or_insert_default();
+        }
+    }
 }
 
 impl Default for Options {
@@ -84,7 +100,7 @@ impl Default for Options {
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
             keepalive_timeout: Duration::from_secs(5),
-            call_timeout: Duration::from_secs(60),
+            call_timeout: Options::CALL_TIMEOUT_AUTO,
             channels: 1,
             retry: Retry::default(),
         }
@@ -97,17 +113,20 @@ pub struct Client {
     connections: Arc<Connections>,
     options: Arc<Options>,
     pub(crate) parts: Arc<Parts>,
+    /// Each call that fails logs through a clone of it.
+    wait: Wait,
 }
 
 impl Client {
     /// Connects to the first of the servers that can serve, otherwise to one that answers. While none answers, it tries
-    /// again until [`Options::call_timeout`].
+    /// again until [`Options::call_timeout`]. It fails at once if every server shows a certificate that it cannot verify.
     ///
     /// # Errors
     /// [`Error::Address`], [`Error::Credentials`], [`Error::Connect`].
     pub async fn connect(options: Options) -> Result<Client, Error> {
         let deadline = Instant::now() + options.call_timeout.min(FOREVER);
         let mut backoff = Backoff::new(options.retry);
+        let mut wait = Wait::new("the client");
         let mut error = Error::Connect {
             servers: options.servers.clone(),
             detail: "no answer in time".to_owned(),
@@ -115,12 +134,14 @@ impl Client {
         while let Ok(result) = timeout_at(deadline, Client::try_connect(options.clone())).await {
             error = match result {
                 Err(error) if error.retryable() && !options.servers.is_empty() => error,
-                result => return result,
+                result => return result.inspect(|_| wait.end()),
             };
-            match backoff.next_attempt(None) {
-                Some(pause) if Instant::now() + pause < deadline => tokio::time::sleep(pause).await,
-                _ => break,
-            }
+            let pause = backoff.next_attempt(None);
+            let Some(pause) = pause.filter(|pause| Instant::now() + *pause < deadline) else {
+                break;
+            };
+            wait.note(&error);
+            tokio::time::sleep(pause).await;
         }
         Err(error)
     }
@@ -140,9 +161,11 @@ impl Client {
         if !servers.is_empty() {
             options.servers = servers;
         }
+        options.imply_tls();
         let connections = Connections::open(&options).await?;
         Ok(Client {
             connections: Arc::new(connections),
+            wait: Wait::new(format!("a call to {}", options.servers.join(", "))),
             options: Arc::new(options),
             parts: Arc::default(),
         })
@@ -249,6 +272,8 @@ impl Client {
         let mut backoff = Backoff::new(self.options.retry);
         let mut unsure = false;
         let mut said = None;
+        // Seldom needed, and large for every call to carry along.
+        let mut wait: Option<Box<Wait>> = None;
         let mut pool = self.pool();
         loop {
             let credentials = self.credentials_version();
@@ -257,6 +282,9 @@ impl Client {
                 .await
             {
                 Ok(answer) => {
+                    if let Some(wait) = &mut wait {
+                        wait.end();
+                    }
                     return Called {
                         result: Ok(answer),
                         unsure,
@@ -274,6 +302,8 @@ impl Client {
                 };
             };
             unsure |= error.indefinite();
+            wait.get_or_insert_with(|| Box::new(self.wait.clone()))
+                .note(&error);
             tokio::time::sleep(pause).await;
             if error.blames_server() {
                 // If none answers, the attempt on the old connections says so, and counts.

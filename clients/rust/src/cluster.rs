@@ -5,10 +5,9 @@ use kelda_proto::v1::{
     GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse, ListLostPartitionsRequest,
     ListNodesRequest, ListQuotasRequest, LostPartition, Node, Quota, QuotaInfo, QuotaKey,
     RebalanceRequest, RebalanceResponse, RecoverPartitionRequest, RemoveNodeRequest,
-    RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest, WatchClusterRequest,
-    WatchClusterResponse,
+    RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest, WatchClusterResponse,
 };
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use crate::client::{Called, Client, cluster_service};
 use crate::error::Error;
@@ -172,13 +171,11 @@ impl Cluster {
         called.await.result.map(drop)
     }
 
-    /// What the cluster looks like, and then each change. If the stream breaks, a new one starts anew.
+    /// The state of the cluster, and then each change.
+    ///
+    /// It resumes a broken stream as a following [`crate::Consumer`] does. Then a change removes the nodes and topics that have
+    /// gone meanwhile, and the whole state comes again.
     pub async fn watch(&self) -> Result<Streaming<WatchClusterResponse>, Error> {
-        let called = self.client.call(|channel| {
-            // Without a deadline: it goes on.
-            let request = Request::new(WatchClusterRequest::default());
-            async move { cluster_service(channel).watch_cluster(request).await }
-        });
-        called.await.result
+        Box::pin(crate::watch::watch(&self.client)).await
     }
 }

@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 use crate::choice::{self, Choice};
 use crate::client::Options;
 use crate::credentials::Credentials;
-use crate::error::Error;
+use crate::error::{Error, UNVERIFIED};
 use crate::transport::{Channel, Route};
 
 /// Pause between two probes of a server that is not in use, when calls are spread.
@@ -184,9 +184,14 @@ impl Servers {
             // Seldom needed, and large for every call to carry along.
             several => Box::pin(choice::choose(several, first)).await,
         };
-        chosen.map_err(|detail| Error::Connect {
+        // After a first connection, a bad certificate may pass: a CA may be in rotation.
+        let is_first = self.in_use().is_empty();
+        chosen.map_err(|it| Error::Connect {
             servers: self.addresses.clone(),
-            detail,
+            detail: match is_first && it.is_unverified {
+                true => format!("{}: {UNVERIFIED}", it.detail),
+                false => it.detail,
+            },
         })
     }
 

@@ -40,10 +40,12 @@
 //!
 //! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
 //!   a struct pattern with `..`, and give a `match` a `_` arm.
-//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields. [`Violation`] may gain fields.
+//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields. [`Violation`] and [`Appended`]
+//!   may gain fields.
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
+mod append;
 mod auth;
 mod backups;
 mod choice;
@@ -53,10 +55,12 @@ mod cluster;
 mod connection;
 mod consumer;
 mod credentials;
+mod environment;
 mod error;
 mod groups;
 mod log;
 mod member;
+mod mode;
 mod position;
 mod producer;
 mod random;
@@ -73,7 +77,10 @@ mod transport;
 mod value;
 #[cfg(feature = "tls")]
 mod verifier;
+mod wait;
+mod watch;
 
+pub use append::{AppendOptions, Appended};
 pub use auth::Auth;
 pub use backups::Backups;
 pub use client::{Client, Options};
@@ -85,6 +92,7 @@ pub use kelda_proto::v1;
 pub use member::{
     Job, JobContext, JobRecord, Member, MemberOptions, Notice, RunningMember, StopReason, Verdict,
 };
+pub use mode::parse_mode;
 pub use position::Position;
 pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
 pub use reader::{Gap, Reader, Record};

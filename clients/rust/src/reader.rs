@@ -6,7 +6,7 @@ use std::vec;
 
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
-use kelda_proto::v1::{ConsumeRequest, LogRecord};
+use kelda_proto::v1::{ConsumeRequest, LogRecord, OutOfRangePolicy};
 
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, Event};
@@ -41,7 +41,8 @@ pub struct Gap {
 
 /// A [`Stream`] of the records of a topic, which knows its [`Position`]. Made by [`Client::reader`].
 ///
-/// It resumes as a [`crate::Consumer`] does, and reads on only while it is polled. It ends after an error.
+/// It resumes as a [`crate::Consumer`] does, and reads on only while it is polled. It ends after an error, except that
+/// with `follow` it tries again after a refusal of its credentials or rights.
 pub struct Reader {
     events: BoxStream<'static, Result<Event, Error>>,
     /// The rest of the last event, and their partition.
@@ -61,9 +62,14 @@ impl Client {
             request.heartbeat_interval_ms = HEARTBEAT_INTERVAL_MS;
         }
         let (topic, mut log) = (request.topic.clone(), Limiter::default());
+        let cause = match (request.skip_damaged, request.on_out_of_range()) {
+            (false, _) => "deleted",
+            (true, OutOfRangePolicy::Unspecified | OutOfRangePolicy::Fail) => "damaged",
+            (true, _) => "deleted or damaged",
+        };
         let on_gap = move |gap: Gap| {
             log.warn(format!(
-                "gap: partition {} of {topic} continues at offset {} instead of {}",
+                "gap: partition {} of {topic} continues at offset {} instead of {}: records were {cause}",
                 gap.partition, gap.to_offset, gap.from_offset
             ));
         };

@@ -7,13 +7,15 @@ use tokio::time::Instant;
 use crate::client::{FOREVER, Options};
 use crate::error::Error;
 use crate::random;
+use crate::wait::Wait;
 
 /// How a failed call is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
     /// Most attempts of a call, the first included: many, since a server that cannot help says so at once, and
     /// [`crate::Options::call_timeout`] ends them. A producer goes by its delivery timeout instead, and for a consumer only
-    /// attempts in a row without progress count. A member that has joined ignores it.
+    /// attempts in a row without progress count. A member that has joined ignores it, and a following consumer ignores the
+    /// default.
     pub attempts: u32,
     /// Longest pause after the first failure, which doubles with every further one. A pause is a random part of it.
     pub backoff: Duration,
@@ -87,16 +89,19 @@ pub(crate) struct Patience {
     stuck_since: Option<Instant>,
     /// What a broker said last while it does.
     said: Option<Error>,
+    /// None: another log has its failures.
+    wait: Option<Wait>,
 }
 
 impl Patience {
-    /// For a reader that begins to open its first stream.
-    pub(crate) fn new(options: &Options) -> Self {
+    /// For a reader that begins to open its first stream. `subject` names it in the log.
+    pub(crate) fn new(options: &Options, subject: String) -> Self {
         Patience {
             backoff: Backoff::new(options.retry),
             call_timeout: options.call_timeout,
             stuck_since: Some(Instant::now()),
             said: None,
+            wait: Some(Wait::new(subject)),
         }
     }
 
@@ -105,6 +110,28 @@ impl Patience {
         self.backoff.retry.attempts = u32::MAX;
         self.call_timeout = time.min(FOREVER);
         self.stuck_since = self.stuck_since.map(|_| Instant::now());
+    }
+
+    /// From now on, it outlasts every outage, unless the user has set a limit.
+    pub(crate) fn follow(&mut self, options: &Options) {
+        if options.call_timeout == Options::CALL_TIMEOUT_AUTO
+            && options.retry.attempts == Retry::default().attempts
+        {
+            self.allow(FOREVER);
+        }
+    }
+
+    /// Ends the wait in the log, and logs no further one.
+    pub(crate) fn end_log(&mut self) {
+        if let Some(mut wait) = self.wait.take() {
+            wait.end();
+        }
+    }
+
+    /// The caller gets a refusal, and may go on at any time. Returns the pause before its next stream.
+    pub(crate) fn refused(&mut self) -> Duration {
+        (self.stuck_since, self.said) = (None, None);
+        self.backoff.pause(None)
     }
 
     /// A stream has sent its first message.
@@ -116,6 +143,9 @@ impl Patience {
     pub(crate) fn progressed(&mut self) {
         self.backoff.reset();
         self.said = None;
+        if let Some(wait) = &mut self.wait {
+            wait.end();
+        }
     }
 
     /// How long it may go on to get nowhere.
@@ -136,6 +166,9 @@ impl Patience {
         let Some(pause) = pause.filter(|pause| error.retryable() && *pause < left) else {
             return Err(error.after(self.said.take(), self.call_timeout));
         };
+        if let Some(wait) = &mut self.wait {
+            wait.note(&error);
+        }
         if !matches!(error, Error::Timeout { .. }) {
             self.said = Some(error);
         }
@@ -165,6 +198,21 @@ mod tests {
         for _ in 0..100 {
             assert!(backoff.pause(None) <= retry.backoff_max);
         }
+    }
+
+    #[test]
+    fn a_follower_outlasts_an_outage_unless_the_user_has_set_a_limit() {
+        let outlasts = |change: fn(&mut Options)| {
+            let mut options = Options::default();
+            change(&mut options);
+            let mut patience = Patience::new(&options, "a reader".to_owned());
+            patience.follow(&options);
+            let asked = Some(Duration::from_secs(3600));
+            (0..1000).all(|_| patience.pause(Error::ended(), asked).is_ok())
+        };
+        assert!(outlasts(|_| {}));
+        assert!(!outlasts(|it| it.call_timeout = Duration::from_secs(60)));
+        assert!(!outlasts(|it| it.retry.attempts = 10));
     }
 
     #[test]

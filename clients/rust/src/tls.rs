@@ -164,6 +164,24 @@ impl Contents {
     }
 }
 
+/// Whether a connection has failed because the certificate of its server could not be verified.
+#[cfg(feature = "tls")]
+pub(crate) fn is_unverified(error: &(dyn std::error::Error + 'static)) -> bool {
+    if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        return matches!(error, rustls::Error::InvalidCertificate(_));
+    }
+    // The `source` of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<std::io::Error>() {
+        Some(error) => error.get_ref().is_some_and(|it| is_unverified(it)),
+        None => error.source().is_some_and(is_unverified),
+    }
+}
+
+#[cfg(not(feature = "tls"))]
+pub(crate) fn is_unverified(_: &(dyn std::error::Error + 'static)) -> bool {
+    false
+}
+
 /// Requires a block with this label, so that the error names a file that was mixed up.
 fn read_pem(path: &Path, label: &str) -> Result<String, Error> {
     let bytes = std::fs::read(path).map_err(|error| Error::unreadable(path, &error))?;

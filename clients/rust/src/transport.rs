@@ -18,6 +18,7 @@ use tower_service::Service;
 use crate::client::Options;
 use crate::credentials::{Credentials, FRESH_FOR};
 use crate::error::{Error, root_cause};
+use crate::tls::is_unverified;
 
 /// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -132,6 +133,13 @@ fn as_grpc(response: Response<Body>) -> Response<Body> {
     .into_http()
 }
 
+/// Why no server was reached.
+pub(crate) struct Unreached {
+    pub(crate) detail: String,
+    /// Each server has shown a certificate that could not be verified.
+    pub(crate) is_unverified: bool,
+}
+
 /// The way to one server.
 pub(crate) struct Route {
     endpoint: Mutex<Versioned<Endpoint>>,
@@ -156,11 +164,14 @@ impl Route {
     }
 
     /// A connection, or why there is none.
-    pub(crate) async fn connect(self: &Arc<Self>) -> Result<Channel, String> {
+    pub(crate) async fn connect(self: &Arc<Self>) -> Result<Channel, Unreached> {
         // Boxed, since every call would otherwise carry its size along.
         let endpoint = Box::new(self.endpoint());
         let connected = endpoint.value.connect().await;
-        let connected = connected.map_err(|error| root_cause(&error))?;
+        let connected = connected.map_err(|error| Unreached {
+            detail: root_cause(&error),
+            is_unverified: is_unverified(&error),
+        })?;
         Ok(self.channel(connected, endpoint.version))
     }
 
@@ -200,8 +211,8 @@ fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
         detail,
     };
     let (scheme, other_scheme) = match options.tls {
-        Some(_) => ("https", "only https is supported with TLS"),
-        None => ("http", "only plain http is supported"),
+        Some(_) => ("https", "TLS is on, so the scheme must be https"),
+        None => ("http", "the scheme must be http or https"),
     };
     let uri = if server.contains("://") {
         server.to_owned()

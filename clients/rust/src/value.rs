@@ -1,11 +1,13 @@
 //! Values of records as text, JSON and protobuf.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use kelda_proto::v1::LogRecord;
 use prost::Message;
 
 use crate::error::Error;
+use crate::producer::now_ms;
 
 /// Makes a [`LogRecord`] of a value, and reads its value. Each error is [`Error::Value`], also that of a record without a value.
 ///
@@ -35,6 +37,10 @@ pub trait RecordValue: Sized + sealed::Sealed {
     /// The value as JSON. It needs the feature `json`.
     #[cfg(feature = "json")]
     fn json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<T, Error>;
+
+    /// Sets `deliver_at_ms` to this machine's time plus `delay`, so that queues get the record no earlier.
+    #[must_use]
+    fn with_delay(self, delay: Duration) -> Self;
 }
 
 mod sealed {
@@ -44,6 +50,12 @@ mod sealed {
 }
 
 impl RecordValue for LogRecord {
+    fn with_delay(mut self, delay: Duration) -> Self {
+        let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+        self.deliver_at_ms = Some(now_ms().saturating_add(delay_ms));
+        self
+    }
+
     fn from_text(text: impl Into<String>) -> Self {
         with_value(text.into().into_bytes())
     }

@@ -2,6 +2,7 @@
 
 mod files;
 mod handshakes;
+mod library;
 mod ports;
 mod reload;
 mod revocation;

@@ -12,12 +12,14 @@ use futures::Stream;
 use futures::future::BoxFuture;
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
+use tonic::Code;
 
 use crate::client::Client;
 use crate::credentials::CredentialsVersion;
 use crate::error::Error;
 use crate::position::Position;
 use crate::retry::{Patience, pause_for};
+use crate::wait::QuotaWait;
 use messages::{Messages, Opened};
 use progress::Progress;
 
@@ -87,8 +89,9 @@ pub enum Event {
 /// Reads a topic, event by event. Made by [`Client::consume`]. A [`crate::Reader`] gives single records instead.
 ///
 /// When the stream breaks or falls silent it goes on from the last position, on the next server, as often in a row
-/// and for as long as [`crate::Options`] allow. No record is returned twice. If the topic was deleted and created again
-/// meanwhile, the consumer ends with the reason `TopicReplaced`, since its positions mean nothing there.
+/// and for as long as [`crate::Options`] allow: with `follow`, by default for ever. No record is returned twice. If the topic
+/// was deleted and created again meanwhile,
+/// the consumer ends with the reason `TopicReplaced`, since its positions mean nothing there.
 pub struct Consumer {
     client: Client,
     request: ConsumeRequest,
@@ -100,6 +103,7 @@ pub struct Consumer {
     credentials: CredentialsVersion,
     patience: Patience,
     throttled: Duration,
+    quota_wait: QuotaWait,
     schema_version: i32,
 }
 
@@ -120,7 +124,7 @@ impl Client {
         if request.format() == RecordFormat::Unspecified {
             request.set_format(RecordFormat::Batches);
         }
-        let patience = Patience::new(self.options());
+        let patience = Patience::new(self.options(), format!("the reader of {}", request.topic));
         let left = patience.time_left();
         let mut consumer = Consumer {
             client: self.clone(),
@@ -131,6 +135,7 @@ impl Client {
             credentials: self.credentials_version(),
             patience,
             throttled: Duration::ZERO,
+            quota_wait: QuotaWait::default(),
             schema_version: 0,
         };
         while matches!(consumer.state, State::Opening(_)) {
@@ -138,12 +143,16 @@ impl Client {
                 consumer.reopen(error)?;
             }
         }
+        if consumer.request.follow {
+            consumer.patience.follow(self.options());
+        }
         Ok(consumer)
     }
 }
 
 impl Consumer {
-    /// The next event; nothing behind [`Event::End`] and behind an error.
+    /// The next event; nothing behind [`Event::End`] and behind an error. With `follow`, the codes `PermissionDenied` and
+    /// `Unauthenticated` fail only this call: the next one tries again at the same position.
     ///
     /// Safe to cancel: an event is either returned or still to come.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
@@ -176,7 +185,7 @@ impl Consumer {
         }
     }
 
-    /// The events as a stream, which ends after [`Event::End`] or an error.
+    /// The events as a stream, which ends where [`Consumer::next`] returns nothing.
     pub fn into_stream(self) -> impl Stream<Item = Result<Event, Error>> + Send + 'static {
         let events = futures::stream::unfold(self, |mut consumer| async move {
             let event = consumer.next().await.transpose()?;
@@ -214,7 +223,9 @@ impl Consumer {
                     Some(rest) => rest,
                     None => messages.next().await?,
                 };
-                self.throttled = self.throttled.saturating_add(throttled(&message));
+                let waited = throttled(&message);
+                self.throttled = self.throttled.saturating_add(waited);
+                self.quota_wait.note("reader", &self.request.topic, waited);
                 if let Some(Message::Records(records)) = &message.event {
                     self.schema_version = records.schema_version;
                 }
@@ -231,6 +242,13 @@ impl Consumer {
         self.state = State::Finished;
         let error = self.client.renew(error, self.credentials);
         self.credentials = self.client.credentials_version();
+        let is_refusal = matches!(error.code(), Code::PermissionDenied | Code::Unauthenticated);
+        if self.request.follow && is_refusal && !error.retryable() {
+            let (pause, request) = (self.patience.refused(), self.progress.resume(&self.request));
+            let left = self.patience.time_left() + pause;
+            self.state = opening(self.client.clone(), request, None, pause, left);
+            return Err(error);
+        }
         let failed = error.blames_server().then_some(self.generation);
         let asked = error.retry_after();
         let pause = self.patience.pause(error, asked)?;

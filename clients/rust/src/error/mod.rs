@@ -14,6 +14,9 @@ use tonic_types::StatusExt;
 
 pub use violation::Violation;
 
+/// Ends the detail of an [`Error::Connect`] that no retry mends. The variant can gain no field for that.
+pub(crate) const UNVERIFIED: &str = "check the CA file, and that the certificate names the host";
+
 /// What went wrong with a call, a producer or a consumer.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -34,7 +37,7 @@ pub enum Error {
         /// How long the broker asks to wait before trying again.
         retry_after: Option<Duration>,
     },
-    /// No server could be reached.
+    /// No server could be reached. It is not retryable if the first connection has failed at the certificate of every server.
     #[error("cannot connect to {}: {detail}", servers.join(", "))]
     Connect {
         /// The addresses that were tried.
@@ -160,6 +163,12 @@ pub enum Error {
         /// `schema` or `filter`.
         feature: &'static str,
     },
+    /// An argument of a call is not valid, so nothing was sent.
+    #[error("{advice}")]
+    Argument {
+        /// What is wrong with it, and what to do.
+        advice: &'static str,
+    },
 }
 
 fn left_behind(feature: &str) -> &'static str {
@@ -180,12 +189,13 @@ impl Error {
                     Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted
                 ),
             },
+            Error::Connect { detail, .. } => !detail.ends_with(UNVERIFIED),
             Error::TokenRenewed
-            | Error::Connect { .. }
             | Error::Disconnected { .. }
             | Error::Timeout { .. }
             | Error::GaveUp { .. } => true,
             Error::Address { .. }
+            | Error::Argument { .. }
             | Error::Credentials { .. }
             | Error::Position
             | Error::Batch(_)
@@ -210,6 +220,7 @@ impl Error {
             Error::Timeout { .. } | Error::GaveUp { .. } => Code::DeadlineExceeded,
             Error::TokenRenewed => Code::Unauthenticated,
             Error::Address { .. }
+            | Error::Argument { .. }
             | Error::Credentials { .. }
             | Error::Position
             | Error::Record { .. }

@@ -67,7 +67,8 @@ struct Stream {
 
 impl Link {
     pub(super) fn new(client: Client, hello: SubscribeHello) -> Self {
-        let patience = Patience::new(client.options());
+        let subject = format!("the member of consumer group {}", hello.group);
+        let patience = Patience::new(client.options(), subject);
         let left = patience.time_left();
         Link {
             credentials: client.credentials_version(),
@@ -122,6 +123,8 @@ impl Link {
                 self.abandoned = None;
                 self.patience.opened();
                 self.patience.allow(self.reconnect_timeout);
+                // Later outages are notices.
+                self.patience.end_log();
                 self.has_joined = true;
                 Ok(Some(Event::Welcome(welcome)))
             }

@@ -56,7 +56,7 @@ impl Limits {
         }
     }
 
-    /// The encoded size of a record that the topic takes. Its retention may allow less of a delay, but no welcome tells it.
+    /// The encoded size of a record that the topic takes. Its horizon may allow less of a delay.
     pub(super) fn check(&self, record: &LogRecord) -> Result<usize, Error> {
         let bytes = batch::check_record(0, record, &self.rules)?;
         let is_far = |at_ms: i64| at_ms.saturating_sub(now_ms()) > DELAY_MS_MAX;
@@ -74,7 +74,7 @@ impl Limits {
 }
 
 /// Milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     #[allow(
         clippy::disallowed_methods,
         reason = "a client has no telemetry::clock"

@@ -7,6 +7,7 @@ mod accumulator;
 mod delivery;
 mod doubt;
 mod driver;
+mod horizon;
 mod limits;
 mod losses;
 mod options;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use kelda_proto::v1::LogRecord;
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -32,6 +34,8 @@ use crate::trace::Sending;
 use accumulator::Taken;
 pub use delivery::{Delivery, RecordPosition};
 use driver::Driver;
+use horizon::Horizon;
+pub(crate) use limits::now_ms;
 pub use options::ProducerOptions;
 pub use service::ProducerService;
 pub(crate) use shared::Shared;
@@ -62,11 +66,18 @@ pub struct Summary {
 /// Records of one partition are written in the order in which they were sent. After a lost connection or an error
 /// that may pass, batches are sent again, and the session keeps a repeat from being written twice. A batch that
 /// fails for good takes with it those sent behind it and not yet acknowledged, in all partitions
-/// ([`Error::Abandoned`]); then the producer goes on. It stops when its topic is gone, also if another one has its name, or a later producer takes its
-/// session over. Dropping it drops what is not yet acknowledged, and logs the loss: [`Producer::close`] first.
+/// ([`Error::Abandoned`]); then the producer goes on. Dropping it drops what is not yet acknowledged, and logs the loss:
+/// [`Producer::close`] first.
+///
+/// It lives until it is closed. When the broker refuses it, as for a removed grant or a deleted topic, the records that it holds
+/// fail, and each later send tries again, also with a new topic of the same name. Only its own [`ProducerOptions::session`]
+/// and [`ProducerOptions::topic_id`] stop it, when a later producer takes the session over or that topic is gone.
 ///
 /// A record that does not fit the topic's schema fails alone: see [`Error::violation`].
 pub struct Producer {
+    client: Client,
+    /// That of its driver. A send may come from any executor.
+    runtime: Handle,
     shared: Arc<Shared>,
     driver: AbortHandle,
     schema_version: i32,
@@ -90,8 +101,6 @@ impl Client {
         options.ack_timeout = options.ack_timeout.min(ack_timeout_max);
         let session = Session::new(&options);
         let (stream, welcome) = stream::open_first(self, topic, &options, session).await?;
-        // Later streams are of the same topic, whatever is created under its name.
-        options.topic_id = Some(welcome.topic_id);
         let partition_count = welcome.partition_count;
         if let Some(partition) = options.partition.filter(|p| *p >= partition_count) {
             return Err(Error::UnknownPartition {
@@ -109,6 +118,8 @@ impl Client {
         let driver = Driver::new(self, topic, options, Arc::clone(&shared), &stream);
         let driver = tokio::spawn(driver.run(stream));
         Ok(Producer {
+            client: self.clone(),
+            runtime: Handle::current(),
             shared,
             driver: driver.abort_handle(),
             schema_version: welcome.schema_version,
@@ -122,7 +133,7 @@ impl Producer {
     ///
     /// # Errors
     /// [`Error::Batch`] or [`Error::Record`] if the record breaks a limit of the topic, as far as the broker has told;
-    /// [`Error::Closed`]; what stopped the producer, if it is stopped.
+    /// [`Error::Closed`]; the broker's refusal of the producer; what stopped the producer, if it is stopped.
     pub async fn send(&self, record: LogRecord) -> Result<Delivery, Error> {
         let delivery = self.trace(&record, None, true).await?;
         Ok(delivery.expect("a delivery that is asked for is given"))
@@ -222,29 +233,43 @@ impl Producer {
         partition: Option<u32>,
         wants_delivery: bool,
     ) -> Result<Option<Delivery>, Error> {
-        if let Some(taken) = self.try_push(record, partition, wants_delivery)? {
+        let mut refusals = None;
+        if let Some(taken) = self.try_push(record, partition, wants_delivery, &mut refusals)? {
             return Ok(taken.delivery);
         }
         loop {
             let mut result = std::pin::pin!(self.shared.results.notified());
             // Counts as waiting from here on, so no result is missed before it waits.
             result.as_mut().enable();
-            if let Some(taken) = self.try_push(record, partition, wants_delivery)? {
+            if let Some(taken) = self.try_push(record, partition, wants_delivery, &mut refusals)? {
                 return Ok(taken.delivery);
             }
             result.await;
         }
     }
 
-    /// Takes a record, if there is room for it.
+    /// Takes a record, unless it must wait. `refusals` keeps their count as of the first try of a send.
     fn try_push(
         &self,
         record: &LogRecord,
         partition: Option<u32>,
         wants_delivery: bool,
+        refusals: &mut Option<u64>,
     ) -> Result<Option<Taken>, Error> {
         let mut state = self.shared.lock();
         state.check_open()?;
+        let is_refusal_new = *refusals.get_or_insert(state.refusal_count) != state.refusal_count;
+        if let Some(refusal) = &mut state.refusal {
+            if is_refusal_new {
+                return Err(refusal.error.clone());
+            }
+            refusal.is_awaited = true;
+            self.shared.work.notify_one();
+            return Ok(None);
+        }
+        if let Horizon::Reading = state.horizon {
+            return Ok(None);
+        }
         let record_bytes = state.limits.check(record)?;
         let partition_count = state.accumulator.partition_count();
         if let Some(partition) = partition.filter(|it| *it >= partition_count) {
@@ -254,6 +279,14 @@ impl Producer {
             });
         }
         let now = Instant::now();
+        if let Some(at_ms) = record.deliver_at_ms
+            && !state.horizon.allows(at_ms.saturating_sub(now_ms()), now)?
+        {
+            state.horizon = Horizon::Reading;
+            let read = horizon::read(self.client.clone(), Arc::clone(&self.shared));
+            self.runtime.spawn(read);
+            return Ok(None);
+        }
         let taken = state
             .accumulator
             .push(record, partition, record_bytes, wants_delivery, now);

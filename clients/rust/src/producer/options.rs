@@ -41,7 +41,8 @@ pub struct ProducerOptions {
     /// It begins anew whenever the broker says that a quota slows the producer. A record fails at once if the broker
     /// asks for a pause that ends later.
     pub delivery_timeout: Duration,
-    /// Id that the topic must have. None: that of whichever topic has the name when the producer is made.
+    /// Id that the topic must have. None: whichever topic has the name. A record that was taken for a deleted topic never
+    /// goes to a new one.
     pub topic_id: Option<u64>,
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::accumulator::Accumulator;
+use super::horizon::Horizon;
 use super::limits::Limits;
 use super::losses::{Loss, Losses, keep_worse};
 use super::stream::Welcome;
@@ -20,7 +21,7 @@ pub(crate) struct Shared {
     pub(super) topic: String,
     /// Tells the driver that there is something to do.
     pub(super) work: Notify,
-    /// Tells callers that a batch has got its result.
+    /// Tells callers that a batch has got its result, or that another wait of theirs is over.
     pub(super) results: Notify,
 }
 
@@ -36,7 +37,18 @@ pub(super) struct State {
     pub(super) closing: bool,
     /// Why nothing can be sent any more.
     pub(super) stopped: Option<Error>,
+    pub(super) refusal: Option<Refusal>,
+    /// Counts the refusals, so that a send fails only with one that is newer than itself.
+    pub(super) refusal_count: u64,
+    pub(super) horizon: Horizon,
     is_abandoned: bool,
+}
+
+/// The broker has refused the producer, which has no stream and takes no record until a send has tried again.
+pub(super) struct Refusal {
+    pub(super) error: Error,
+    /// A send waits for the next attempt.
+    pub(super) is_awaited: bool,
 }
 
 impl Shared {
@@ -57,6 +69,9 @@ impl Shared {
                 losses: Losses::default(),
                 closing: false,
                 stopped: None,
+                refusal: None,
+                refusal_count: 0,
+                horizon: Horizon::Unknown,
                 is_abandoned: false,
             }),
             parts,

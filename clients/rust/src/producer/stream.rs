@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::random;
 use crate::retry::Backoff;
 use crate::transport::Channel;
+use crate::wait::Wait;
 
 /// Under which name the broker remembers a producer. An empty id: not at all.
 #[derive(Clone, Debug)]
@@ -26,26 +27,23 @@ pub(super) struct Session {
     pub(super) epoch: i32,
     /// Whether another producer may have had this id and epoch.
     pub(super) may_be_known: bool,
+    /// The topic that it writes to. None: whichever has the name.
+    pub(super) topic_id: Option<u64>,
 }
 
 impl Session {
     pub(super) fn new(options: &ProducerOptions) -> Session {
-        match &options.session {
-            _ if options.acks == Acks::None => Session {
-                id: String::new(),
-                epoch: 0,
-                may_be_known: false,
-            },
-            Some(id) => Session {
-                id: id.clone(),
-                epoch: epoch_now(),
-                may_be_known: true,
-            },
-            None => Session {
-                id: format!("{:016x}{:016x}", random::number(), random::number()),
-                epoch: 0,
-                may_be_known: false,
-            },
+        let random_id = || format!("{:016x}{:016x}", random::number(), random::number());
+        let (id, epoch, may_be_known) = match &options.session {
+            _ if options.acks == Acks::None => (String::new(), 0, false),
+            Some(id) => (id.clone(), epoch_now(), true),
+            None => (random_id(), 0, false),
+        };
+        Session {
+            id,
+            epoch,
+            may_be_known,
+            topic_id: options.topic_id,
         }
     }
 }
@@ -82,6 +80,7 @@ pub(super) struct Stream {
     answers: Streaming<ProduceStreamResponse>,
     pub(super) window: usize,
     pub(super) session: Session,
+    pub(super) topic_id: u64,
     /// The connections it is on.
     pub(super) pool: Arc<Pool>,
     /// The credentials that it was opened with.
@@ -107,7 +106,7 @@ impl Stream {
             session_id: session.id.clone(),
             session_epoch: session.epoch,
             without_sequences: !session.may_be_known,
-            topic_id: options.topic_id,
+            topic_id: session.topic_id,
             with_updates: true,
             // Only then does the accumulator limit the batches of each partition.
             wide_window: in_flight > options.batches_max(),
@@ -137,6 +136,7 @@ impl Stream {
             answers,
             window: welcome.window.min(in_flight),
             session,
+            topic_id: welcome.topic_id,
             pool,
             credentials,
             _channel: channel,
@@ -190,6 +190,7 @@ pub(super) async fn open_first(
     let deadline = Instant::now() + limit;
     let mut backoff = Backoff::new(client.options().retry);
     let mut said = None;
+    let mut wait = Wait::new(format!("the producer of {topic}"));
     let mut pool = client.pool();
     loop {
         let opened = Stream::open(client, Arc::clone(&pool), topic, options, session.clone()).await;
@@ -202,7 +203,10 @@ pub(super) async fn open_first(
                     detail: "the session's epoch is taken".to_owned(),
                 }
             }
-            Ok(opened) => return Ok(opened),
+            Ok(opened) => {
+                wait.end();
+                return Ok(opened);
+            }
             Err(error) => error,
         };
         let pause = backoff.next_attempt(error.retry_after());
@@ -210,6 +214,7 @@ pub(super) async fn open_first(
         let Some(pause) = pause else {
             return Err(error.after(said, limit));
         };
+        wait.note(&error);
         tokio::time::sleep(pause).await;
         if error.blames_server() {
             // If none answers, the attempt on the old connections says so, and counts.

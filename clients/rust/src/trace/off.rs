@@ -4,13 +4,17 @@ use kelda_proto::v1::LogRecord;
 
 use crate::error::Error;
 use crate::member::{Job, Verdict};
-use crate::producer::Delivery;
+use crate::producer::{Delivery, RecordPosition};
 
 pub(crate) enum Sending {}
 
 impl Sending {
     pub(crate) fn start(_topic: &str, _: &LogRecord) -> Option<(Sending, LogRecord)> {
         None
+    }
+
+    pub(crate) fn end(self, _: Result<RecordPosition, &Error>) {
+        match self {}
     }
 
     pub(crate) fn end_with(self, _: Result<&Delivery, &Error>) {

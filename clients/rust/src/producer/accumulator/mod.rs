@@ -251,6 +251,12 @@ impl Accumulator {
         self.partition_count = self.partition_count.max(partition_count);
     }
 
+    /// Another topic has the name now, perhaps with fewer partitions. It MUST hold nothing.
+    pub(super) fn replace_topic(&mut self, partition_count: u32) {
+        self.partition_count = partition_count;
+        self.sticky = Sticky::new(partition_count);
+    }
+
     /// Stops waiting for the results of batches that were taken: a panic has lost them.
     pub(super) fn forget_taken(&mut self) {
         self.unresolved.clear();
@@ -258,10 +264,11 @@ impl Accumulator {
 
     /// Seals everything, whatever the bounds: for giving up.
     pub(super) fn seal_all(&mut self) {
-        self.bounds.batches_max = usize::MAX;
+        let batches_max = std::mem::replace(&mut self.bounds.batches_max, usize::MAX);
         while let Some((_, partition)) = self.oldest_open() {
             self.seal(partition, false);
         }
+        self.bounds.batches_max = batches_max;
     }
 
     fn partition_for(&mut self, record: &LogRecord, now: Instant) -> u32 {

@@ -1,6 +1,7 @@
 //! The task behind a producer: owns outbox and stream, sends what is due, takes acks, and opens a new stream when
 //! the old one breaks.
 
+mod refusal;
 mod reopen;
 mod results;
 
@@ -24,10 +25,15 @@ use super::{ProducerOptions, Shared};
 use crate::client::{Client, FOREVER};
 use crate::connection::Pool;
 use crate::error::Error;
+use crate::log::Limiter;
 use crate::retry::Backoff;
+use crate::wait::{QuotaWait, Wait};
+use refusal::is_topic_gone;
 
 /// Longest time without a look at the clock: far beyond any deadline, near enough to add.
 const FAR: Duration = Duration::from_secs(24 * 60 * 60);
+/// The broker repeats its notice of a quota at least once a second, and tells the time only with the next ack.
+const THROTTLE_NOTICE_TIME: Duration = Duration::from_millis(500);
 
 /// Why a stream is no longer used.
 enum Leave {
@@ -37,8 +43,8 @@ enum Leave {
     Broken(Error),
     /// What is on it was given up, so the rest needs a new one.
     GivenUp,
-    /// Nothing can be sent any more.
-    Stop(Error),
+    /// No retry of its records can help.
+    Refused(Error),
 }
 
 /// Owner of a producer's outbox and stream.
@@ -46,6 +52,8 @@ pub(super) struct Driver {
     target: Arc<Target>,
     shared: Arc<Shared>,
     session_id: String,
+    /// Records that are taken go to no other topic of the same name.
+    topic_id: u64,
     outbox: Outbox,
     backoff: Backoff,
     /// Connections of the last stream, and whether they failed.
@@ -53,6 +61,9 @@ pub(super) struct Driver {
     pool_failed: bool,
     /// Why the last attempt failed, unless something was acknowledged since.
     failure: Option<Error>,
+    wait: Wait,
+    quota_wait: QuotaWait,
+    refusal_log: Limiter,
 }
 
 impl Driver {
@@ -71,11 +82,15 @@ impl Driver {
             }),
             shared,
             session_id: stream.session.id.clone(),
+            topic_id: stream.topic_id,
             outbox: Outbox::new(stream.session.epoch),
             backoff: Backoff::new(client.options().retry),
             pool: Arc::clone(&stream.pool),
             pool_failed: false,
             failure: None,
+            wait: Wait::new(format!("the producer of {topic}")),
+            quota_wait: QuotaWait::default(),
+            refusal_log: Limiter::default(),
         }
     }
 
@@ -89,17 +104,21 @@ impl Driver {
         let mut stream = Some(first);
         let error = loop {
             let current = match stream.take() {
-                Some(stream) => stream,
-                None => match self.reopen().await {
-                    Ok(Some(stream)) => stream,
-                    Ok(None) => return,
-                    Err(error) => break error,
-                },
+                Some(stream) => Ok(Some(stream)),
+                None => self.reopen().await,
             };
-            match self.serve(current).await {
+            let leave = match current {
+                Ok(Some(current)) => self.serve(current).await,
+                Ok(None) => return,
+                Err(error) => Leave::Refused(error),
+            };
+            match leave {
                 Leave::Finished => return,
                 Leave::GivenUp => {}
-                Leave::Stop(error) => break error,
+                Leave::Refused(error) => match Box::pin(self.outlast(error)).await {
+                    Ok(next) => stream = next,
+                    Err(error) => break error,
+                },
                 Leave::Broken(error) => {
                     self.pool_failed = error.blames_server();
                     self.pause(&error).await;
@@ -218,6 +237,12 @@ impl Driver {
     /// A quota slows the stream, for so long as far as the broker has told: that is no reason to give anything up.
     fn throttled(&mut self, told: Duration) {
         self.outbox.renew(Instant::now());
+        let waited = if told.is_zero() {
+            THROTTLE_NOTICE_TIME
+        } else {
+            told
+        };
+        self.quota_wait.note("producer", &self.target.topic, waited);
         let throttled = &mut self.shared.lock().summary.throttled;
         *throttled = Some(throttled.unwrap_or_default().saturating_add(told));
     }
@@ -245,17 +270,18 @@ impl Driver {
                 let entry = self.outbox.settle(id)?;
                 self.backoff.reset();
                 self.failure = None;
+                self.wait.end();
                 match position(&entry, &response) {
                     Ok((position, duplicate)) => self.settle(entry, Ok(position), duplicate),
                     Err(error) => {
                         self.settle(entry, Err(error.clone()), false);
-                        return Some(Leave::Stop(error));
+                        return Some(Leave::Refused(error));
                     }
                 }
                 None
             }
             Some(AckResult::Error(error)) => self.take_error(id, error.into(), ack.invalid_records),
-            None => Some(Leave::Stop(Error::Protocol {
+            None => Some(Leave::Refused(Error::Protocol {
                 detail: "an ack has no result",
             })),
         }
@@ -288,12 +314,13 @@ impl Driver {
         }
         let entry = self.outbox.settle(correlation_id)?;
         self.settle(entry, Err(error.clone()), false);
-        if error.reason() == Some(ErrorReason::ProducerFenced) {
-            return Some(Leave::Stop(error));
+        if is_topic_gone(&error) || self.is_final(&error) {
+            return Some(Leave::Refused(error));
         }
         if !self.has_session() {
             return None;
         }
+        self.renew_session(&error);
         self.abandon(&error, Instant::now());
         Some(Leave::GivenUp)
     }
@@ -332,6 +359,7 @@ impl Driver {
     /// so long fail at once.
     async fn pause(&mut self, error: &Error) {
         self.failure = Some(error.clone());
+        self.wait.note(error);
         let (now, asked) = (Instant::now(), error.retry_after());
         let allowed_at = now + asked.unwrap_or_default().min(FOREVER);
         let until = now + self.backoff.pause(asked);
@@ -371,6 +399,6 @@ fn broken(error: Error) -> Leave {
     if error.retryable() {
         Leave::Broken(error)
     } else {
-        Leave::Stop(error)
+        Leave::Refused(error)
     }
 }

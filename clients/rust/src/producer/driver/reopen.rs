@@ -29,10 +29,16 @@ impl Driver {
                 self.idle(Some(idle_until)).await;
                 continue;
             }
-            let error = match self.open().await {
+            let error = match self.open(Some(self.topic_id)).await {
                 // An epoch given up meanwhile.
                 Ok(Some(stream)) if stream.session.epoch != self.outbox.epoch() => continue,
-                Ok(stream) => return Ok(stream),
+                Ok(stream) => {
+                    // Otherwise only an ack ends the wait.
+                    if self.outbox.is_empty() && stream.is_some() {
+                        self.wait.end();
+                    }
+                    return Ok(stream);
+                }
                 Err(error) => error,
             };
             self.pool_failed |= error.blames_server();
@@ -40,11 +46,15 @@ impl Driver {
                 (false, true) => self.pause(&error).await,
                 (false, false) => return Err(error),
                 (true, true) => {
+                    self.wait.note(&error);
                     let asked = error.retry_after().unwrap_or_default();
                     idle_until = Instant::now() + asked.clamp(idle_pause(), FOREVER);
                 }
                 // No record has failed. The next one finds out whether the error lasts.
-                (true, false) => idle_until = now + FOREVER,
+                (true, false) => {
+                    self.warn_of_refusal(&error);
+                    idle_until = now + FOREVER;
+                }
             }
         }
     }
@@ -55,15 +65,17 @@ impl Driver {
         state.limits = Limits::new(limits, &self.target.options);
         let bounds = state.limits.bounds(&self.target.options);
         state.accumulator.adapt(bounds, partition_count);
+        state.horizon.forget();
     }
 
     /// Opens a stream, unless the producer finishes first; deadlines go on meanwhile.
-    async fn open(&mut self) -> Result<Option<Stream>, Error> {
+    pub(super) async fn open(&mut self, topic_id: Option<u64>) -> Result<Option<Stream>, Error> {
         let session = Session {
             id: self.session_id.clone(),
             epoch: self.outbox.epoch(),
             // By this producer: what has no ack is sent again, whatever became of it.
             may_be_known: false,
+            topic_id,
         };
         let target = Arc::clone(&self.target);
         let failed = self.pool_failed.then_some(self.pool.generation);
@@ -86,6 +98,10 @@ impl Driver {
         self.pool = pool;
         self.pool_failed = false;
         let (stream, welcome) = opened?;
+        if std::mem::replace(&mut self.topic_id, welcome.topic_id) != welcome.topic_id {
+            let mut state = self.shared.lock();
+            state.accumulator.replace_topic(welcome.partition_count);
+        }
         self.adapt(&welcome.limits, welcome.partition_count);
         Ok(Some(stream))
     }

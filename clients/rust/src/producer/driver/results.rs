@@ -78,6 +78,13 @@ impl Driver {
     /// Fails everything, now and from now on.
     pub(super) fn stop(&mut self, error: &Error) {
         self.shared.lock().stopped = Some(error.clone());
+        self.fail_all(error);
+        self.shared.lock().accumulator.forget_taken();
+        self.shared.results.notify_waiters();
+    }
+
+    /// Fails all records. The producer MUST take no further ones meanwhile.
+    pub(super) fn fail_all(&mut self, error: &Error) {
         for entry in self.outbox.take_all() {
             self.settle(entry, Err(error.clone()), false);
         }
@@ -88,8 +95,6 @@ impl Driver {
             let bytes = sealed.records.len();
             self.resolve(sealed, bytes, BTreeMap::new(), Err(error.clone()), false);
         }
-        self.shared.lock().accumulator.forget_taken();
-        self.shared.results.notify_waiters();
     }
 
     pub(super) fn settle(&self, entry: Entry, outcome: Outcome, duplicate: bool) {

@@ -10,7 +10,7 @@ use opentelemetry::{Context, KeyValue, SpanId, TraceFlags, TraceId};
 
 use crate::error::Error;
 use crate::member::{Job, Verdict};
-use crate::producer::Delivery;
+use crate::producer::{Delivery, RecordPosition};
 
 const TRACER: &str = "kelda-client";
 const TRACEPARENT: &str = "traceparent";
@@ -41,22 +41,27 @@ impl Sending {
 
     /// Ends the span when the record has its result. Only a span that is recorded gets a task for that.
     pub(crate) fn end_with(self, taken: Result<&Delivery, &Error>) {
-        let Sending(mut span) = self;
-        if !span.is_recording() {
+        if !self.0.is_recording() {
             return;
         }
         let taken = taken.map(Delivery::for_trace).map_err(Error::clone);
         tokio::spawn(async move {
-            match async { taken?.await }.await {
-                Ok(at) => span.set_attribute(KeyValue::new(PARTITION, at.partition.to_string())),
-                Err(error) => {
-                    let kind = error.reason_name().map(str::to_owned);
-                    let kind = kind.unwrap_or_else(|| format!("{:?}", error.code()));
-                    span.set_attribute(KeyValue::new("error.type", kind));
-                    span.set_status(Status::error(error.to_string()));
-                }
-            }
+            let result = async { taken?.await }.await;
+            self.end(result.as_ref().copied());
         });
+    }
+
+    pub(crate) fn end(self, result: Result<RecordPosition, &Error>) {
+        let Sending(mut span) = self;
+        match result {
+            Ok(at) => span.set_attribute(KeyValue::new(PARTITION, at.partition.to_string())),
+            Err(error) => {
+                let kind = error.reason_name().map(str::to_owned);
+                let kind = kind.unwrap_or_else(|| format!("{:?}", error.code()));
+                span.set_attribute(KeyValue::new("error.type", kind));
+                span.set_status(Status::error(error.to_string()));
+            }
+        }
     }
 }
 

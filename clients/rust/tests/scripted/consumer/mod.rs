@@ -148,6 +148,40 @@ async fn a_final_error_ends_the_consumer() {
 }
 
 #[tokio::test]
+async fn a_refusal_fails_one_read_of_a_follower_and_the_next_goes_on() {
+    let shared = Shared::new(1);
+    let denied = Script::Fail(ErrorReason::PermissionDenied);
+    shared.lock().scripts = [Script::Break(1), denied.clone(), denied, Script::End(1)].into();
+    let node = Node::start(&shared);
+    let mut consumer = consume(&client(&[&node]).await, 10_000).await;
+    for _ in 0..2 {
+        let error = read(&mut consumer).await.expect_err("refused");
+        assert_eq!(error.reason(), Some(ErrorReason::PermissionDenied));
+    }
+    assert_eq!(read(&mut consumer).await, Ok(vec![2, 3]));
+}
+
+#[tokio::test]
+async fn a_follower_outlasts_more_attempts_than_a_call_makes() {
+    let shared = Shared::new(1);
+    let retry = Retry {
+        backoff: Duration::ZERO,
+        ..Retry::default()
+    };
+    shared.lock().scripts = vec![Script::Break(0); retry.attempts as usize + 1].into();
+    shared.lock().scripts.push_back(Script::End(1));
+    let node = Node::start(&shared);
+    let client = connect(Options {
+        servers: vec![node.address.clone()],
+        retry,
+        ..Options::default()
+    })
+    .await;
+    let mut consumer = consume(&client, 10_000).await;
+    assert_eq!(read(&mut consumer).await, Ok(vec![0, 1]));
+}
+
+#[tokio::test]
 async fn attempts_without_progress_are_counted() {
     let shared = Shared::new(1);
     shared.lock().scripts = [Script::Break(0), Script::Break(0), Script::Break(0)].into();

@@ -1,8 +1,10 @@
 //! Producers against a broker with scripted faults.
 
+mod append;
 mod invalid;
 mod limits;
 mod losses;
+mod refusals;
 mod servers;
 
 use std::time::Duration;

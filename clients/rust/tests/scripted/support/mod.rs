@@ -38,6 +38,13 @@ pub(crate) struct Cluster {
     pub(crate) faults: VecDeque<Fault>,
     /// Refuse every append, for now.
     pub(crate) refuse_all: Option<ErrorReason>,
+    /// Refuse every produce stream, for now.
+    pub(crate) refuse_hellos: Option<ErrorReason>,
+    pub(crate) topic_id: u64,
+    /// The retention of the topic. None: it cannot be described.
+    pub(crate) retention_ms: Option<i64>,
+    /// The answers to the unary produces to come.
+    pub(crate) answers: VecDeque<Result<ProduceResponse, Status>>,
     /// The delay that the refusal of an append asks for.
     pub(crate) retry_after: Option<Duration>,
     /// How long each append takes.
@@ -74,6 +81,10 @@ impl Shared {
             logs: BTreeMap::new(),
             faults: VecDeque::new(),
             refuse_all: None,
+            refuse_hellos: None,
+            topic_id: 1,
+            retention_ms: None,
+            answers: VecDeque::new(),
             retry_after: None,
             append_time: Duration::ZERO,
             is_newer: false,

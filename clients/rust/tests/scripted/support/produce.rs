@@ -47,7 +47,8 @@ impl ProduceService for Shared {
         &self,
         _: Request<ProduceRequest>,
     ) -> Result<Response<ProduceResponse>, Status> {
-        Err(Status::unimplemented("no test needs it"))
+        let answer = self.lock().answers.pop_front();
+        answer.expect("an answer for each call").map(Response::new)
     }
 
     async fn produce_stream(
@@ -118,6 +119,12 @@ impl Cluster {
         if hello.topic != TOPIC {
             return Err(status(ErrorReason::UnknownTopic));
         }
+        if let Some(reason) = self.refuse_hellos {
+            return Err(status(reason));
+        }
+        if hello.topic_id.is_some_and(|it| it != self.topic_id) {
+            return Err(status(ErrorReason::TopicReplaced));
+        }
         let sessions = self.sessions.iter().filter(|((id, _), session)| {
             *id == hello.session_id && session.epoch == hello.session_epoch
         });
@@ -130,7 +137,7 @@ impl Cluster {
             limits: Some(self.limits),
             partition_count: self.partition_count,
             last_sequences: last_sequences.collect(),
-            topic_id: 1,
+            topic_id: self.topic_id,
             schema_version: 0,
         })
     }

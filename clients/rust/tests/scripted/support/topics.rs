@@ -33,7 +33,16 @@ impl TopicService for Shared {
     }
 
     async fn get_topic(&self, _: Request<GetTopicRequest>) -> Answer<GetTopicResponse> {
-        Err(Status::unimplemented("no test needs it"))
+        let retention_ms = self.lock().retention_ms;
+        let config = TopicConfig {
+            retention_ms: Some(retention_ms.ok_or_else(|| Status::unimplemented("not here"))?),
+            ..TopicConfig::default()
+        };
+        let topic = Some(Topic {
+            config: Some(config),
+            ..Topic::default()
+        });
+        Ok(Response::new(GetTopicResponse { topic }))
     }
 
     async fn update_topic(&self, _: Request<UpdateTopicRequest>) -> Answer<UpdateTopicResponse> {
