@@ -181,6 +181,8 @@ impl Target {
 
 pub(crate) fn move_to_one_node(state: &mut CatalogState, name: &str) {
     (state.next_node_id, state.protocol) = (NODE + 1, PROTOCOL);
+    // They name the nodes of the old cluster.
+    state.deletions.clear();
     state.nodes = vec![CatalogNode {
         id: NODE,
         name: name.to_owned(),

@@ -3,7 +3,6 @@
 //! One task follows the catalog, see `broker/maintenance/reconcile/`. It opens the groups of new partitions and only then publishes a
 //! new directory, so whoever finds a partition can use it.
 
-mod deletions;
 pub(super) mod lookup;
 pub(super) mod unkeyed;
 
@@ -15,7 +14,6 @@ use std::{
     time::Duration,
 };
 
-use deletions::Deletions;
 use kelda_machine::{
     catalog::Topic,
     topic_config::{self, Effective},
@@ -39,7 +37,6 @@ pub(crate) struct Directory {
     pub(crate) topics: HashTrieMapSync<String, Arc<TopicHandle>>,
     /// Of all topics, here or not.
     pub(crate) partition_count: usize,
-    pub(crate) deletions: Deletions,
 }
 
 /// A topic on this node.

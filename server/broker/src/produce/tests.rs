@@ -23,6 +23,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         machine: 0,
         restore: None,
         growths: Vec::new(),
+        longer_keys_end_ms: 0,
         schema: None,
     });
     let part = |(number, responded)| {

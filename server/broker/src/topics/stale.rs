@@ -1,8 +1,9 @@
 //! Warns the creator of a topic of silent nodes that may still serve a deleted topic of its name.
 
+use kelda_machine::catalog::Heard;
 use kelda_proto::v1;
+use kelda_telemetry::clock;
 use kelda_types::NodeId;
-use tokio::time::Instant;
 
 use super::TopicAdmin;
 
@@ -22,16 +23,19 @@ impl TopicAdmin {
 
     /// See `Topic.stale_nodes` of the contract.
     pub(super) fn stale_nodes(&self, name: &str) -> Vec<String> {
-        let (directory, raft_groups) = (self.lookup.directory(), &self.raft_groups);
+        let (catalog, raft_groups) = (self.catalog.view(), &self.raft_groups);
         let is_stale = |node: NodeId| {
             if node == raft_groups.node() || raft_groups.lives(node) {
                 return false;
             }
-            let heard = Instant::now().checked_sub(raft_groups.silence(node));
-            let heard = heard.filter(|_| raft_groups.was_heard(node));
-            directory.deletions.may_linger(name, node, heard)
+            let silence_ms = i64::try_from(raft_groups.silence(node).as_millis());
+            let since_ms = clock::now_ms().saturating_sub(silence_ms.unwrap_or(i64::MAX));
+            let heard = match raft_groups.was_heard(node) {
+                true => Heard::At(since_ms),
+                false => Heard::NotSince(since_ms),
+            };
+            catalog.may_linger(name, node, heard)
         };
-        let catalog = self.catalog.view();
         let stale = catalog.nodes().filter(|it| is_stale(it.id));
         stale.map(|it| it.name.clone()).collect()
     }

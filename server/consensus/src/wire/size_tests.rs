@@ -3,7 +3,7 @@
 use kelda_machine::access::{GRANTS_BYTES_MAX, GRANTS_MAX, TOKENS_BYTES_MAX, TOKENS_MAX};
 use kelda_machine::catalog::{
     ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, CLUSTER_SCHEMA_BYTES_MAX, Catalog,
-    NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
+    DELETIONS_BYTES_MAX, NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
 };
 use kelda_machine::protocol::PROTOCOL;
 use kelda_machine::recovery::RECOVERIES_MAX;
@@ -85,6 +85,7 @@ fn topic(number: usize) -> CatalogTopic {
                 time_ms: i64::MAX,
             })
             .collect(),
+        longer_keys_end_ms: i64::MAX,
         machine: MachineKind::Log.into(),
         restore: Some(TopicRestore {
             state: 3,
@@ -145,6 +146,8 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
         tokens: (0..TOKENS_MAX).map(token).collect(),
         grants: (0..GRANTS_MAX).map(grant).collect(),
         descriptor_sets: Vec::new(),
+        deletions: Vec::new(),
+        forgotten_deletion_ms: i64::MAX,
         access_version: COUNTER_MAX - 1,
         next_node_id: COUNTER_MAX,
         next_topic_id: COUNTER_MAX,
@@ -156,7 +159,9 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     assert_eq!(full.partition_count(), CLUSTER_PARTITIONS_MAX);
     // The catalog's own tests show that schemas add no more than this.
     let schemas = vec![0; CLUSTER_SCHEMA_BYTES_MAX];
-    assert_fits([full.state().encode_to_vec(), schemas].concat());
+    // Each deletion also has a tag and a length.
+    let deletions = vec![0; 2 * DELETIONS_BYTES_MAX];
+    assert_fits([full.state().encode_to_vec(), schemas, deletions].concat());
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! The home partitions of an idempotency key, which all nodes must agree on while a topic grows (ADR 0046).
 
-use kelda_proto::internal::v1::{IdempotencyStamp, TopicGrowth};
+use kelda_proto::{
+    internal::v1::{IdempotencyStamp, TopicGrowth},
+    v1::TopicConfig,
+};
 use kelda_types::PartitionNumber;
 
 use super::{Catalog, Topic};
@@ -42,11 +45,27 @@ impl Topic {
         homes
     }
 
-    fn recent_growths(&self, now_ms: i64) -> impl Iterator<Item = &TopicGrowth> {
-        let transition_ms = kept_ms(Effective::of(&self.config).idempotency_window_ms) + LATE_MS;
-        let all = self.growths.iter();
-        all.filter(move |it| now_ms.saturating_sub(it.time_ms) <= transition_ms)
+    /// Notes that it is about to get another configuration. Its keys keep the window of their first use.
+    pub(super) fn note_window(&mut self, next: &TopicConfig, time_ms: i64) {
+        let before_ms = transition_ms(&self.config);
+        if transition_ms(next) < before_ms {
+            self.growths = self.recent_growths(time_ms).copied().collect();
+            let end_ms = time_ms.saturating_add(before_ms);
+            self.longer_keys_end_ms = self.longer_keys_end_ms.max(end_ms);
+        }
     }
+
+    fn recent_growths(&self, now_ms: i64) -> impl Iterator<Item = &TopicGrowth> {
+        let has_longer_keys = (1..=self.longer_keys_end_ms).contains(&now_ms);
+        let transition_ms = transition_ms(&self.config);
+        let all = self.growths.iter();
+        all.filter(move |it| has_longer_keys || now_ms.saturating_sub(it.time_ms) <= transition_ms)
+    }
+}
+
+/// How long after a growth a key may still be in its former home.
+fn transition_ms(config: &TopicConfig) -> i64 {
+    kept_ms(Effective::of(config).idempotency_window_ms) + LATE_MS
 }
 
 /// The partition that decides which request an idempotency key belongs to. It also gets the records that may go anywhere.

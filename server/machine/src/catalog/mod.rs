@@ -1,5 +1,6 @@
 //! The catalog machine: which nodes, topics and partitions there are. Ids are counted up and never given twice.
 
+mod deletions;
 mod description;
 mod growth;
 mod nodes;
@@ -17,7 +18,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use deletions::Deletions;
+pub use deletions::{DELETIONS_BYTES_MAX, Heard};
 pub use growth::home;
+use kelda_proto::CLAIMS_TOPIC;
 use kelda_proto::internal::v1::{
     CatalogCommand, CatalogSchema, MachineKind, PartitionRecovery, TopicGrowth,
     catalog_command::Command,
@@ -58,6 +62,7 @@ pub struct Catalog {
     /// Topic and number of each partition.
     groups: RedBlackTreeMapSync<RaftGroupId, (Arc<str>, PartitionNumber)>,
     recent: Recent,
+    deletions: Deletions,
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
     access: Access,
@@ -120,6 +125,8 @@ pub struct Topic {
     pub restore: Option<TopicRestore>,
     /// The last times that it got more partitions, oldest first.
     pub growths: Vec<TopicGrowth>,
+    /// Until this time, it may have idempotency keys with a longer window than its present one.
+    pub longer_keys_end_ms: i64,
     /// Only if it has ever had a schema; see [`Topic::current_schema`].
     pub schema: Option<Arc<CatalogSchema>>,
 }
@@ -277,6 +284,11 @@ impl Topic {
         )
     }
 
+    /// Whether clients and consumer groups may use it. The topic of claims is a log, but none for records.
+    pub fn takes_records(&self) -> bool {
+        self.has_records() && self.name != CLAIMS_TOPIC
+    }
+
     /// Returns a partition.
     pub fn partition(&self, number: PartitionNumber) -> Option<&Partition> {
         self.partitions.get(number.index())
@@ -291,6 +303,7 @@ impl Default for Catalog {
             topics: RedBlackTreeMapSync::default(),
             groups: RedBlackTreeMapSync::default(),
             recent: Recent::default(),
+            deletions: Deletions::default(),
             quotas: Arc::default(),
             access: Access::default(),
             descriptor_sets: DescriptorSets::default(),
@@ -418,7 +431,7 @@ impl Catalog {
             Some(Command::OpenTopic(open)) => self.open(open),
             Some(Command::UpdateTopic(update)) => self.update(update, command.time_ms),
             Some(Command::SetSchema(set)) => self.set_schema(set),
-            Some(Command::DeleteTopic(delete)) => self.delete(delete),
+            Some(Command::DeleteTopic(delete)) => self.delete(delete, command.time_ms),
             Some(Command::AddPartitions(add)) => self.add_partitions(add, command.time_ms),
             Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),
             Some(Command::RecoverPartition(it)) => self.recover_partition(it, command.time_ms),

@@ -36,6 +36,8 @@ impl Catalog {
         if self.nodes.values().any(|node| node.protocol < protocol) {
             return Err(Rejection::ProtocolTooNew { protocol });
         }
+        // Each node may remember other ones of those that were not stored.
+        self.deletions = self.stored_deletions();
         self.protocol = protocol;
         Ok(Change::ProtocolRaised)
     }

@@ -10,7 +10,7 @@ use kelda_types::TopicId;
 
 use super::{Catalog, Change, Rejection, Topic};
 
-/// Highest id of a topic in a backup. The ids after it stay below 2^53, where JSON numbers are exact.
+/// Highest id of a backup's topic that later ids count on from. They stay below 2^53, where JSON numbers are exact.
 pub const SOURCE_ID_MAX: u64 = 1 << 52;
 
 impl Topic {
@@ -48,7 +48,11 @@ impl Catalog {
             .create
             .as_ref()
             .ok_or(Rejection::Malformed("no topic"))?;
-        if begin.source_topic_id > SOURCE_ID_MAX {
+        let passed = match begin.is_source_ahead {
+            true => 0,
+            false => begin.source_topic_id,
+        };
+        if passed > SOURCE_ID_MAX {
             return Err(Rejection::Malformed("id of the source out of range"));
         }
         self.create(create, begin.create_time_ms)?;
@@ -58,7 +62,8 @@ impl Catalog {
             .clone();
         // The old cluster went on giving out ids after the backup, and so did each earlier restore. The clock is ahead of them.
         let by_clock = time_ms.max(0).cast_unsigned().min(SOURCE_ID_MAX);
-        let id = TopicId(topic.id.0.max(begin.source_topic_id + 1).max(by_clock));
+        let lowest = topic.id.0.max(passed + 1).max(by_clock);
+        let id = TopicId(lowest + u64::from(lowest == begin.source_topic_id));
         (topic.id, self.next_topic_id) = (id, id.0 + 1);
         topic.restore = Some(TopicRestore {
             state: RestoreState::Restoring.into(),

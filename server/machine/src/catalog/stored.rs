@@ -6,11 +6,10 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, CatalogTopic};
 use kelda_types::{COUNTER_MAX, NodeId, PartitionNumber, RaftGroupId, TopicId};
 
-use super::{Catalog, Node, Partition, Recent, Topic};
+use super::{Catalog, Deletions, Node, Partition, Recent, Topic, topics::validate_name};
 use crate::access::Access;
 use crate::protocol::FIRST;
 use crate::recovery::RECOVERIES_MAX;
-use crate::topic_config::validate_name;
 use crate::{Invalid, ensure};
 
 impl Catalog {
@@ -39,6 +38,10 @@ impl Catalog {
             next_group_id: state.next_group_id,
             version: state.version,
             recent: Recent::since(state.version),
+            deletions: Deletions {
+                newest: Arc::new(state.deletions.into()),
+                forgotten_ms: state.forgotten_deletion_ms,
+            },
             protocol: state.protocol.max(FIRST),
             access: Access::restore(&state.tokens, &state.grants, state.access_version)
                 .map_err(|_| Invalid("tokens or grants not valid"))?,
@@ -76,7 +79,10 @@ impl Catalog {
 
     /// Returns the state without topics, tokens, grants and descriptor sets, each of which is stored as a row.
     pub fn state_without_rows(&self) -> CatalogState {
+        let deletions = self.stored_deletions();
         CatalogState {
+            deletions: deletions.newest.iter().cloned().collect(),
+            forgotten_deletion_ms: deletions.forgotten_ms,
             cluster_id: self.cluster_id.clone(),
             nodes: self.nodes.values().map(stored_node).collect(),
             topics: Vec::new(),
@@ -146,6 +152,7 @@ impl Catalog {
             machine: stored.machine,
             restore: stored.restore,
             growths: stored.growths,
+            longer_keys_end_ms: stored.longer_keys_end_ms,
             schema: schema.map_err(|_| Invalid("schema not valid"))?,
             partitions,
         };
@@ -240,6 +247,7 @@ impl Topic {
             machine: self.machine,
             restore: self.restore,
             growths: self.growths.clone(),
+            longer_keys_end_ms: self.longer_keys_end_ms,
             schema: self.schema_state(),
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kelda_proto::{
+    CLAIMS_TOPIC,
     internal::v1::{
         ReplicaSet,
         catalog_command::{AddPartitions, CreateTopic, DeleteTopic, OpenTopic, UpdateTopic},
@@ -14,7 +15,7 @@ use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
 use super::{
     CLUSTER_PARTITIONS_MAX, Catalog, Change, Partition, Rejection, TOPICS_MAX, Topic, limited,
 };
-use crate::topic_config::{self, validate_name};
+use crate::topic_config;
 
 impl Catalog {
     pub(super) fn create(
@@ -54,6 +55,7 @@ impl Catalog {
             machine: create.machine,
             restore: None,
             growths: Vec::new(),
+            longer_keys_end_ms: 0,
             schema,
         };
         let name: Arc<str> = create.name.as_str().into();
@@ -93,6 +95,7 @@ impl Catalog {
             return Ok(Change::Unchanged);
         }
         let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
+        topic.note_window(&config, time_ms);
         topic.config = config;
         topic.replication_factor = replication_factor;
         if grows {
@@ -103,8 +106,12 @@ impl Catalog {
         Ok(Change::TopicUpdated)
     }
 
-    pub(super) fn delete(&mut self, delete: &DeleteTopic) -> Result<Change, Rejection> {
-        let (_, topic) = self.find(&delete.name, delete.topic_id)?;
+    pub(super) fn delete(
+        &mut self,
+        delete: &DeleteTopic,
+        time_ms: i64,
+    ) -> Result<Change, Rejection> {
+        let topic = Arc::clone(self.find(&delete.name, delete.topic_id)?.1);
         if delete.only_unopened && !topic.unopened {
             return Ok(Change::Unchanged);
         }
@@ -113,8 +120,11 @@ impl Catalog {
             .iter()
             .map(|partition| partition.group)
             .collect();
-        let schema = topic.schema.clone();
-        self.descriptor_sets.replace(schema.as_deref(), None)?;
+        self.descriptor_sets
+            .replace(topic.schema.as_deref(), None)?;
+        if topic.is_open() {
+            self.deletions.add(&topic, time_ms);
+        }
         self.remove_topic(&delete.name);
         self.delete_quotas_of(&delete.name);
         for group in &groups {
@@ -211,6 +221,14 @@ impl Catalog {
                 replicas,
             });
         }
+    }
+}
+
+/// The catalog also takes the name of the topic of claims, which no client may give.
+pub(super) fn validate_name(name: &str) -> Result<(), &'static str> {
+    match name {
+        CLAIMS_TOPIC => Ok(()),
+        _ => topic_config::validate_name(name),
     }
 }
 

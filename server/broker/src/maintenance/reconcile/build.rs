@@ -7,7 +7,6 @@ use std::{
 
 use kelda_machine::catalog::{Catalog, Topic, TopicRange};
 use kelda_types::{PartitionNumber, RaftGroupId};
-use tokio::time::Instant;
 
 use super::{Closed, Opener};
 use crate::directory::{Directory, NotOpen, Slot, TopicHandle};
@@ -23,13 +22,6 @@ pub(super) fn changed(catalog: &Catalog, old: &Directory) -> Names {
     let topics = catalog.topics_from(TopicRange::default());
     let names = topics.map(|topic| &topic.name).chain(old.topics.keys());
     names.cloned().collect()
-}
-
-/// The topic of this name in a directory, if it took records and the catalog has none or another one.
-fn deleted<'a>(name: &str, catalog: &Catalog, old: &'a Directory) -> Option<&'a Topic> {
-    let before = old.topics.get(name)?.topic.as_ref();
-    let is_gone = catalog.topic(name).is_none_or(|it| it.id != before.id);
-    (is_gone && before.is_open()).then_some(before)
 }
 
 impl Opener {
@@ -49,12 +41,8 @@ impl Opener {
         let mut opened = opened
             .map(|(closed, slot)| (closed.raft_group, slot))
             .collect();
-        let (mut topics, mut deletions) = (old.topics.clone(), old.deletions.clone());
+        let mut topics = old.topics.clone();
         for name in changed {
-            if let Some(deleted) = deleted(name, catalog, old) {
-                let nodes = deleted.partitions.iter().flat_map(|it| it.replicas.iter());
-                deletions.add(name, nodes.copied().collect(), Instant::now());
-            }
             match catalog.shared_topic(name) {
                 Some(topic) => {
                     let handle = handle(topic, old.same_topic(topic), &mut opened);
@@ -67,7 +55,6 @@ impl Opener {
             version: catalog.version(),
             topics,
             partition_count: catalog.partition_count(),
-            deletions,
         }
     }
 

@@ -103,7 +103,6 @@ impl Fixture {
                 .into_iter()
                 .collect(),
             partition_count: 1,
-            ..Directory::default()
         };
         reconciler.publish(directory, &["broken".to_owned()].into());
         reconciler

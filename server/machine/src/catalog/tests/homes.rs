@@ -74,3 +74,32 @@ fn a_longer_window_keeps_the_former_homes_for_longer() {
     let homes = |now_ms| catalog.topic("a").unwrap().homes(&stamp, now_ms).len();
     assert_eq!([5_451_000, 5_451_001].map(homes), [2, 1]);
 }
+
+#[test]
+fn a_shorter_window_keeps_the_former_homes_while_keys_of_the_longer_one_last() {
+    let window = |window_ms| {
+        let config = TopicConfig {
+            idempotency_window_ms: window_ms,
+            ..TopicConfig::default()
+        };
+        update(1, "a", &["idempotency_window_ms"], config)
+    };
+    let (grow, shorten) = (add(1, "a", 1, &[&[1]]), window(None));
+    for commands in [[grow.clone(), shorten.clone()], [shorten, grow]] {
+        let mut catalog = three_nodes();
+        catalog.protocol = crate::protocol::THIRD;
+        apply(&mut catalog, create("a", &[&[1]])).unwrap();
+        apply(&mut catalog, window(Some(4_000_000))).unwrap();
+        for command in commands {
+            apply(&mut catalog, command).unwrap();
+        }
+        let catalog = Catalog::restore(catalog.state()).unwrap();
+        let stamp = IdempotencyStamp {
+            key_high: 1,
+            partition_count: 2,
+            ..IdempotencyStamp::default()
+        };
+        let homes = |now_ms| catalog.topic("a").unwrap().homes(&stamp, now_ms).len();
+        assert_eq!([5_451_000, 5_451_001].map(homes), [2, 1]);
+    }
+}

@@ -1,5 +1,6 @@
 //! Tables for each rule, and properties against a list of topics that is searched.
 
+mod deletions;
 mod format_2;
 mod homes;
 mod moves;

@@ -31,6 +31,7 @@ proptest! {
                 restore_id: 7,
                 source_topic_id,
                 create_time_ms: 5,
+                is_source_ahead: false,
             });
             apply(&mut catalog, begin.clone()).unwrap();
             let (before, topic) = (catalog.clone(), catalog.topic("t").unwrap().clone());
@@ -54,5 +55,30 @@ proptest! {
             prop_assert_eq!(&Catalog::restore(catalog.state()).unwrap(), &catalog);
             apply(&mut catalog, delete(last_id, "t")).unwrap();
         }
+    }
+}
+
+#[test]
+fn a_source_that_is_ahead_moves_no_ids_and_still_differs_from_its_copy() {
+    for (source_topic_id, expected) in [(SOURCE_ID_MAX + 1, 1000), (1000, 1001)] {
+        let mut catalog = three_nodes();
+        let create = CreateTopic {
+            name: "t".to_owned(),
+            partitions: sets(&[&[1]]),
+            ..CreateTopic::default()
+        };
+        let begin = Command::BeginRestore(BeginRestore {
+            create: Some(create),
+            source_topic_id,
+            is_source_ahead: true,
+            ..BeginRestore::default()
+        });
+        catalog.protocol = crate::protocol::THIRD;
+        let topic = TopicId(expected);
+        assert_eq!(
+            apply(&mut catalog, begin),
+            Ok(Change::TopicCreated { topic })
+        );
+        assert_eq!(catalog.state().next_topic_id, expected + 1);
     }
 }
