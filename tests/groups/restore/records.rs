@@ -259,6 +259,25 @@ async fn two_clusters_that_restore_one_backup_refuse_each_others_positions() {
 }
 
 #[tokio::test]
+async fn a_source_with_a_huge_id_is_restored_and_leaves_the_ids_of_later_topics_alone() {
+    let node = TestNode::ephemeral().await;
+    let mut service = BackupServiceClient::new(node.channel.clone());
+    for id in [1 << 52, (1 << 52) + 2] {
+        let mut request = beginning();
+        request.name = format!("copy-of-{id}");
+        request.source.as_mut().unwrap().id = id;
+        service.begin_restore(request).await.unwrap();
+    }
+    node.create_topic("later", 1).await;
+    let request = v1::GetTopicRequest {
+        name: "later".to_owned(),
+        ..Default::default()
+    };
+    let later = node.topics().get_topic(request).await.unwrap().into_inner();
+    assert!(later.topic.unwrap().id <= now_ms().unsigned_abs() + 2);
+}
+
+#[tokio::test]
 async fn released_records_age_from_their_old_times() {
     let node = TestNode::start(Config {
         retention_interval: Duration::from_millis(50),

@@ -8,7 +8,6 @@ use kelda_machine::{
     topic_config,
 };
 use kelda_proto::{
-    CLAIMS_TOPIC,
     internal::v1::{
         CatalogSchema, MachineKind, RestoredLog,
         catalog_command::{AdvanceRestore, BeginRestore, Command, CreateTopic},
@@ -16,6 +15,7 @@ use kelda_proto::{
     },
     v1::{self, RestoreState},
 };
+use kelda_telemetry::clock;
 use kelda_types::{PartitionNumber, TopicId};
 
 use super::{
@@ -32,6 +32,8 @@ use crate::{
 
 /// The end of the year 9999, where timestamps end.
 const SECONDS_MAX: i64 = 253_402_300_799;
+/// No id is above the time in milliseconds, unless a clock was wrong. One that is further ahead must not move the ids of all later topics.
+const CLOCKS_APART_MS: u64 = 86_400_000;
 
 impl TopicAdmin {
     /// Creates a topic to restore into, or finds the one that this restore has created.
@@ -96,6 +98,7 @@ impl TopicAdmin {
             create: Some(create),
             restore_id: request.restore_id,
             source_topic_id: source.id,
+            is_source_ahead: source.id > clock::now_ms().unsigned_abs() + CLOCKS_APART_MS,
             create_time_ms: created.seconds * 1000 + i64::from(created.nanos / 1_000_000),
         };
         self.create(&request.name, Command::BeginRestore(begin))
@@ -220,8 +223,8 @@ fn check_begin(request: &v1::BeginRestoreRequest) -> Result<&v1::Topic, Error> {
         .ok_or_else(|| Error::invalid("source", "must be given"))?;
     let mut found = violations(topic_config::validate(&source.config.unwrap_or_default()));
     found.extend(check_partition_count(source.partition_count).err());
-    if !(1..=SOURCE_ID_MAX).contains(&source.id) {
-        found.push(Violation::new("id", "must be 1 to 2^52"));
+    if !(1..=2 * SOURCE_ID_MAX).contains(&source.id) {
+        found.push(Violation::new("id", "must be 1 to 2^53"));
     }
     if !source.create_time.is_some_and(|it| {
         (0..SECONDS_MAX).contains(&it.seconds) && (0..1_000_000_000).contains(&it.nanos)
@@ -239,9 +242,5 @@ fn check_begin(request: &v1::BeginRestoreRequest) -> Result<&v1::Topic, Error> {
         return Err(Error::InvalidFields(found));
     }
     check_name(&request.name)?;
-    // The command line of 0.3 backs the topic of claims up like any other.
-    if request.name != CLAIMS_TOPIC {
-        check_not_own(&request.name)?;
-    }
-    Ok(source)
+    check_not_own(&request.name).map(|()| source)
 }
