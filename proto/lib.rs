@@ -61,7 +61,8 @@ pub const ERROR_DOMAIN: &str = "kelda";
 pub const GROUPS_TOPIC: &str = "__groups";
 
 /// The topic that takes the claims of idempotency keys for partitions with few records. It has no records itself.
-pub const CLAIMS_TOPIC: &str = "__idempotency_claims";
+/// No release has let a user's topic have a `~` in its name.
+pub const CLAIMS_TOPIC: &str = "__idempotency~claims";
 
 /// The dead-letter topic of a consumer group has its name and this.
 pub const DEAD_LETTER_SUFFIX: &str = ".dlq";

@@ -2,7 +2,7 @@
 
 use kelda_client::{Client, Code};
 use kelda_proto::{
-    CLAIMS_TOPIC, GROUPS_TOPIC,
+    GROUPS_TOPIC,
     v1::{AccessExport, AuthMode, ErrorReason},
 };
 use serde::Serialize;
@@ -42,7 +42,7 @@ pub(crate) async fn mode(client: &Client) -> Result<AuthMode, Error> {
 
 /// Whether the broker keeps this topic for itself.
 pub(crate) fn is_internal(topic: &str, mode: AuthMode) -> bool {
-    [GROUPS_TOPIC, CLAIMS_TOPIC].contains(&topic) || (topic == AUDIT_TOPIC && mode != AuthMode::Off)
+    topic == GROUPS_TOPIC || (topic == AUDIT_TOPIC && mode != AuthMode::Off)
 }
 
 /// Fails for a caller without the grant. Its lists would hide topics, and the backup would lack them in silence.

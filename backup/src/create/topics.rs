@@ -7,7 +7,7 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
-    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX,
+    DEAD_LETTER_SUFFIX,
     v1::{self, ErrorReason},
 };
 
@@ -98,15 +98,7 @@ async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Er
     let topics = run.client.topics().list("").await;
     let mut topics = topics.map_err(Error::cannot("list the topics"))?;
     let letters = BTreeSet::from_iter(manifest.groups.iter().map(Group::dead_letter_topic));
-    // The broker writes no records to its topic of claims, but a user's topic of 0.3 may have that name.
-    let mut is_users = false;
-    if manifest.selection.is_empty() && topics.iter().any(|it| it.name == CLAIMS_TOPIC) {
-        let found = run.client.topics().get(CLAIMS_TOPIC).await;
-        let found = found.map_err(Error::cannot(format!("describe topic {CLAIMS_TOPIC}")))?;
-        is_users = found.partitions.iter().any(|it| it.end_offset > Some(0));
-    }
     topics.retain(|it| match manifest.selection.as_slice() {
-        [] if it.name == CLAIMS_TOPIC => is_users,
         [] => !is_internal(&it.name, run.mode),
         names => names.contains(&it.name) || letters.contains(&it.name),
     });

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use http::HeaderMap;
-use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1::ErrorReason};
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -155,6 +155,7 @@ impl Call {
     /// Whether a topic is the broker's own. An old program would take it for one of records.
     pub(crate) fn hides(&self, topic: &str) -> bool {
         // The first release let clients create a topic of this name.
-        topic == GROUPS_TOPIC && !self.cluster.topic(topic).is_some_and(|it| it.has_records)
+        let is_users = || self.cluster.topic(topic).is_some_and(|it| it.has_records);
+        topic == CLAIMS_TOPIC || (topic == GROUPS_TOPIC && !is_users())
     }
 }

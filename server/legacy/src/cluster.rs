@@ -2,7 +2,7 @@
 //! they are decoded as the old ones.
 
 use bytes::Bytes;
-use kelda_proto::{GROUPS_TOPIC, v1 as new};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1 as new};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
@@ -49,9 +49,10 @@ pub fn public_id(cluster_id: &str) -> String {
 
 /// The numbers of topics and partitions that old programs do not see.
 pub(crate) fn hidden(call: &Call) -> (i32, i32) {
-    let own = call.cluster.topic(GROUPS_TOPIC);
-    let own = own.filter(|topic| !topic.has_records);
-    own.map_or((0, 0), |topic| (1, topic.partition_count))
+    let names = [GROUPS_TOPIC, CLAIMS_TOPIC].into_iter();
+    let own = names.filter(|name| call.hides(name));
+    own.filter_map(|name| call.cluster.topic(name))
+        .fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.partition_count))
 }
 
 pub(crate) fn nodes(call: &mut Call, message: &Bytes) -> Translation {

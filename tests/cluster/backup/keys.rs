@@ -35,16 +35,21 @@ async fn the_window_is_restored_and_the_topic_of_claims_is_left_out() {
     for keys in [0..100, 100..200, 200..210] {
         try_join_all(keys.map(&produce)).await.unwrap();
     }
-    eventually("the topic of claims exists", async || {
-        let topics = operator.ok("topic list");
-        topics.contains(CLAIMS_TOPIC).then_some(())
+    eventually("the claims are diverted", async || {
+        let log = operator.cluster[0].log();
+        log.contains("from now on").then_some(())
     })
     .await;
-    operator.says(
-        &format!("topic create {CLAIMS_TOPIC}"),
-        1,
-        "the broker's own",
-    );
+    assert!(operator.ok("topic list --prefix __").contains(CLAIMS_TOPIC));
+    operator.ok(&format!("topic describe {CLAIMS_TOPIC}"));
+    operator.script("echo mine >input");
+    for (line, words) in [
+        ("topic create NAME", "name"),
+        ("topic delete NAME", "the broker's own"),
+        ("produce NAME --file input", "the broker's own"),
+    ] {
+        operator.says(&line.replace("NAME", CLAIMS_TOPIC), 1, words);
+    }
 
     assert_eq!(operator.json("backup create b")["topics"], json!(["hooks"]));
     operator.ok("topic delete hooks");
@@ -52,11 +57,17 @@ async fn the_window_is_restored_and_the_topic_of_claims_is_left_out() {
     let config = &operator.json("topic describe hooks")["config"];
     assert_eq!(config["idempotency_window_ms"], 21_600_000);
     assert_eq!(operator.records("hooks").len(), 211);
+}
 
-    // A user's topic of 0.3 may have the name.
-    operator.script(&format!("echo mine | kelda produce {CLAIMS_TOPIC} -p 0"));
-    let topics = &operator.json("backup create c")["topics"];
-    assert_eq!(topics, &json!([CLAIMS_TOPIC, "hooks"]));
-    operator.ok(&format!("topic delete {CLAIMS_TOPIC}"));
-    operator.ok(&format!("backup restore c --topic {CLAIMS_TOPIC}"));
+#[tokio::test]
+async fn a_topic_of_a_user_is_restored_although_its_name_is_close_to_that_of_the_claims() {
+    let operator = Operator::of(Cluster::single().await);
+    operator.script(
+        "kelda topic create __idempotency_claims
+        echo mine | kelda produce __idempotency_claims
+        kelda backup create b
+        kelda topic delete __idempotency_claims
+        kelda backup restore b",
+    );
+    assert_eq!(operator.ok("consume __idempotency_claims"), "mine\n");
 }

@@ -35,7 +35,7 @@ export default function overview(view) {
     const { topics = [] } = await call("TopicService/ListTopics", { pageSize: 24 }, { signal });
     const names = topics
       .map((it) => it.name ?? "")
-      .filter((it) => !["__audit", "__groups", "__idempotency_claims"].includes(it));
+      .filter((it) => !["__audit", "__groups"].includes(it));
     if (!names.length && may("create", "topic", "demo")) fill(welcome, firstSteps(view));
     else if (!figures) fill(welcome, ownTopics(names));
   });

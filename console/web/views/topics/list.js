@@ -21,7 +21,7 @@ import { measure } from "./rates.js";
 
 /** It has the state of consumer groups, and no records. */
 export const GROUPS_TOPIC = "__groups";
-const isInternal = (name = "") => ["__audit", "__idempotency_claims", GROUPS_TOPIC].includes(name);
+const isInternal = (name = "") => ["__audit", "__idempotency~claims", GROUPS_TOPIC].includes(name);
 
 /** @param {View} view @param {string} section Where the names lead. */
 export function topicList(view, section) {

@@ -92,7 +92,7 @@ impl TopicLookup {
     ) -> Result<Arc<TopicHandle>, Error> {
         match self.find(name, id).await {
             Ok(found) if found.topic.is_restoring() => self.find_restored(name, id).await,
-            Ok(found) if !found.topic.has_records() => Err(Error::own_topic("topic")),
+            Ok(found) if !found.topic.takes_records() => Err(Error::own_topic("topic")),
             Err(Error::UnknownTopic { .. }) if name == GROUPS_TOPIC => {
                 Err(Error::own_topic("topic"))
             }

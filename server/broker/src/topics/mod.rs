@@ -220,8 +220,10 @@ impl TopicAdmin {
         limit: usize,
     ) -> (Vec<v1::Topic>, Option<String>) {
         let catalog = self.catalog.view();
+        // Programs that go through all topics, as a backup does, could not read the topic of claims.
         let mut found = catalog
             .topics_from(TopicRange { prefix, after })
+            .filter(|it| it.name != CLAIMS_TOPIC || !prefix.is_empty())
             .filter(|it| visible.has_topic(&it.name));
         let topics: Vec<_> = found
             .by_ref()
@@ -310,8 +312,8 @@ impl TopicAdmin {
         let mut numbers = (0..)
             .map(PartitionNumber)
             .take(handle.topic.partitions.len());
-        // If replicas are lost for good, consumer groups can only start over.
-        if !handle.topic.has_records()
+        // If replicas are lost for good, consumer groups and claims can only start over.
+        if !handle.topic.takes_records()
             && !numbers.any(|it| self.router.has_lost_quorum(&handle, it))
         {
             check_not_own(name)?;

@@ -45,7 +45,7 @@ fn selected_with<'a>(
         let matching = matching.filter(|topic| matches(prefix, &topic.name));
         found.extend(matching.map(|topic| &**topic));
     }
-    found.retain(|topic| topic.has_records() && topic.is_open());
+    found.retain(|topic| topic.takes_records() && topic.is_open());
     found.sort_unstable_by_key(|topic| topic.id);
     found.dedup_by_key(|topic| topic.id);
     found

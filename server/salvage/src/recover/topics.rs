@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kelda_machine::catalog::{Catalog, SOURCE_ID_MAX};
 use kelda_proto::{
+    CLAIMS_TOPIC,
     internal::v1::{CatalogPartition, CatalogState, CatalogTopic, MachineKind},
     v1::{RestoreState, TopicRestore},
 };
@@ -66,7 +67,9 @@ impl Topics {
         renumber(&mut state, now_ms);
         let restoring = Catalog::restore(state.clone())?;
         for (topic, old) in state.topics.iter_mut().zip(&old) {
-            topic.restore = topic.restore.map(|it| held(it, old.restore));
+            // No list has the topic of claims, so nobody would release it.
+            let restore = topic.restore.filter(|_| topic.name != CLAIMS_TOPIC);
+            topic.restore = restore.map(|it| held(it, old.restore));
         }
         Ok(Self {
             old,

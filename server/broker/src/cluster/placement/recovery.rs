@@ -199,10 +199,11 @@ fn partition_of<'a>(
 }
 
 fn topic_of<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Error> {
-    check_name(name)?;
-    catalog
-        .topic(name)
-        .ok_or_else(|| Error::unknown_topic(name))
+    // The topic of claims has a name that no other may have.
+    match catalog.topic(name) {
+        Some(topic) => Ok(topic),
+        None => check_name(name).and(Err(Error::unknown_topic(name))),
+    }
 }
 
 fn numbered(topic: &Topic, number: i32) -> Result<&Partition, Error> {
