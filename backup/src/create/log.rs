@@ -15,15 +15,15 @@ use crate::{
 };
 
 #[derive(Clone, Copy)]
-pub(super) struct Log<'a> {
-    pub(super) client: &'a Client,
-    pub(super) topic: &'a v1::Topic,
-    pub(super) partition: i32,
+pub(crate) struct Log<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) topic: &'a v1::Topic,
+    pub(crate) partition: i32,
 }
 
 impl Log<'_> {
     /// Packed batches from the one that has `offset`, or the damaged range there.
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         self,
         offset: i64,
         bytes_max: usize,
@@ -87,7 +87,7 @@ impl Log<'_> {
 }
 
 /// Where the logs of these partitions start and end; none: of all.
-pub(super) async fn bounds(
+pub(crate) async fn bounds(
     client: &Client,
     topic: &v1::Topic,
     partitions: Vec<i32>,

@@ -4,7 +4,7 @@
 //! written, whether they finished or not, and `partition` copies the rest.
 
 mod groups;
-mod log;
+pub(crate) mod log;
 mod partition;
 mod reuse;
 mod schemas;

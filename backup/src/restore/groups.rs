@@ -8,14 +8,33 @@ use crate::{Error, format::group::Group};
 
 const GROUPS_AT_ONCE: usize = 4;
 
+fn chosen<'a>(run: &'a Run<'_>) -> Vec<&'a Group> {
+    let (topic, all) = (run.options.topic.as_ref(), run.manifest.groups.iter());
+    all.filter(|it| topic.is_none_or(|topic| it.uses(topic)))
+        .collect()
+}
+
+/// Names the damaged consumer groups, which an earlier run that has finished can only have skipped.
+pub(super) async fn find_damaged(run: &Run<'_>, restored: &mut Restored) -> Result<(), Error> {
+    for group in chosen(run) {
+        match run.store.group(&run.manifest.id, group).await {
+            Ok(_) => {}
+            Err(error @ Error::Damaged { .. }) => {
+                let name = &group.name;
+                restored.damaged_groups.push(name.clone());
+                let skipped = &mut restored.skipped_groups;
+                skipped.insert(name.clone(), error.to_string());
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn import(run: &Run<'_>, restored: &mut Restored) -> Result<(), Error> {
-    let topic = run.options.topic.as_ref();
-    let groups = run
-        .manifest
-        .groups
-        .iter()
-        .filter(|it| topic.is_none_or(|topic| it.uses(topic)));
-    let importing = groups.map(|it| async move { (it.name.clone(), import_one(run, it).await) });
+    let groups = chosen(run).into_iter();
+    let importing =
+        groups.map(|it| async move { (it.name.clone(), Box::pin(import_one(run, it)).await) });
     let mut results = stream::iter(importing).buffered(GROUPS_AT_ONCE);
     while let Some((name, result)) = results.next().await {
         let reason = match result {

@@ -2,12 +2,16 @@
 //!
 //! The cluster knows how far a restore is, and every step can be repeated. So a second run resumes without any state of its own.
 
+mod earlier;
 mod groups;
 mod partition;
 mod plan;
 mod send;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::Client;
@@ -85,6 +89,9 @@ pub struct Restored {
     pub damaged_group_partitions: Vec<i32>,
     /// Whether the backup has the consumer groups of the one before it.
     pub groups_unavailable: bool,
+    /// If the backup has no topics, the id of the newest one that has some.
+    #[serde(skip)]
+    pub last_with_topics: Option<String>,
 }
 
 impl Restored {
@@ -177,6 +184,9 @@ impl Run<'_> {
             return Ok(restored);
         }
         let planned = plan::topics(self, existing)?;
+        if planned.is_empty() {
+            restored.last_with_topics = Box::pin(plan::last_with_topics(self)).await;
+        }
         restored.access_skipped = self.plan_access(existing).await?;
         if self.options.topic.is_none() {
             let names = self.manifest.topics.iter().map(|it| it.name.clone());
@@ -191,29 +201,29 @@ impl Run<'_> {
             .await?;
         let (targets, finished): (Vec<_>, Vec<_>) =
             targets.into_iter().partition(|it| is_unfinished(&it.topic));
-        // Their run may have been killed before it could tell. With a time, it is not known where it has cut the logs.
-        let uncut = finished.iter().filter(|_| self.options.until_ms.is_none());
-        let gaps = uncut
-            .flat_map(|it| self.gaps_of(it.saved))
-            .cloned()
-            .collect();
-        let mut restored = Restored {
-            gaps,
-            finished_before: finished.into_iter().map(|it| it.topic.name).collect(),
-            damaged_group_partitions: self.manifest.damaged_group_partitions.clone(),
-            groups_unavailable: self.manifest.groups_unavailable,
-            ..restored
-        };
-        if targets.is_empty() && !restored.finished_before.is_empty() {
-            return Ok(restored);
+        restored.finished_before = finished.iter().map(|it| it.topic.name.clone()).collect();
+        restored.damaged_group_partitions = self.manifest.damaged_group_partitions.clone();
+        restored.groups_unavailable = self.manifest.groups_unavailable;
+        if targets.is_empty() && !finished.is_empty() {
+            groups::find_damaged(self, &mut restored).await?;
+        } else {
+            self.finish(&targets, &mut restored).await?;
         }
-        self.fill(&targets, &mut restored).await?;
-        groups::import(self, &mut restored).await?;
+        let begun = BTreeSet::from_iter(existing.iter().map(|it| it.id));
+        let resumed = targets.iter().filter(|it| begun.contains(&it.topic.id));
+        earlier::add_gaps(self, resumed.chain(&finished).collect(), &mut restored).await?;
+        Ok(restored)
+    }
+
+    /// Takes all steps after the creation of the topics.
+    async fn finish(&self, targets: &[Target<'_>], restored: &mut Restored) -> Result<(), Error> {
+        self.fill(targets, restored).await?;
+        groups::import(self, restored).await?;
         // After the records, which they would throttle.
         restored.quotas = self.set_quotas().await?;
         // After the consumer groups, which clients with a grant could create first.
         if restored.access_skipped.is_none() {
-            self.import_access(&mut restored).await?;
+            self.import_access(restored).await?;
         }
         // A queue may need its dead letters as soon as its topic opens.
         let mut topics = Vec::from_iter(&restored.topics);
@@ -227,7 +237,7 @@ impl Run<'_> {
             let finished = self.client.backups().finish_restore(request).await;
             finished.map_err(Error::cannot(format!("open topic {}", topic.name)))?;
         }
-        Ok(restored)
+        Ok(())
     }
 
     /// Says why the tokens and grants stay out, if they do.
@@ -248,10 +258,17 @@ impl Run<'_> {
         })
     }
 
-    /// The records of its logs that a topic lacks in the backup.
-    fn gaps_of<'a>(&'a self, saved: &'a Topic) -> impl Iterator<Item = &'a Gap> {
+    /// The records that a topic lacks in the backup, but for those after the time. `end_of` tells where a restored log ends.
+    fn gaps_of(&self, saved: &Topic, end_of: impl Fn(i32) -> Option<i64>) -> Vec<Gap> {
+        let is_cut_off = |gap: &Gap| {
+            let number = usize::try_from(gap.partition).ok();
+            let whole = number.and_then(|it| saved.partitions.get(it));
+            let both = end_of(gap.partition).zip(whole);
+            both.is_some_and(|(end, whole)| end < whole.end_offset && end <= gap.start_offset)
+        };
         let gaps = self.manifest.gaps.iter();
-        gaps.filter(move |it| it.topic == saved.name && it.cause != GapCause::Missed)
+        let own = gaps.filter(|it| it.topic == saved.name && it.cause != GapCause::Missed);
+        own.filter(|it| !is_cut_off(it)).cloned().collect()
     }
 
     async fn import_access(&self, restored: &mut Restored) -> Result<(), Error> {
@@ -301,17 +318,8 @@ impl Run<'_> {
             let logs = filled
                 .range((topic.id, 0)..(topic.id, i32::MAX))
                 .map(|it| it.1);
-            let is_cut_off = |gap: &Gap| {
-                let number = usize::try_from(gap.partition).ok();
-                let whole = number.and_then(|it| saved.partitions.get(it));
-                let log = filled.get(&(topic.id, gap.partition));
-                log.zip(whole).is_some_and(|(log, whole)| {
-                    log.end_offset < whole.end_offset && log.end_offset <= gap.start_offset
-                })
-            };
-            restored
-                .gaps
-                .extend(self.gaps_of(saved).filter(|it| !is_cut_off(it)).cloned());
+            let end_of = |number| Some(filled.get(&(topic.id, number))?.end_offset);
+            restored.gaps.extend(self.gaps_of(saved, end_of));
             restored
                 .gaps
                 .extend(logs.clone().flat_map(|it| &it.skipped).cloned());

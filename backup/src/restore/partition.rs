@@ -32,9 +32,7 @@ pub(super) async fn fill(
     let until_ms = run.options.until_ms.filter(|_| is_cut).unwrap_or(i64::MAX);
 
     let mut sender = Sender::resume(run, &target.topic, number, log.log_start_offset).await?;
-    // An earlier run may have skipped segments, and the cluster does not tell which. The sender drops what it has.
-    let is_done =
-        |it: &Segment| !run.options.skips_damaged && it.end_offset <= sender.next_offset();
+    let is_done = |it: &Segment| it.end_offset <= sender.next_offset();
     let done = log.segments.partition_point(is_done);
     let folder = names::partition(&target.saved.source.0, number);
     let reading = log.segments[done..].iter().map(|&segment| {
@@ -46,13 +44,7 @@ pub(super) async fn fill(
     'log: {
         while let Some((segment, batches)) = segments.next().await {
             if run.options.skips_damaged && matches!(batches, Err(Error::Damaged { .. })) {
-                skipped.push(Gap {
-                    topic: name.clone(),
-                    partition: number,
-                    start_offset: segment.start_offset.max(log.log_start_offset),
-                    end_offset: segment.end_offset,
-                    cause: GapCause::Damaged,
-                });
+                skipped.push(skipped_gap(name, number, log, &segment));
                 continue;
             }
             let batches = batches?;
@@ -77,4 +69,15 @@ pub(super) async fn fill(
         records: log.records_before(end_offset) - lost,
         skipped,
     })
+}
+
+/// The records of a damaged segment.
+pub(super) fn skipped_gap(topic: &str, number: i32, log: &Partition, segment: &Segment) -> Gap {
+    Gap {
+        topic: topic.to_owned(),
+        partition: number,
+        start_offset: segment.start_offset.max(log.log_start_offset),
+        end_offset: segment.end_offset,
+        cause: GapCause::Damaged,
+    }
 }

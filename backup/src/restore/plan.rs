@@ -1,11 +1,13 @@
 //! Chooses the backup and its topics, and refuses a restore before it has changed anything.
 
+use std::collections::HashMap;
+
 use kelda_proto::{batch::crc32c, v1};
 
 use super::{RestoreAccess, RestoreOptions, Run, is_unfinished};
 use crate::{
     Error, Store,
-    access::is_internal,
+    access::{self, is_internal},
     format::{
         manifest::{Manifest, Topic},
         names,
@@ -29,8 +31,38 @@ fn is_resumed(existing: &[v1::Topic], restore_id: u64) -> bool {
         .any(|it| is_unfinished(it) && belongs_to(it, restore_id))
 }
 
-/// The backup of an unfinished restore, although there may be a newer one by now. Otherwise the newest that fits, or with a time
-/// the first one after it, in which retention has deleted the least.
+/// What a backup must have to be chosen.
+#[derive(Clone, Copy)]
+enum Need<'a> {
+    /// A topic that was deleted and created again is not the one of that time.
+    TopicOfTheTime(&'a str),
+    Topic(&'a str),
+    Topics,
+    TopicsAndAccess,
+    Access,
+    WholeCluster,
+    Nothing,
+}
+
+impl Need<'_> {
+    fn is_met(self, manifest: &Manifest, until_ms: i64) -> bool {
+        let existed = |topic: &Topic| names::create_time_ms(&topic.source.0) <= until_ms;
+        let is_whole = manifest.selection.is_empty();
+        let has_topics = is_whole && manifest.topics.iter().any(existed);
+        let has_access = access::count(&manifest.access) != (0, 0);
+        match self {
+            Self::TopicOfTheTime(name) => manifest.topic(name).is_some_and(existed),
+            Self::Topic(name) => manifest.topic(name).is_some(),
+            Self::Topics => has_topics,
+            Self::TopicsAndAccess => has_topics && has_access,
+            Self::Access => has_access,
+            Self::WholeCluster => is_whole,
+            Self::Nothing => true,
+        }
+    }
+}
+
+/// The backup of an unfinished restore, although there may be a newer one by now. Otherwise the one that fits best.
 pub(super) async fn backup(
     store: &Store,
     options: &RestoreOptions,
@@ -43,40 +75,70 @@ pub(super) async fn backup(
     {
         return store.manifest(id).await;
     }
-    let until_ms = options.until_ms.unwrap_or(i64::MAX);
-    let (mut best, mut other) = (None, None);
-    for id in ids.iter().rev() {
-        let manifest = store.manifest(id).await?;
-        let is_before = manifest.start_time_ms < until_ms;
-        if is_before && best.is_some() {
-            break;
+    let needs = match &options.topic {
+        Some(name) => vec![Need::TopicOfTheTime(name), Need::Topic(name)],
+        // A timer may have gone on with a cluster that came up empty.
+        None => {
+            let first = match options.access {
+                RestoreAccess::Only => Need::TopicsAndAccess,
+                _ => Need::Topics,
+            };
+            vec![first, Need::Access, Need::WholeCluster, Need::Nothing]
         }
-        // A topic that was deleted and created again is not the one of that time.
-        let existed = |topic: &Topic| names::create_time_ms(&topic.source.0) <= until_ms;
-        let fits = match options.topic.as_ref().map(|name| manifest.topic(name)) {
-            // A timer may have gone on with a cluster that came up empty.
-            None => {
-                manifest.selection.is_empty()
-                    && (options.access == RestoreAccess::Only
-                        || manifest.topics.iter().any(existed))
-            }
-            Some(Some(topic)) => existed(topic),
-            Some(None) => continue,
-        };
-        match (fits, is_before) {
-            (true, true) => return Ok(manifest),
-            (true, false) => best = Some(manifest),
-            (false, _) => other = other.or(Some(manifest)),
+    };
+    for need in needs {
+        if let Some(manifest) = find(store, &ids, options, need).await? {
+            return Ok(manifest);
         }
     }
-    best.or(other).ok_or_else(|| {
-        let id = options.backup.as_ref().map(|id| format!(" {id}"));
-        let (id, topic) = (
-            id.unwrap_or_default(),
-            options.topic.as_deref().unwrap_or(""),
-        );
-        store.lacks(format!("backup{id} with topic {topic}"))
-    })
+    let id = options.backup.as_ref().map(|id| format!(" {id}"));
+    let topic = options.topic.as_deref().unwrap_or("");
+    let id = id.unwrap_or_default();
+    Err(store.lacks(format!("backup{id} with topic {topic}")))
+}
+
+/// The newest backup that meets a need, or with a time the first one after it, in which retention has deleted the least.
+async fn find(
+    store: &Store,
+    ids: &[String],
+    options: &RestoreOptions,
+    need: Need<'_>,
+) -> Result<Option<Manifest>, Error> {
+    let until_ms = options.until_ms.unwrap_or(i64::MAX);
+    let (mut after, mut newest_of_cluster) = (None, HashMap::new());
+    for id in ids.iter().rev() {
+        let manifest = store.manifest(id).await?;
+        let fits = need.is_met(&manifest, until_ms);
+        if manifest.start_time_ms >= until_ms {
+            after = Some(manifest).filter(|_| fits).or(after);
+            continue;
+        }
+        if after.is_some() {
+            break;
+        }
+        let is_whole = options.topic.is_none() && manifest.selection.is_empty();
+        let cluster = manifest.cluster.clone().filter(|_| is_whole);
+        let newest = cluster.map_or(id, |it| *newest_of_cluster.entry(it).or_insert(id));
+        match fits {
+            true if newest == id => return Ok(Some(manifest)),
+            // Its own cluster has deleted the topics or withdrawn the rights since, and they must not come back.
+            true => return store.manifest(newest).await.map(Some),
+            false => {}
+        }
+    }
+    Ok(after)
+}
+
+/// The id of the newest backup of a whole cluster that has topics. It is only a hint, so a failure leaves it out.
+pub(super) async fn last_with_topics(run: &Run<'_>) -> Option<String> {
+    let is_restored = |it: &Topic| !is_internal(&it.name, run.mode);
+    for id in run.store.ids().await.ok()?.into_iter().rev() {
+        let manifest = run.store.manifest(&id).await;
+        if manifest.is_ok_and(|it| it.selection.is_empty() && it.topics.iter().any(is_restored)) {
+            return Some(id);
+        }
+    }
+    None
 }
 
 /// The topics to restore.

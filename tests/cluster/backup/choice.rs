@@ -61,6 +61,18 @@ async fn a_backup_of_one_topic_has_its_consumer_groups_and_does_not_stand_for_th
 }
 
 #[tokio::test]
+async fn a_restore_brings_back_no_topic_that_its_cluster_had_deleted_before_the_last_backup() {
+    let mut operator = Operator::of(Cluster::single().await);
+    operator.script("kelda topic create orders; kelda backup create b; kelda topic delete orders");
+    let last = operator.json("backup create b");
+    operator.cluster = Cluster::single().await;
+    operator.ok("backup create b");
+    let restored = operator.says("backup restore b -o json", 0, "has no topics");
+    assert_eq!(restored.json()["backup"], last["id"]);
+    restored.said("the last backup with topics is");
+}
+
+#[tokio::test]
 async fn mistakes_are_refused_and_change_nothing() {
     let operator = Operator::with_orders().await;
     operator.ok("backup create b");

@@ -80,6 +80,26 @@ async fn a_resumed_restore_reports_the_records_that_its_first_run_has_skipped() 
         ended.json()["topics"][0]["records"],
         operator.records("orders").len()
     );
+    // The topic is open by now, and still lacks them.
+    let repeated = operator.says("backup restore b -o json", 6, "offsets 0 to");
+    assert_eq!(repeated.json()["gaps"], ended.json()["gaps"]);
+}
+
+#[tokio::test]
+async fn skipped_records_are_reported_although_their_object_was_repaired_before_the_next_run() {
+    let operator = Operator::with_orders().await;
+    operator.ok("backup create b --segment-bytes 50kB");
+    let first = &operator.files("b/segments")[0];
+    flip(first);
+    operator.ok("topic delete orders");
+    drop(begin_restore(&operator, "b --skip-damaged").await);
+    operator.speed_up("bytes-in");
+    flip(first);
+    let ended = operator.says("backup restore b -o json", 6, "offsets 0 to");
+    assert_eq!(
+        ended.json()["topics"][0]["records"],
+        operator.records("orders").len()
+    );
 }
 
 #[tokio::test]
@@ -109,4 +129,5 @@ async fn a_damaged_manifest_or_consumer_group_is_never_passed_over_in_silence() 
         6,
         "audit was not restored",
     );
+    operator.says(&restore, 6, "audit was not restored");
 }

@@ -53,6 +53,24 @@ async fn a_restore_brings_rights_back_only_to_a_new_cluster_or_when_asked() {
 }
 
 #[tokio::test]
+async fn only_access_passes_over_the_backups_of_a_cluster_that_came_up_empty() {
+    let old = SecureNode::start().await;
+    let mut shell = Shell::new(old.address(), &old.secrets);
+    shell.ok("auth grant app --produce __i*").await;
+    let last = shell.json("backup create b").await;
+
+    let new = SecureNode::start().await;
+    shell.turn_to(new.address(), Some(&new.secrets));
+    shell.ok("backup create b").await;
+    let restored = shell.json("backup restore b --only-access").await;
+    assert_eq!(restored["backup"], last["id"]);
+    // Release 0.3 has let users take this name.
+    shell
+        .ok("auth check app --produce __idempotency_claims")
+        .await;
+}
+
+#[tokio::test]
 async fn a_backup_without_credentials_goes_on_in_report_mode_and_says_what_it_lacks() {
     let node = SecureNode::start_with(|it| {
         (it.auth, it.tls) = (Some(AuthMode::Report), Some(TlsMode::Optional));

@@ -25,7 +25,7 @@ use crate::{
 pub(crate) struct Restore {
     #[command(flatten)]
     store: StoreOptions,
-    /// Backup to restore [default: the newest that has the topic, or any topics; with --until, the first after that time]
+    /// Backup to restore [default: the newest that has the topic, or of a cluster that had topics; with --until, the first after that time]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// Only this topic, with its consumer groups and quotas
@@ -110,6 +110,9 @@ impl Restore {
             );
         } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");
+            if let Some(id) = &restored.last_with_topics {
+                write_stderr(&format!("note: the last backup with topics is {id}"));
+            }
         }
         if restored.is_complete() || self.allow_gaps {
             return Ok(());
