@@ -65,9 +65,9 @@ impl PartitionGroup {
         }
         self.machine()
             .note_purge(at.filter(|_| upto.is_some()), start_bytes);
-        self.shed_keys(&now, &mut purged.shed_at).await?;
+        let is_done = self.shed_keys(&now, &mut purged.shedding).await?;
         self.machine().count_keys();
-        purged.done_at = Some(now);
+        purged.done_at = is_done.then_some(now);
         Ok(upto.is_some())
     }
 
@@ -315,7 +315,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::{Groups, peers::Peers};
+    use crate::{Groups, peers::Peers, shedding::SLICE_ENTRIES};
 
     async fn propose(partition: &PartitionGroup, command: Kind, parts: Vec<Part>) {
         let command = PartitionCommand {
@@ -389,8 +389,7 @@ mod tests {
         propose(partition, Kind::Append(append), keys.map(part).collect()).await;
     }
 
-    #[tokio::test]
-    async fn a_snapshot_gives_up_the_keys_that_have_expired_although_the_log_keeps_its_start() {
+    fn groups_of_this_protocol() -> Groups {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let groups = Groups::new(storage, Peers::alone());
         let speaking = CatalogState {
@@ -399,6 +398,38 @@ mod tests {
         };
         let catalog = Arc::new(Catalog::restore(speaking).expect("it is valid"));
         groups.home.inbox.set_catalog(watch::channel(catalog).1);
+        groups
+    }
+
+    #[tokio::test]
+    async fn keys_of_a_long_window_are_shed_over_several_purges() {
+        let groups = groups_of_this_protocol();
+        let founders = [groups.node()];
+        let partition = groups.open_partition(RaftGroupId(1), &founders).await;
+        let partition = partition.expect("opened");
+        append_keys(&partition, 1, 0..100).await;
+        append(&partition).await;
+        let log_start_offset = 100;
+        let trim = Kind::Trim(Trim { log_start_offset });
+        propose(&partition, trim, Vec::new()).await;
+        assert!(partition.purge().await.expect("purged"));
+        for _ in 0..2 * SLICE_ENTRIES {
+            append(&partition).await;
+        }
+        for step in 1..=6 {
+            append_keys(&partition, step * 30_000, 0..0).await;
+        }
+        for expected in [100 * 64, 100 * 64, 0] {
+            assert!(!rests(&partition));
+            partition.purge().await.expect("looked");
+            assert_eq!(groups.idempotency_bytes(), expected);
+        }
+        assert!(rests(&partition));
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_gives_up_the_keys_that_have_expired_although_the_log_keeps_its_start() {
+        let groups = groups_of_this_protocol();
         let founders = [groups.node()];
         let open = || groups.open_partition(RaftGroupId(1), &founders);
         let partition = open().await.expect("opened");

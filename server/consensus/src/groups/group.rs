@@ -350,6 +350,8 @@ pub struct PartitionGroup {
     pub(crate) machine: Arc<PartitionMachine>,
     /// Shared by all partitions of the node.
     pub(crate) purge_reads: Arc<Semaphore>,
+    /// The same.
+    pub(crate) long_trials: Arc<Semaphore>,
 }
 
 impl PartitionGroup {

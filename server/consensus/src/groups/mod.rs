@@ -34,6 +34,7 @@ use super::{
     observer::Traces,
     purge,
     session_memory::SessionMemory,
+    shedding,
 };
 use crate::peers::Peers;
 
@@ -45,6 +46,7 @@ pub struct Groups {
     /// Carry the groups of partitions, whoever opens them. At least one.
     runtimes: Arc<[Handle]>,
     purge_reads: Arc<Semaphore>,
+    long_trials: Arc<Semaphore>,
     /// Bytes that majorities have needed this disk to take since it is full: see `room.rs`.
     pub(super) overdraft: Arc<Mutex<super::room::Overdraft>>,
     beat: Beat,
@@ -71,6 +73,7 @@ impl Groups {
             },
             runtimes: Arc::new([Handle::current()]),
             purge_reads: Arc::new(Semaphore::new(purge::READS_AT_ONCE)),
+            long_trials: Arc::new(Semaphore::new(shedding::LONG_TRIALS_AT_ONCE)),
             overdraft: Arc::default(),
             beat: Beat::begin(),
             look_while_asleep: false,
@@ -163,6 +166,7 @@ impl Groups {
             group,
             machine,
             purge_reads: Arc::clone(&self.purge_reads),
+            long_trials: Arc::clone(&self.long_trials),
         })
     }
 

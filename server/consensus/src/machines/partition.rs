@@ -22,6 +22,7 @@ use crate::{
     encode::{AppliedState, Invalid, decode_snapshot, whole},
     half_installed,
     session_memory::SessionShare,
+    shedding::Shedding,
 };
 
 /// What readers may see of a partition: `[log_start, end)`.
@@ -51,8 +52,7 @@ pub(crate) struct Extent {
 pub(crate) struct Purged {
     /// Where the log was at the last one.
     pub(crate) done_at: Option<Extent>,
-    /// The last retention point that has shed the idempotency keys that it can.
-    pub(crate) shed_at: Option<LogId>,
+    pub(crate) shedding: Shedding,
 }
 
 /// A partition's machine, shared between the group's worker, which applies, and readers of its sessions.
