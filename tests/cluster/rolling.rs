@@ -86,6 +86,25 @@ async fn keys_hold_throughout_the_upgrade_and_a_longer_window_is_refused_until_i
     }
 }
 
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn a_reset_of_the_window_is_refused_as_too_new_also_under_an_old_leader() {
+    let mut cluster = Cluster::start_as(Build::Release(LATEST), 3).await;
+    cluster.create_topic("orders", 1, 1).await;
+    restart(&mut cluster, 2, Build::This).await;
+    let mut reset = UpdateTopicRequest {
+        name: "orders".to_owned(),
+        ..Default::default()
+    };
+    reset.update_mask.get_or_insert_default().paths = vec!["idempotency_window_ms".to_owned()];
+    let code = eventually("the catalog answers", async || {
+        let mut service = TopicServiceClient::new(channel(cluster[2].address()));
+        let status = service.update_topic(reset.clone()).await.unwrap_err();
+        Some(status.code()).filter(|it| *it != tonic::Code::Unavailable)
+    });
+    assert_eq!(code.await, tonic::Code::Unimplemented);
+}
+
 #[ignore = "needs the build of tomorrow: make rolling"]
 #[tokio::test]
 async fn idempotency_keys_are_refused_until_all_nodes_have_the_version_that_brings_them() {

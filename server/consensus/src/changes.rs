@@ -148,7 +148,14 @@ impl CatalogGroup {
             command: command.encode_to_vec().into(),
         };
         match client.change_catalog(request).await {
-            Ok(answer) => from_answer(answer.into_inner()),
+            Ok(answer) => {
+                let answer = from_answer(answer.into_inner());
+                // An older leader takes a path in an update mask that it does not know for a mistake.
+                if matches!(answer, Err(ChangeError::Rejected(Rejection::Malformed(_)))) {
+                    self.view().check_protocol(command)?;
+                }
+                answer
+            }
             Err(status) => {
                 tracing::debug!(node = %leader, %status, "the catalog's leader did not answer");
                 Err(match CallError::from(&status) {
