@@ -393,8 +393,16 @@ impl RaftGroupStore {
         self.group.with(|tail| tail.check(self.group.id))
     }
 
-    /// Reads from the database on a thread that may block.
+    /// Reads from the database on a thread that may block, and notes the damage that it meets.
     pub(super) async fn view<T: Send + 'static>(
+        &self,
+        work: impl Fn(&dyn Read) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let found = self.view_without_note(work).await;
+        found.inspect_err(|error| self.group.note(error))
+    }
+
+    pub(super) async fn view_without_note<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn Read) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
@@ -418,7 +426,7 @@ impl RaftGroupStore {
             shared.backend.set_reclaims(true);
             shared.queue.nudge();
         }
-        found.inspect_err(|error| self.group.note(error))
+        found
     }
 }
 

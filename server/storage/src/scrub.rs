@@ -131,12 +131,13 @@ impl Scrub {
         Ok(scrubbed)
     }
 
-    /// Reads a second time after a failure, to tell damage from an error that passes.
+    /// Reads a second time after a failure, to tell damage from an error that passes. Only that read notes it: a note starts
+    /// the repair, which could delete the damage before the scrub has reported it.
     async fn read<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn Read) -> Result<T, Error> + Copy + Send + 'static,
     ) -> Result<T, Error> {
-        match self.store.view(work).await {
+        match self.store.view_without_note(work).await {
             Err(error) if error.is_corrupt() => self.store.view(work).await,
             read => read,
         }

@@ -5,7 +5,7 @@ use kelda_types::{CATALOG_GROUP, Offset, RaftGroupId};
 
 use super::disk::{Disk, Image};
 use super::support::*;
-use crate::{Config, Damage, Entry, OpenError, Problem, Search, Storage};
+use crate::{Config, Damage, Entry, OpenError, Problem, Scrub, Scrubbed, Search, Storage};
 
 const BAD: RaftGroupId = RaftGroupId(1);
 const GOOD: RaftGroupId = RaftGroupId(2);
@@ -336,4 +336,27 @@ async fn a_read_error_in_both_heads_of_an_unapplied_entry_is_not_taken_for_damag
     files.keys().for_each(|name| disk.spoil(name, 0..0));
     let heads = bad.read_heads(index(0), END, 1).await.unwrap();
     assert_eq!(heads[0].id, written(BAD)[0].id);
+}
+
+#[tokio::test]
+async fn damage_that_a_purge_takes_away_under_the_scrub_is_reported_and_does_not_stay() {
+    let ([_, mut image], first) = (killed_and_stopped().await, written(BAD).remove(0));
+    for (name, at) in find(&image, &first) {
+        image.get_mut(&name).unwrap()[at] ^= 1;
+    }
+    let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
+    let group = storage.group(BAD);
+    group.load().await.unwrap();
+    // The files keep the entry until the scrub has read it twice.
+    let held = hold_writer(&storage).await;
+    let step = async {
+        let scrubbed = Scrub::begin(group.clone(), Offset(0)).step(Offset(0)).await;
+        drop(held);
+        scrubbed
+    };
+    let purge = group.purge(first.id, Bytes::new());
+    let (scrubbed, purged) = futures::future::join(step, purge).await;
+    purged.unwrap();
+    assert!(matches!(scrubbed, Ok(Some(Scrubbed::Damaged(_)))));
+    assert!(group.damage().is_none());
 }
