@@ -152,8 +152,6 @@ async fn a_leader_whose_machine_was_suspended_does_not_answer_while_another_lead
         .await
         .expect("acknowledged");
     cluster[leader].pause();
-    // Or its clock would be set back by more than it stood still.
-    cluster[leader].wait_until_paused();
     let suspended = Instant::now();
     eventually("another leads", async || {
         let appended = ask::produce(addresses[(leader + 1) % 3], "meanwhile").await;

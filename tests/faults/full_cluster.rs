@@ -103,8 +103,6 @@ async fn followers_below_the_floor_hear_and_commit_a_trim_behind_records() {
     // A record that only the leader has, and an election that needs a full follower.
     cluster[1].pause();
     cluster[2].pause();
-    cluster[1].wait_until_paused();
-    cluster[2].wait_until_paused();
     let _ = tokio::time::timeout(Duration::from_millis(300), produce(&first, 0, 100_000)).await;
     cluster.nodes().iter_mut().for_each(|node| node.kill());
     start(&mut cluster, 0, false);

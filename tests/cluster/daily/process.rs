@@ -123,7 +123,6 @@ async fn every_port_has_the_backlog_of_the_system() {
     let legacy = Ports::client();
     let mut cluster = Cluster::start_with(&[["--legacy-port", &legacy.client.to_string()]]).await;
     cluster[0].pause();
-    cluster[0].wait_until_paused();
     let ports = &cluster[0].options.ports;
     for port in [ports.client, legacy.client]
         .into_iter()

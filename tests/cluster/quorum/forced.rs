@@ -153,7 +153,6 @@ async fn a_recovery_outlives_a_crash_and_frozen_replicas_come_back_as_new_ones()
     produce(&cluster, survivor, "too").await;
     for at in &old {
         cluster[*at].pause();
-        cluster[*at].wait_until_paused();
     }
     // As a rule, the survivor stores it. Nobody knows what the others have at its offset.
     ask::produce_once(cluster[survivor].address(), "doubtful")
@@ -223,7 +222,6 @@ async fn partitions_without_any_replica_start_empty_beyond_all_old_offsets() {
     )
     .await;
     cluster[old].pause();
-    cluster[old].wait_until_paused();
 
     let lost = json(&cluster, at, &format!("{RECOVER} --topic orders --yes")).await;
     assert!(
@@ -270,7 +268,6 @@ async fn a_restarted_or_frozen_node_takes_writes_while_the_catalog_has_no_majori
     cluster[at].start();
     assert_eq!(produce(&cluster, at, "restarted").await, 1);
     cluster[at].pause();
-    cluster[at].wait_until_paused();
     // No call reveals when a pause counts as an absence.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(thaw_with_a_write(&mut cluster, &[at], "thawed").await, 2);

@@ -252,13 +252,9 @@ impl Node {
         status
     }
 
-    /// Stops it between any two instructions, until it is resumed.
+    /// Stops it between any two instructions, until it is resumed. Returns when the last of its threads has stopped.
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
-    }
-
-    /// Waits until the last of its threads has stopped after [`Node::pause`].
-    pub fn wait_until_paused(&self) {
         let child = WaitId::Pid(Pid::from_child(self.child.as_ref().expect("it runs")));
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         waitid(child, options).expect("it is ours");

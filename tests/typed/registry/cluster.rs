@@ -106,7 +106,6 @@ async fn every_node_validates_recognises_repeats_and_refuses_nothing_by_an_old_v
     .await;
 
     cluster[2].pause();
-    cluster[2].wait_until_paused();
     add_version(&nodes[0], &wider("gift")).await;
     assert!(get(&nodes[0], 0).await.unwrap().stats.unwrap().incomplete);
     // The request waits in the socket, so it races with the news of the version.

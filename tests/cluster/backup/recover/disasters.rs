@@ -47,7 +47,6 @@ async fn state_with(operator: &Operator, records: usize) -> Vec<String> {
 
 fn snapshot(node: &mut Node) -> TempDir {
     node.pause();
-    node.wait_until_paused();
     let copy = node.copy();
     node.resume();
     copy

@@ -43,7 +43,6 @@ async fn the_longer_log_of_a_deposed_leader_loses_to_a_later_term() {
     write(&operator, leader, "first").await;
     for at in others {
         operator.cluster[at].pause();
-        operator.cluster[at].wait_until_paused();
     }
     for _ in 0..6 {
         let producing = ask::produce(operator.cluster[leader].address(), "never acknowledged");
