@@ -210,7 +210,9 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
         other
     };
     for (content, advice) in [
-        (&*of(8), "use a newer kelda"),
+        (&*of(8), "fails its checksum"),
+        (&*without_checksum(&of(8)), "use a newer kelda"),
+        (&*of(8).replace("node_name", "name"), "use a newer kelda"),
         (&*of(5), "fails its checksum"),
         (
             &*without_checksum(&of(5)),

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use kelda_types::NodeId;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::Map;
 
 use super::small_file::{self, Mirrored};
 use super::upgrade::is_upgradable;
@@ -79,7 +80,8 @@ fn parse(path: &Path, text: &[u8]) -> Result<Marker, OpenError> {
     let version = version.map_err(|error| small_file::damaged(path, &error))?;
     let format = version.format_version;
     // A later format may compute its checksum in another way.
-    if format > FORMAT_VERSION || version.crc32c.is_none() && !is_upgradable(format) {
+    let is_later = format > FORMAT_VERSION && !is_sound_but_for_version(path, text);
+    if is_later || version.crc32c.is_none() && !is_upgradable(format) {
         check_format(format, path)?;
     }
     let (stored, has_checksum) = small_file::decode::<Stored>(path, text)?;
@@ -91,6 +93,15 @@ fn parse(path: &Path, text: &[u8]) -> Result<Marker, OpenError> {
         retired: stored.retired,
         has_checksum,
     })
+}
+
+/// Whether its checksum is that of the same marker in the present format. Then damage has changed its version.
+fn is_sound_but_for_version(path: &Path, text: &[u8]) -> bool {
+    let restored = serde_json::from_slice::<Map<_, _>>(text).and_then(|mut members| {
+        members.insert("format_version".to_owned(), FORMAT_VERSION.into());
+        serde_json::to_vec(&members)
+    });
+    restored.is_ok_and(|text| matches!(small_file::decode::<Stored>(path, &text), Ok((_, true))))
 }
 
 /// Writes the marker, all of it or nothing, durably. It has no mirror until [`repair_marker`] has run. Blocks.
@@ -246,6 +257,30 @@ mod tests {
             assert_eq!(marker_finding(dir).unwrap().path, dir.join(name));
             repair_marker(dir).unwrap();
             assert_eq!(fs::read(dir.join(name)).unwrap(), sound);
+        }
+    }
+
+    #[test]
+    fn a_mirror_makes_up_for_a_damaged_version_and_never_hides_a_later_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(MARKER_FILE));
+        write_marker(dir, &marker()).unwrap();
+        repair_marker(dir).unwrap();
+        let sound = fs::read_to_string(&path).unwrap();
+        let key = |version| format!("\"format_version\": {version}");
+        for format_version in [FORMAT_VERSION + 1, FORMAT_VERSION + 2, 10 + FORMAT_VERSION] {
+            let damaged = sound.replace(&key(FORMAT_VERSION), &key(format_version));
+            fs::write(&path, damaged).unwrap();
+            assert_eq!(read_marker(dir).unwrap(), Some(marker()));
+            repair_marker(dir).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), sound);
+            let later = Stored {
+                format_version,
+                ..marker().into()
+            };
+            fs::write(&path, small_file::encode(&later, true).unwrap()).unwrap();
+            let refusal = read_marker(dir).unwrap_err();
+            assert!(matches!(refusal, OpenError::NewerFormat { .. }));
         }
     }
 
