@@ -96,6 +96,13 @@ pub struct GroupsReport {
 }
 
 impl Report {
+    /// Whether records or consumer groups are certainly lost.
+    pub fn has_known_losses(&self) -> bool {
+        let mut ranges = self.partitions.iter().flat_map(|it| &it.ranges);
+        ranges.any(|it| it.cause == Cause::Lost)
+            || self.consumer_groups.iter().any(|it| !it.lost.is_empty())
+    }
+
     /// Whether records may be lost beyond the ranges with the cause [`Cause::Lost`].
     pub fn has_uncounted_losses(&self) -> bool {
         let mut ranges = self.partitions.iter().flat_map(|it| &it.ranges);

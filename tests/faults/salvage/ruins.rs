@@ -132,6 +132,16 @@ async fn a_log_that_has_lost_its_last_frame_and_its_commit_marker_has_an_unknown
 }
 
 #[tokio::test]
+async fn a_lost_commit_marker_is_not_reported_as_a_certain_loss() {
+    let site = Site::with(&images().await.killed);
+    for file in ["data/kelda.age", "data/kelda.mirror.age"] {
+        fs::remove_file(site.path(file)).expect("deleted");
+    }
+    let verdict = site.run(CHECK, DAMAGED).stderr;
+    assert!(verdict.contains("may have cost data"), "{verdict}");
+}
+
+#[tokio::test]
 async fn lost_offset_rows_are_rebuilt_past_repeated_batches() {
     let image = &images().await.stopped;
     let site = Site::with(image);

@@ -33,8 +33,11 @@ impl Check {
         let message = match (report.damaged, report.lost) {
             (false, _) => return Ok(()),
             (true, false) => "found damage, but kelda storage salvage can recover everything",
-            (true, true) => {
+            (true, true) if report.has_known_losses() => {
                 "found damage that has cost data; kelda storage salvage recovers the rest"
+            }
+            (true, true) => {
+                "found damage that may have cost data; kelda storage salvage recovers all that is readable"
             }
         };
         Err(Failure::new(

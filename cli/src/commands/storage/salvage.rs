@@ -39,7 +39,10 @@ impl Salvage {
             "note: start the node with: kelda serve --data-dir {dir} --node-id {name}"
         ));
         if report.lost {
-            let message = format!("{dir} is ready, but lacks the data that the report lists");
+            let is_certain = report.has_known_losses()
+                || report.consumer_groups.iter().any(|it| !it.has_replica);
+            let lacks = if is_certain { "lacks" } else { "may lack" };
+            let message = format!("{dir} is ready, but {lacks} the data that the report lists");
             return Err(Failure::new(Exit::Damaged, message));
         }
         Ok(())

@@ -5,7 +5,7 @@ use kelda_salvage::{Cause, GroupsReport, OffsetRange, Report};
 
 use crate::output::counted;
 
-pub(super) const CATALOG_DAMAGED: &str = "the catalog is damaged: topics, settings and consumer groups may be missing, and a partition without a topic is named salvaged-N; tokens and grants may be missing or out of date";
+pub(super) const CATALOG_DAMAGED: &str = "the catalog is damaged or its end is not known: topics, settings and consumer groups may be missing, and a partition without a topic is named salvaged-N; tokens and grants may be missing or out of date";
 pub(super) const NO_REPLICA: &str = "this node has no replica";
 
 pub(super) fn text(report: &Report) -> String {
