@@ -285,16 +285,17 @@ async fn an_idle_writer_makes_a_checkpoint_so_that_the_log_may_be_lost() {
     let storage = open_on(&disk, VOLUME_BYTES);
     fill(&storage.group(GROUP), &small(0..ALL)).await;
     storage.reclaimed().await;
-    let before = disk.after_kill().remove(MIRROR_FILE);
+    let without_log = || {
+        let mut image = disk.after_kill();
+        image.get_mut(WAL_FILE).unwrap().fill(0);
+        image
+    };
     let checkpoint = async {
-        while disk.after_kill().remove(MIRROR_FILE) == before {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+        while Storage::open_on(Disk::new(without_log(), None), config(None), hooks()).is_err() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
         }
     };
     let checkpoint = tokio::time::timeout(Duration::from_secs(60), checkpoint);
     checkpoint.await.expect("an idle writer makes a checkpoint");
-    storage.reclaimed().await;
-    let mut image = disk.after_kill();
-    image.get_mut(WAL_FILE).unwrap().fill(0);
-    assert_starts_with(image, &small(0..ALL)).await;
+    assert_starts_with(without_log(), &small(0..ALL)).await;
 }

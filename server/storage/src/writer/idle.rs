@@ -1,4 +1,4 @@
-//! When a writer has fallen idle, and makes one checkpoint.
+//! When a writer that has little to do makes a checkpoint.
 //!
 //! Otherwise a quiet node would have its newest topics and records only in the write-ahead log, for any length of time.
 
@@ -9,28 +9,40 @@ use tokio::time::Instant;
 
 /// Time without a transaction.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
+/// Time that transactions may go on without a checkpoint. A busy writer fills its log sooner, and so makes no further one.
+const DELAY_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Idle {
     /// Of the last transaction that was seen.
     commit_sequence: u64,
+    /// Of the last checkpoint that was seen.
+    checkpoint: u64,
     /// `None` once that transaction has had its checkpoint, so that nothing wakes the writer.
     due: Option<Instant>,
+    /// Further transactions cannot move `due` beyond this.
+    deadline: Option<Instant>,
 }
 
 impl Idle {
-    /// Time until the writer counts as idle.
+    /// Time until a checkpoint is due.
     pub(super) fn wait(&self) -> Option<Duration> {
         let due = self.due?;
         Some(due.saturating_duration_since(Instant::now()))
     }
 
-    /// Notes the last transaction, and says once for it that the writer has fallen idle.
-    pub(super) fn begins(&mut self, commit_sequence: u64, now: Instant) -> bool {
-        if std::mem::replace(&mut self.commit_sequence, commit_sequence) != commit_sequence {
-            self.due = Some(now + IDLE_AFTER);
+    /// Notes the last transaction and the last checkpoint, and says once that another checkpoint is due.
+    pub(super) fn is_due(&mut self, commit_sequence: u64, checkpoint: u64, now: Instant) -> bool {
+        if std::mem::replace(&mut self.checkpoint, checkpoint) != checkpoint {
+            self.deadline = None;
         }
-        self.due.take_if(|due| *due <= now).is_some()
+        if std::mem::replace(&mut self.commit_sequence, commit_sequence) != commit_sequence {
+            let deadline = *self.deadline.get_or_insert(now + DELAY_MAX);
+            self.due = Some(deadline.min(now + IDLE_AFTER));
+        }
+        let is_due = self.due.take_if(|due| *due <= now).is_some();
+        self.deadline.take_if(|_| is_due);
+        is_due
     }
 }
 
@@ -42,12 +54,24 @@ mod tests {
     fn a_writer_falls_idle_once_after_its_last_transaction() {
         let (mut idle, mut now) = (Idle::default(), Instant::now());
         for commit_sequence in 1..=3 {
-            assert!(!idle.begins(commit_sequence, now));
-            assert!(!idle.begins(commit_sequence, now + IDLE_AFTER / 2));
+            assert!(!idle.is_due(commit_sequence, 0, now));
+            assert!(!idle.is_due(commit_sequence, 0, now + IDLE_AFTER / 2));
             now += IDLE_AFTER;
         }
-        assert!(idle.begins(3, now));
-        assert!(!idle.begins(3, now + IDLE_AFTER));
+        assert!(idle.is_due(3, 0, now));
+        assert!(!idle.is_due(3, 0, now + IDLE_AFTER));
         assert_eq!(idle.wait(), None);
+    }
+
+    #[test]
+    fn a_trickle_gets_checkpoints_unless_it_fills_the_log_sooner() {
+        let seconds_due = |checkpoint: fn(u64) -> u64| {
+            let (mut idle, start) = (Idle::default(), Instant::now());
+            let at = |second| start + Duration::from_secs(second);
+            let due = (1..=70).filter(|it| idle.is_due(*it, checkpoint(*it), at(*it)));
+            due.collect::<Vec<_>>()
+        };
+        assert_eq!(seconds_due(|_| 0), [31, 62]);
+        assert!(seconds_due(|second| second / 20 * 20).is_empty());
     }
 }

@@ -170,7 +170,8 @@ impl Writer {
             self.shared.backend.commit_sequence(),
             tokio::time::Instant::now(),
         );
-        if self.idle.begins(commit_sequence, now) {
+        let checkpoint = self.engine.last_checkpoint();
+        if self.idle.is_due(commit_sequence, checkpoint, now) {
             retry::write(&self.shared, || self.engine.checkpoint_early(may_spawn))?;
         }
         for (place, damage) in self.engine.take_suspects() {

@@ -69,8 +69,13 @@ impl Engine {
             .saturating_sub(self.pending.checkpoint_bytes())
     }
 
+    /// The commit sequence number of the last transaction that a checkpoint covers.
+    pub(crate) fn last_checkpoint(&self) -> u64 {
+        self.metadata.ledger.commit_sequence
+    }
+
     fn has_changes(&self) -> bool {
-        self.view.version > self.metadata.ledger.commit_sequence
+        self.view.version > self.last_checkpoint()
     }
 
     /// Makes a checkpoint that the log does not need yet, unless the disk is short of space.
