@@ -18,7 +18,7 @@ pub struct FoundEntry {
 
 impl FoundEntry {
     /// `None` if the head is damaged. Zeros stand in for a lost chunk, so that the parts in other chunks keep their positions.
-    pub(super) fn assemble(
+    pub(crate) fn assemble(
         group: RaftGroupId,
         index: LogIndex,
         mut encoded: Vec<u8>,

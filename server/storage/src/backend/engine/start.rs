@@ -20,7 +20,7 @@ use crate::backend::redb::Databases;
 use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
 use crate::backend::volumes::{Usage, VolumeId};
-use crate::backend::wal::{Replay, WAL_FILE, Wal};
+use crate::backend::wal::{Change, Replay, WAL_FILE, Wal, read_remains};
 use crate::backend::{Backend, Read};
 use crate::directory::{Directory, File};
 use crate::findings::{Findings, Problem, Tolerance};
@@ -193,10 +193,8 @@ fn read(
     let (mut chosen, ledger) = read_metadata(databases, config, findings)?;
     let commit_sequence = chosen.metadata.ledger.commit_sequence;
     if marked.generation > chosen.metadata.ledger.generation && !only_reads {
-        return Err(findings.refusal(
-            METADATA_FILE,
-            Error::damaged("it is older than the other files"),
-        ));
+        let error = Error::damaged("it is older than the other files");
+        return Err(findings.refusal(METADATA_FILE, error));
     }
     let journal = chosen.format_6.as_ref().and_then(|old| old.active);
     let (wal, mut replay) = match &mut chosen.format_6 {
@@ -211,7 +209,7 @@ fn read(
     if lacks_wal && marked.generation == 0 && chosen.format_6.is_none() && !only_reads {
         return Err(findings.refusal(WAL_FILE, Error::damaged("nothing shows that it was empty")));
     }
-    let transactions = std::mem::take(&mut replay.transactions);
+    let mut transactions = std::mem::take(&mut replay.transactions);
     let last = transactions.keys().next_back().copied().unwrap_or_default();
     let durable = last.max(replay.durable).max(marked.commit_sequence);
     let lost = durable.saturating_sub(commit_sequence + transactions.len() as u64);
@@ -220,6 +218,11 @@ fn read(
         findings.note(&name, Problem::LostTransactions(lost))?;
     } else if ledger.is_some() {
         CommitMarker::check_end(&*databases.directory, marker, last, findings)?;
+    }
+    if let Some(wal) = wal.as_ref().filter(|_| only_reads) {
+        // Without a marker, the frame after the last known one may have been durable too.
+        let newest = durable + u64::from(marker.is_none());
+        add_remains(wal, ledger, newest, &mut transactions);
     }
     let mut view = View {
         version: commit_sequence,
@@ -246,6 +249,22 @@ fn read(
         pending,
         volumes,
     })
+}
+
+/// Adds the sound entries of the frames up to `newest` that are not whole. Only an inspection may go on with half a transaction.
+fn add_remains(
+    wal: &File,
+    ledger: Option<Ledger>,
+    newest: u64,
+    transactions: &mut BTreeMap<u64, Vec<Change>>,
+) {
+    // Without metadata, a frame before the first whole one may be from before the checkpoint.
+    let oldest = ledger.map(|it| it.commit_sequence + 1);
+    let oldest = oldest.or(transactions.keys().next().copied());
+    let since_checkpoint = oldest.unwrap_or(newest)..=newest;
+    let lost = |it| since_checkpoint.contains(&it) && !transactions.contains_key(&it);
+    let remains = read_remains(wal, ledger.map(|it| it.identity.storage), lost);
+    transactions.extend(remains.unwrap_or_default());
 }
 
 /// The ledger is `None` if an inspection goes on without metadata.

@@ -9,6 +9,8 @@ use crate::keys::Table;
 
 /// A row that a transaction changed.
 pub(in crate::backend) type Change = (Table, Bytes, Value);
+/// The same within a body.
+type Row<'b> = (Table, &'b [u8], Option<&'b [u8]>);
 
 pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
     let mut body = Vec::new();
@@ -26,22 +28,29 @@ pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
 }
 
 pub(in crate::backend) fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
-    fn take(body: &mut &[u8], length: u64) -> Option<Bytes> {
-        let bytes = body.split_off(..usize::try_from(length).ok()?)?;
-        Some(Bytes::copy_from_slice(bytes))
-    }
     let mut changes = Vec::new();
-    while let Some(table) = body.split_off_first() {
-        let table = *Table::METADATA.iter().find(|it| **it as u8 == *table)?;
-        let length = take_varint(&mut body)?;
-        let key = take(&mut body, length)?;
-        let value = match take_varint(&mut body)?.checked_sub(1) {
-            Some(length) => Some(take(&mut body, length)?),
-            None => None,
-        };
-        changes.push((table, key, value));
+    while !body.is_empty() {
+        let (table, key, value) = take_row(&mut body)?;
+        let value = value.map(Bytes::copy_from_slice);
+        changes.push((table, Bytes::copy_from_slice(key), value));
     }
     Some(changes)
+}
+
+/// Takes the first row from a body. After a failure, any part of it may be gone.
+pub(super) fn take_row<'b>(body: &mut &'b [u8]) -> Option<Row<'b>> {
+    fn take<'b>(body: &mut &'b [u8], length: u64) -> Option<&'b [u8]> {
+        body.split_off(..usize::try_from(length).ok()?)
+    }
+    let table = body.split_off_first()?;
+    let table = *Table::METADATA.iter().find(|it| **it as u8 == *table)?;
+    let length = take_varint(body)?;
+    let key = take(body, length)?;
+    let value = match take_varint(body)?.checked_sub(1) {
+        Some(length) => Some(take(body, length)?),
+        None => None,
+    };
+    Some((table, key, value))
 }
 
 #[cfg(test)]

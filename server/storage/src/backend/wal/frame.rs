@@ -3,6 +3,8 @@
 //! The parity makes up for any one block. Without it, a damaged last frame would pass for a torn one, and a damaged frame
 //! in the middle would take the votes and states of many groups with it.
 
+use std::cell::LazyCell;
+
 use crate::codec::crc32c;
 
 /// A page of the operating system. No two frames share one, so a torn write touches nothing that was acknowledged.
@@ -21,7 +23,7 @@ pub(super) struct Header {
     crc: u32,
 }
 
-/// A block whose checksum holds.
+/// One piece of a frame.
 pub(super) struct Block {
     pub(super) header: Header,
     pub(super) number: usize,
@@ -78,13 +80,17 @@ pub(super) fn encode(storage: u64, commit_sequence: u64, body: &[u8]) -> Vec<u8>
 }
 
 impl Block {
-    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+    /// `None` unless its checksum holds.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (crc, rest) = bytes.split_first_chunk()?;
+        (u32::from_be_bytes(*crc) == crc32c(rest)).then(|| Self::decode_unverified(bytes))?
+    }
+
+    pub(super) fn decode_unverified(mut bytes: &[u8]) -> Option<Self> {
         fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
             bytes.split_off(..N)?.try_into().ok()
         }
-        if u32::from_be_bytes(take(&mut bytes)?) != crc32c(bytes) {
-            return None;
-        }
+        let _crc: [u8; 4] = take(&mut bytes)?;
         let number = u32::from_be_bytes(take(&mut bytes)?) as usize;
         let header = Header {
             commit_sequence: u64::from_be_bytes(take(&mut bytes)?),
@@ -105,15 +111,22 @@ pub(super) fn decode(header: Header, blocks: &[Block]) -> Option<Vec<u8>> {
     if blocks.len() + 1 < header.blocks() {
         return None;
     }
+    let body = join(header, blocks);
+    (crc32c(&body) == header.crc).then_some(body)
+}
+
+/// The same without a check. If several blocks are missing, meaningless bytes stand in for them.
+pub(super) fn join(header: Header, blocks: &[Block]) -> Vec<u8> {
+    let missing = LazyCell::new(|| parity(blocks.iter().map(|block| &block.payload[..])));
     let (mut body, mut found) = (Vec::new(), blocks.iter().peekable());
     for number in 0..header.blocks() - 1 {
         match found.next_if(|block| block.number == number) {
             Some(block) => body.extend_from_slice(&block.payload),
-            None => body.extend(parity(blocks.iter().map(|block| &block.payload[..]))),
+            None => body.extend_from_slice(&missing),
         }
     }
     body.truncate(header.length as usize);
-    (crc32c(&body) == header.crc).then_some(body)
+    body
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 pub(super) mod changes;
 mod frame;
+mod remains;
 mod space;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use crate::keys::Table;
 use crate::{Config, Error};
 pub(super) use changes::Change;
 use frame::{BLOCK_BYTES, Block, Header};
+pub(super) use remains::read_remains;
 use space::Space;
 
 /// Name of the file.
