@@ -143,12 +143,16 @@ pub(crate) fn made_up(group: RaftGroupId, id: u64) -> CatalogTopic {
 impl Source {
     /// The name of the topic for the [unplaced records](crate::Records::unplaced_records) of a partition.
     pub fn unplaced_topic(&self, partition: &CatalogPartition) -> String {
-        let mut name = format!("salvaged-{}-unplaced", partition.group);
-        while self.catalog.topics.iter().any(|it| it.name == name) {
-            name.push('_');
-        }
-        name
+        unplaced_topic(&self.catalog, partition)
     }
+}
+
+pub(crate) fn unplaced_topic(state: &CatalogState, partition: &CatalogPartition) -> String {
+    let mut name = format!("salvaged-{}-unplaced", partition.group);
+    while state.topics.iter().any(|it| it.name == name) {
+        name.push('_');
+    }
+    name
 }
 
 /// Adds a topic of one partition, and returns its Raft group.

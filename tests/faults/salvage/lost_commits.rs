@@ -1,6 +1,6 @@
 //! Salvage of large batches, which are in their volume before any checkpoint, after the write-ahead log is lost.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use kelda_proto::{
     batch,
@@ -87,17 +87,41 @@ async fn the_batches_in_the_volumes_keep_their_offsets_and_the_loss_is_not_count
     }
 }
 
+/// Damages the head of the entry whose record begins with `mark`.
+fn damage_head(directory: &Path, mark: &[u8]) {
+    // The head of an entry is in front of its first record, and has the name of its session.
+    for page in Image::of(directory).find(mark) {
+        let record = page.find(mark).expect("found");
+        let mut front = page.bytes[..record].windows(8);
+        let session = front.rposition(|it| it == b"producer").expect("a head");
+        page.flip(directory, session, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_recovery_keeps_each_sound_batch_once_even_if_its_offset_is_lost() {
+    let site = without_log().await;
+    Image::of(&site.path("data")).write(&site.path("other"));
+    damage_head(&site.path("data"), b"<old 1>");
+    damage_head(&site.path("other"), b"<old 3>");
+    let line = "cluster recover data other --to saved --yes -o json";
+    let plan = site.json(line, DAMAGED);
+    let saved = dumped(&site, "saved", 0);
+    let records = site.run("storage dump --data-dir saved", 0).stdout;
+    assert_eq!(records.lines().count(), saved.len(), "one is there twice");
+    assert!(saved.contains_key(&value("old", BATCHES - 1)), "{plan}");
+    let partitions = plan["partitions"].as_array().expect("a list");
+    let old = partitions.iter().find(|it| it["topic"] == "old");
+    let old = old.expect("listed");
+    let unplaced = saved.values().filter(|it| it.0 == old["unplaced_topic"]);
+    assert_eq!(old["unplaced_records"], unplaced.count());
+    site.serve("saved").await.expect("it starts");
+}
+
 #[tokio::test]
 async fn sound_batches_whose_offsets_are_lost_too_get_a_topic_of_their_own() {
     let site = without_log().await;
-    let image = Image::of(&site.path("data"));
-    // The head of an entry is in front of its first record, and has the name of its session.
-    for page in image.find(b"<old 1>") {
-        let record = page.find(b"<old 1>").expect("found");
-        let mut front = page.bytes[..record].windows(8);
-        let session = front.rposition(|it| it == b"producer").expect("a head");
-        page.flip(&site.path("data"), session, 0);
-    }
+    damage_head(&site.path("data"), b"<old 1>");
     site.run("storage salvage --data-dir data --to saved", DAMAGED);
     let saved = dumped(&site, "saved", 0);
     assert!(saved == dumped(&site, "data", DAMAGED));

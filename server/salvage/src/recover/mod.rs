@@ -87,7 +87,6 @@ impl Recovery {
         let _lock = destination::prepare(dir, &self.sources, plan.needed_bytes)?;
         let cluster_id = successor_id(&self.cluster_id, random(dir)?);
         let target = Target::found(dir, cluster_id, &self.node_name, destination::UNFINISHED)?;
-        target.write_catalog(self.topics.new.state())?;
         let written = self.read(Some(&target), progress)?;
         if written.partitions != plan.partitions || written.consumer_groups != plan.consumer_groups
         {
@@ -121,6 +120,7 @@ impl Recovery {
             unnamed_topics: self.topics.unnamed.clone(),
             ..Plan::default()
         };
+        let mut catalog = self.topics.new.state();
         let (tables, logs): (Vec<_>, Vec<_>) = self
             .topics
             .old
@@ -132,7 +132,7 @@ impl Recovery {
                 plan.partitions.push(PartitionPlan {
                     topic: topic.name.clone(),
                     partition: number,
-                    ..partition::recover(replicas, placed, target, progress)?
+                    ..partition::recover(replicas, placed, &mut catalog, target, progress)?
                 });
             }
         }
@@ -146,6 +146,7 @@ impl Recovery {
                 });
             }
         }
+        target.map_or(Ok(()), |it| it.write_catalog(catalog))?;
         // Some damage shows only when a file is read.
         plan.directories = self.sources.iter().map(DirectoryPlan::of).collect();
         plan.sum_up();

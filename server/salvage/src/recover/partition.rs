@@ -1,13 +1,19 @@
 //! Reads a partition from its best log, and fills the holes of that from the other replicas.
 
-use kelda_proto::internal::v1::{CatalogPartition, PartitionState};
+use std::collections::BTreeMap;
+
+use kelda_proto::{
+    batch::crc32c,
+    internal::v1::{CatalogPartition, CatalogState, PartitionState},
+};
+use prost::Message as _;
 
 use super::{
     PartitionPlan, Risk,
     replicas::{Replica, Replicas},
 };
 use crate::{
-    Batch, Cause, Error, OffsetRange, Piece, Records,
+    Batch, Cause, Error, OffsetRange, Piece, Records, catalog,
     copy::PartitionCopy,
     saved::Saved,
     target::{ENTRY_BYTES, Target},
@@ -18,6 +24,8 @@ struct Output<'a> {
     committed_end: u64,
     copy: Option<PartitionCopy<'a>>,
     progress: &'a mut dyn FnMut(u64),
+    /// How many batches of each [`fingerprint`] other replicas have given.
+    filled: BTreeMap<[u32; 2], u32>,
 }
 
 /// Another replica. It is read only as far as the holes need.
@@ -28,10 +36,12 @@ struct Spare<'a> {
     next: Option<Batch>,
 }
 
-/// Writes the partition, if there is a target. The result lacks its name.
+/// Writes the partition, if there is a target. Adds the topic for its unplaced records to `catalog`. The result
+/// lacks its name.
 pub(super) fn recover(
     replicas: Replicas<'_>,
     placed: &CatalogPartition,
+    catalog: &mut CatalogState,
     target: Option<&Target>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<PartitionPlan, Error> {
@@ -56,6 +66,7 @@ pub(super) fn recover(
         committed_end,
         copy,
         progress,
+        filled: BTreeMap::new(),
     };
     while let Some(piece) = records.read()? {
         match piece {
@@ -63,8 +74,22 @@ pub(super) fn recover(
             Piece::Hole(hole) => output.fill(hole, &mut spares)?,
         }
     }
-    output.copy.map_or(Ok(()), PartitionCopy::finish)?;
+    output.finish_copy()?;
+    // If no hole is left, the others were repeats that the node has refused.
+    if records.unplaced_records() > 0 && output.plan.origin.risk == Risk::Damaged {
+        output.add_unplaced(records.into_unplaced(), placed, catalog, target)?;
+    }
     Ok(output.plan)
+}
+
+/// Replicas store a batch with the same bytes.
+fn fingerprint(batch: &Batch) -> [u32; 2] {
+    [crc32c(&batch.header.encode_to_vec()), batch.part.crc32c]
+}
+
+/// Storage fills its pages to seven eighths.
+fn needed_bytes(batch: &Batch) -> u64 {
+    batch.bytes() * 8 / 7 + ENTRY_BYTES as u64
 }
 
 fn applied_end(replica: &Replica<'_>) -> u64 {
@@ -72,14 +97,13 @@ fn applied_end(replica: &Replica<'_>) -> u64 {
         .map_or(0, |it| it.machine.next_offset.cast_unsigned())
 }
 
-impl Output<'_> {
+impl<'a> Output<'a> {
     fn add(&mut self, batch: Batch) -> Result<(), Error> {
         (self.progress)(batch.bytes());
         let (plan, end) = (&mut self.plan, batch.end_offset());
         plan.records += end - plan.end_offset;
         plan.unconfirmed_records += end.saturating_sub(plan.end_offset.max(self.committed_end));
-        // Storage fills its pages to seven eighths.
-        plan.needed_bytes += batch.bytes() * 8 / 7 + ENTRY_BYTES as u64;
+        plan.needed_bytes += needed_bytes(&batch);
         (plan.end_offset, plan.last_append_time_ms) = (end, Some(batch.append_time_ms));
         self.write(Piece::Batch(batch))
     }
@@ -97,6 +121,7 @@ impl Output<'_> {
                 break;
             };
             self.lose(batch.base_offset, hole.cause)?;
+            *self.filled.entry(fingerprint(&batch)).or_default() += 1;
             self.add(batch)?;
         }
         if hole.cause == Cause::UnknownEnd {
@@ -118,6 +143,40 @@ impl Output<'_> {
         self.plan.end_offset = end;
         self.plan.ranges.push(range);
         self.write(Piece::Hole(range))
+    }
+
+    /// Gives a topic of their own to the sound batches that have no offset in any replica, as a salvage does.
+    fn add_unplaced(
+        &mut self,
+        mut records: Records<'_>,
+        placed: &CatalogPartition,
+        catalog: &mut CatalogState,
+        target: Option<&'a Target>,
+    ) -> Result<(), Error> {
+        while let Some(piece) = records.read()? {
+            let Piece::Batch(mut batch) = piece else {
+                continue;
+            };
+            if let Some(count @ 1..) = self.filled.get_mut(&fingerprint(&batch)) {
+                *count -= 1;
+                continue;
+            }
+            if self.plan.unplaced_topic.is_none() {
+                let name = catalog::unplaced_topic(catalog, placed);
+                let group = catalog::add_topic(catalog, name.clone());
+                self.copy = target.map(|it| PartitionCopy::new(it, group, 0));
+                self.plan.unplaced_topic = Some(name);
+            }
+            batch.base_offset = self.plan.unplaced_records;
+            self.plan.unplaced_records = batch.end_offset();
+            self.plan.needed_bytes += needed_bytes(&batch);
+            self.write(Piece::Batch(batch))?;
+        }
+        self.finish_copy()
+    }
+
+    fn finish_copy(&mut self) -> Result<(), Error> {
+        self.copy.take().map_or(Ok(()), PartitionCopy::finish)
     }
 
     fn write(&mut self, piece: Piece) -> Result<(), Error> {

@@ -95,6 +95,10 @@ pub struct PartitionPlan {
     pub needed_bytes: u64,
     /// The offsets whose records no directory has, ascending.
     pub ranges: Vec<OffsetRange>,
+    /// Number of further records that are sound, but whose offsets are lost.
+    pub unplaced_records: u64,
+    /// The topic in which the new cluster has those, if there are any.
+    pub unplaced_topic: Option<String>,
 }
 
 /// A partition of `__groups`.

@@ -12,10 +12,13 @@ use crate::{
 pub(super) fn text(plan: &Plan) -> String {
     let mut lines = vec![table(plan).render()];
     lines.extend(losses(plan));
+    let partitions = plan.partitions.iter();
     lines.push(format!(
         "the new cluster keeps {} in {} and {}, and needs about {} of disk",
         counted(
-            plan.partitions.iter().map(|it| it.records).sum::<u64>(),
+            partitions
+                .map(|it| it.records + it.unplaced_records)
+                .sum::<u64>(),
             "record"
         ),
         counted(plan.partitions.len(), "partition"),
@@ -126,6 +129,11 @@ fn losses(plan: &Plan) -> Vec<String> {
                 .iter()
                 .map(|lost| located(&it.topic, it.partition, &range(lost))),
         );
+        if let Some(topic) = &it.unplaced_topic {
+            let records = counted(it.unplaced_records, "sound record");
+            let text = format!("the offsets of {records} are lost: topic {topic} has them");
+            lines.push(located(&it.topic, it.partition, &text));
+        }
     }
     lines.extend(plan.consumer_groups.iter().flat_map(group_losses));
     lines
