@@ -1,11 +1,13 @@
 //! Nodes whose data directory is put back to an older state, and copies of directories that are in use: what was
 //! acknowledged stays, and the node says what to do.
 
+use std::fs;
+
 use kelda_server::storage::{read_marker, write_marker};
 
 use super::ask::{self, TOPIC};
 use support::{
-    cluster::{Cluster, Node, Options, Ports},
+    cluster::{Cluster, Node, Options, Ports, operator::remove},
     wait::eventually,
 };
 
@@ -92,6 +94,49 @@ async fn a_copy_waits_for_the_only_node_that_knows_it_to_be_old() {
     assert_disowned(&mut cluster[1]).await;
     let values = ask::all_values(cluster.addresses()[2], 2).await;
     assert_eq!(values[..2], ["first", "of two"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_has_only_waited_leaves_its_original_usable_and_blames_no_live_node() {
+    let mut cluster = three().await;
+    cluster[2].kill();
+    cluster[1].kill();
+    let (copy, directory) = (cluster[1].copy(), cluster[1].directory().to_owned());
+    let original = directory.with_extension("original");
+    fs::rename(&directory, &original).expect("moved");
+    cluster[1].put_back(&copy);
+    let earlier = cluster[1].log().len();
+    cluster[1].start();
+    let log = eventually("it waits for the third alone", async || {
+        let log = cluster[1].log().split_off(earlier);
+        log.contains("silent=\"node3\"").then_some(log)
+    })
+    .await;
+    assert!(!log.contains("a node is silent"), "{log}");
+    cluster[1].kill();
+    cluster[1].wipe();
+    fs::rename(&original, &directory).expect("moved");
+    cluster[1].start();
+    cluster[1].ready(3).await;
+    write(&cluster, 1, "of the original").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_does_not_wait_for_a_node_that_was_removed_while_it_moved() {
+    let mut cluster = Cluster::start(3).await;
+    let fourth = cluster.join("node4");
+    cluster.ready().await;
+    let id = cluster.ids().await[fourth];
+    cluster[2].terminate().await;
+    eventually("the fourth is removed", async || {
+        remove(&cluster, id, false).await.ok().filter(|it| *it)
+    })
+    .await;
+    cluster[fourth].kill();
+    let copy = cluster[2].copy();
+    cluster[2].put_back(&copy);
+    cluster[2].start();
+    cluster[2].ready(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

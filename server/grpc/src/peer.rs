@@ -337,13 +337,22 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         &self,
         request: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
-        let doubt = match self.meet(&request) {
-            Ok(_) => introduce_response::Doubt::Unspecified,
-            Err(Doubt::WentBack { .. }) => introduce_response::Doubt::WentBack,
-            Err(Doubt::Rival(_)) => introduce_response::Doubt::Rival,
+        let doubt = match Claim::read(request.metadata()) {
+            Some(claim) if request.get_ref().dry_run => {
+                self.groups.peers().roll().doubt(caller(&request)?, claim)
+            }
+            _ => self.meet(&request).err(),
         };
+        let doubt = match doubt {
+            None => introduce_response::Doubt::Unspecified,
+            Some(Doubt::WentBack { .. }) => introduce_response::Doubt::WentBack,
+            Some(Doubt::Rival(_)) => introduce_response::Doubt::Rival,
+        };
+        let mut removed_node_ids = request.into_inner().node_ids;
+        removed_node_ids.retain(|id| !self.groups.knows(NodeId(*id)));
         Ok(Response::new(IntroduceResponse {
             doubt: doubt.into(),
+            removed_node_ids,
         }))
     }
 

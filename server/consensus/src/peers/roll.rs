@@ -270,6 +270,13 @@ impl Roll {
         Ok(Presence::new(self, &met))
     }
 
+    /// Why [`Roll::meet`] would refuse a process. This leaves no trace, so the node's last start keeps its place.
+    pub fn doubt(&self, node: NodeId, claim: Claim) -> Option<Doubt> {
+        let all = self.met();
+        let last = all.get(&node).filter(|last| last.start != claim.start)?;
+        last.doubts(node, claim)
+    }
+
     /// What is to be written down now: the roll, if it has changed.
     pub fn notes(&self) -> Option<Vec<u8>> {
         let notes = &self.0.notes;

@@ -30,6 +30,8 @@ struct Pulse {
     /// This life of the node.
     life: u64,
     dead: BTreeSet<NodeId>,
+    /// Those of them that the log has named.
+    reported: BTreeSet<NodeId>,
     /// The nodes that seem to be far from the others, and since when.
     far: BTreeMap<NodeId, Instant>,
     /// Nodes that have not answered yet.
@@ -50,6 +52,7 @@ impl Groups {
             catalog,
             life: u64::from_le_bytes(life),
             dead: BTreeSet::new(),
+            reported: BTreeSet::new(),
             far: BTreeMap::new(),
             asked: BTreeSet::new(),
             answers: JoinSet::new(),
@@ -204,15 +207,22 @@ impl Pulse {
     /// Looks who has died, and who has come back.
     fn look(&mut self, nodes: &[NodeId]) {
         self.dead.retain(|node| nodes.contains(node));
+        self.reported.retain(|node| nodes.contains(node));
         let mut changed = false;
         for node in nodes.iter().copied() {
             let lives = self.signs().lives(node);
             if !lives && self.dead.insert(node) {
                 changed = true;
-                tracing::warn!(%node, node_name = %self.groups.peers().name(node), "a node is silent: others take over the partitions that it leads");
+                // A copy that waits for its peers listens to none of them.
+                if !self.groups.peers().roll().is_unconfirmed() {
+                    self.reported.insert(node);
+                    tracing::warn!(%node, node_name = %self.groups.peers().name(node), "a node is silent: others take over the partitions that it leads");
+                }
             } else if lives && self.dead.remove(&node) {
                 changed = true;
-                tracing::info!(%node, node_name = %self.groups.peers().name(node), "a node that was silent is back");
+                if self.reported.remove(&node) {
+                    tracing::info!(%node, node_name = %self.groups.peers().name(node), "a node that was silent is back");
+                }
                 self.signs().has_returned(node);
             }
         }

@@ -11,10 +11,10 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::waiting::{COPY, Waiting};
+use super::waiting::{BRIEF, COPY, Waiting};
 use crate::{
     config::Config,
-    middleware::SUPERSEDED,
+    middleware::{REMOVED, SUPERSEDED},
     peers::{self, Peers, Roll},
     storage::{self, Storage},
     types::{NamedNode, NodeId},
@@ -98,6 +98,15 @@ async fn write_notes(storage: &Storage) {
         // A failure ends the process.
         let _ = storage.flush().await;
     }
+}
+
+/// What a witness does with a process that it accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Asking {
+    /// It remembers that process, and refuses each earlier state of the directory from then on.
+    Binding,
+    /// Nothing.
+    DryRun,
 }
 
 /// Asks the others.
@@ -184,38 +193,44 @@ impl Standing {
     /// Asks one node before any other hears of this process. Twins ask the same one, which accepts only the first. If each were
     /// met by another node, each would be an old copy to somebody.
     async fn introduce(&self, waiting: &Waiting) -> Result<(), Disowned> {
-        let (mut witnesses, mut accepting) = (self.witnesses(), BTreeSet::new());
+        let roll = self.peers.roll();
+        let needs_all = roll.is_unconfirmed() && !self.allows_copy;
+        if needs_all {
+            // An operator who gives up on the copy can go back to the original.
+            waiting.during(COPY, self.ask_all(Asking::DryRun)).await?;
+        }
+        let mut witnesses = self.witnesses();
         for witness in iter::from_fn(|| witnesses.pop_first()).take(ASKED_IN_TURN) {
-            if let Some(verdict) = ask(self.peers.clone(), witness, self.path()).await {
+            if let Some(verdict) = self.ask(witness, Asking::Binding).await {
                 verdict?;
-                accepting.insert(witness);
                 break;
             }
             tracing::debug!(node = %witness, "a witness has no verdict");
         }
-        let roll = self.peers.roll();
+        if needs_all {
+            waiting.during(COPY, self.ask_all(Asking::Binding)).await?;
+        }
         if roll.is_unconfirmed() {
-            if !self.allows_copy {
-                waiting.during(COPY, self.ask_all(accepting)).await?;
-            }
             roll.confirm();
             write_notes(&self.storage).await;
         }
         roll.hold_lanes(false);
-        self.check(witnesses).await.map(drop)
+        self.check(witnesses, Asking::Binding).await.map(drop)
     }
 
     /// Waits until every node has accepted this copy. No majority will do: any one node may be the only other that has an
-    /// entry which this node has acknowledged since the copy was made.
-    async fn ask_all(&self, mut accepting: BTreeSet<NodeId>) -> Result<(), Disowned> {
-        let mut named = BTreeSet::new();
+    /// entry which this node has acknowledged since the copy was made. All are asked each time, since one may have stopped
+    /// or met the original meanwhile.
+    async fn ask_all(&self, asking: Asking) -> Result<(), Disowned> {
+        let (mut named, began) = (BTreeSet::new(), Instant::now());
         loop {
-            accepting.extend(self.check(&self.witnesses() - &accepting).await?);
-            let silent = &self.witnesses() - &accepting;
+            let settled = self.check(self.witnesses(), asking).await?;
+            let silent = &self.witnesses() - &settled;
             if silent.is_empty() {
                 return Ok(());
             }
-            if silent != named {
+            // Nodes that start together, or have moved, need a moment to find each other.
+            if silent != named && began.elapsed() >= BRIEF {
                 let names = silent.iter().map(|node| self.peers.name(*node).name);
                 tracing::warn!(
                     silent = names.collect::<Vec<_>>().join(", "),
@@ -227,21 +242,32 @@ impl Standing {
         }
     }
 
-    /// Asks these nodes at once, and returns those that accept this one. Those that do not answer are met later.
-    async fn check(&self, witnesses: BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, Disowned> {
-        let (mut asked, mut accepting) = (JoinSet::new(), BTreeSet::new());
+    /// Asks these nodes at once, and returns those that accept this one or were removed. Those that do not answer are met later.
+    async fn check(
+        &self,
+        witnesses: BTreeSet<NodeId>,
+        asking: Asking,
+    ) -> Result<BTreeSet<NodeId>, Disowned> {
+        let (mut asked, mut settled) = (JoinSet::new(), BTreeSet::new());
         for witness in witnesses {
-            let asking = ask(self.peers.clone(), witness, self.path());
-            asked.spawn(async move { (witness, asking.await) });
+            let verdict = self.ask(witness, asking);
+            asked.spawn(async move { (witness, verdict.await) });
         }
         while let Some(answer) = asked.join_next().await {
             // One that panicked has no answer.
             if let Ok((witness, Some(verdict))) = answer {
-                verdict?;
-                accepting.insert(witness);
+                settled.extend(verdict?.into_iter().chain([witness]));
             }
         }
-        Ok(accepting)
+        Ok(settled)
+    }
+
+    fn ask(&self, witness: NodeId, asking: Asking) -> impl Future<Output = Verdict> + use<> {
+        let request = IntroduceRequest {
+            dry_run: asking == Asking::DryRun,
+            node_ids: self.witnesses().into_iter().map(|node| node.0).collect(),
+        };
+        ask(self.peers.clone(), witness, request, self.path())
     }
 
     /// What must not be used stays so, whoever is there when the node starts again.
@@ -281,7 +307,7 @@ impl Standing {
             self.news.borrow_and_update();
             // Whoever was met is written down, also where nothing else is written. A failure ends the process.
             let _ = self.storage.flush().await;
-            if let Err(found) = self.check(self.witnesses()).await {
+            if let Err(found) = self.check(self.witnesses(), Asking::Binding).await {
                 return found;
             }
             sleep(ASK_AGAIN).await;
@@ -289,24 +315,30 @@ impl Standing {
     }
 }
 
-/// The verdict of another node on this one, whose directory is `path`; `None` if it gives none.
-async fn ask(peers: Peers, witness: NodeId, path: String) -> Option<Result<(), Disowned>> {
+/// `None` if a witness gives none. One that accepts this node names the removed ones: a copy that waits gets no news of the catalog.
+type Verdict = Option<Result<Vec<NodeId>, Disowned>>;
+
+/// The verdict of another node on this one, whose directory is `path`.
+async fn ask(peers: Peers, witness: NodeId, request: IntroduceRequest, path: String) -> Verdict {
     let (node, began) = (peers.node(), Instant::now());
     let _plain = timeout(ANSWER, peers.negotiate(witness)).await.ok()?;
     let disowned = loop {
         let mut client = peers::client(peers.channel(witness).ok()?);
-        let answer = timeout(ANSWER, client.introduce(IntroduceRequest {})).await;
-        match answer.ok()?.map(|it| it.into_inner().doubt()) {
-            Ok(Doubt::Unspecified) => return Some(Ok(())),
-            Ok(Doubt::Rival) if began.elapsed() < RIVAL => {}
-            Ok(Doubt::Rival) => {
+        let answer = timeout(ANSWER, client.introduce(request.clone())).await;
+        let answer = answer.ok()?.map(|it| it.into_inner());
+        match answer.map(|it| (it.doubt(), it.removed_node_ids)) {
+            Ok((Doubt::Unspecified, removed)) => {
+                return Some(Ok(removed.into_iter().map(NodeId).collect()));
+            }
+            Ok((Doubt::Rival, _)) if began.elapsed() < RIVAL => {}
+            Ok((Doubt::Rival, _)) => {
                 break Disowned::Rival {
                     node,
                     path,
                     witness: peers.name(witness),
                 };
             }
-            Ok(Doubt::WentBack) => {
+            Ok((Doubt::WentBack, _)) => {
                 break Disowned::WentBack {
                     node,
                     path,
@@ -314,6 +346,8 @@ async fn ask(peers: Peers, witness: NodeId, path: String) -> Option<Result<(), D
                 };
             }
             Err(status) if status.message() == SUPERSEDED => break Disowned::Superseded { path },
+            // The witness takes no vote of a removed node. Its lanes will hear the same, and tell the operator.
+            Err(status) if status.message().ends_with(REMOVED) => return Some(Ok(Vec::new())),
             Err(_) => return None,
         }
         sleep(ASK_AGAIN).await;
