@@ -5,10 +5,14 @@ use kelda_proto::{
     payload,
     v1::{self, ErrorReason},
 };
-use kelda_server::config::Config;
+use kelda_server::{
+    config::Config,
+    types::quota::{Key, Quota},
+};
 use prost::bytes::Bytes;
 use tokio::time::timeout;
 use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 use super::{
     overload::{assert_healthy, assert_overloaded},
@@ -18,6 +22,7 @@ use support::{
     PATIENCE, TestNode, assert_refused, config,
     orders::{self, Orders, TOPIC},
     record,
+    wait::eventually,
 };
 
 const MIB: usize = 1 << 20;
@@ -112,4 +117,36 @@ async fn half_sent_requests_take_bounded_memory_and_are_refused_beyond_it() {
     orders.node.produce_values(TOPIC, &[&value]).await;
     orders.note(&value);
     orders.check().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyed_produce_needs_room_for_its_copy_before_it_counts_for_a_quota() {
+    let key = Key {
+        subject: "topic".parse().expect("a subject"),
+        kind: "bytes-in".parse().expect("a kind"),
+    };
+    let node = TestNode::start(Config {
+        receive_bytes: NODE_BYTES,
+        quotas: vec![Quota { key, per_second: 1 }],
+        ..config(None)
+    })
+    .await;
+    node.create_topic(TOPIC, 1).await;
+    let _half = flood(&node, 1, 1, 1).await;
+    let reason = async |count: usize, key: &str| {
+        let request = v1::ProduceRequest {
+            payload: payload::records(vec![v1::LogRecord::default(); count]),
+            idempotency_key: key.to_owned(),
+            ..orders::good()
+        };
+        let status = node.produce().produce(request).await.err()?;
+        Some(status.get_details_error_info()?.reason)
+    };
+    assert_eq!(reason(1000, "").await, None, "it uses up the quota");
+    // These records fit beside the half once they are decoded, but leave their connection no room for a copy.
+    eventually("room is refused before the quota is asked", async || {
+        let reasons = [reason(110_000, "key").await?, reason(110_000, "").await?];
+        (reasons == ["OVERLOADED", "QUOTA_EXCEEDED"]).then_some(())
+    })
+    .await;
 }

@@ -147,16 +147,16 @@ async fn produce(
     }
     let key = produce_messages::idempotency_key(&request, http).map_err(|error| status(&error))?;
     let call = produce_messages::request(request).map_err(|error| status(&error))?;
+    // It keeps the request beside its packed form for a second attempt, so the room stays taken until the end.
+    if key.is_some() && matches!(call.content, Content::Records(_)) {
+        context.decoder.room.add_copies(length)?;
+    }
     let admitted = context
         .throttle
         .admit(&call.topic, Cost::Produce(&call.content));
     admitted.map_err(|error| status(&error))?;
     let failed = |error| status(&proof.visibility().redact(error));
     if let Some(key) = key {
-        // It keeps the request beside its packed form for a second attempt, so the room stays taken until the end.
-        if matches!(call.content, Content::Records(_)) {
-            context.decoder.room.add_copies(length)?;
-        }
         // Boxed, so that it does not make every call larger.
         let producing = Box::pin(context.producer.produce_once(
             &proof,
