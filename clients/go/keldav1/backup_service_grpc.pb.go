@@ -48,6 +48,7 @@ type BackupServiceClient interface {
 	ExportGroup(ctx context.Context, in *ExportGroupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportGroupResponse], error)
 	// Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
 	// restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+	// Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
 	// Appends batches with their old offsets and append times, and responds when they are committed. Batches that the log has
 	// already are skipped. A request that begins after the end of the log waits five seconds for those before it, so several may be
@@ -165,6 +166,7 @@ type BackupServiceServer interface {
 	ExportGroup(*ExportGroupRequest, grpc.ServerStreamingServer[ExportGroupResponse]) error
 	// Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
 	// restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+	// Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
 	// Appends batches with their old offsets and append times, and responds when they are committed. Batches that the log has
 	// already are skipped. A request that begins after the end of the log waits five seconds for those before it, so several may be

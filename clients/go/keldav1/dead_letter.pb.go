@@ -108,7 +108,7 @@ type DeadLetter struct {
 	Record *LogRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// Why.
 	Reason DeadLetterReason `protobuf:"varint,3,opt,name=reason,proto3,enum=kelda.v1.DeadLetterReason" json:"reason,omitempty"`
-	// Settlement.detail, or why the filter failed.
+	// Settlement.detail, or why the filter failed. With authentication, it quotes no part of the filter.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How many times it was delivered.
 	Attempts int32 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`

@@ -54,7 +54,9 @@ type GroupExport struct {
 	// Dead letters that are redriven or purged.
 	Redriven []*OffsetRange `protobuf:"bytes,14,rep,name=redriven,proto3" json:"redriven,omitempty"`
 	// As ConsumerGroup.filter.
-	Filter        string `protobuf:"bytes,15,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter string `protobuf:"bytes,15,opt,name=filter,proto3" json:"filter,omitempty"`
+	// The last consumers of a queue, oldest first. An import ignores them unless its caller is an administrator.
+	Consumers     []*QueueConsumer `protobuf:"bytes,16,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +196,78 @@ func (x *GroupExport) GetFilter() string {
 	return ""
 }
 
+func (x *GroupExport) GetConsumers() []*QueueConsumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+// A principal that has asked a queue for records. While no caller asks, its present grants decide whether the queue may apply its
+// filter and write dead letters.
+type QueueConsumer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The principal.
+	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	// Groups that its certificate or JWT named; at most 64. The cluster knows those of a token.
+	Groups []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Topics that it has asked for and was allowed to consume; at most 64.
+	Topics        []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueConsumer) Reset() {
+	*x = QueueConsumer{}
+	mi := &file_kelda_v1_group_export_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueConsumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueConsumer) ProtoMessage() {}
+
+func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_export_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
+func (*QueueConsumer) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *QueueConsumer) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *QueueConsumer) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *QueueConsumer) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 // A partition of an exported consumer group.
 type ExportedPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +303,7 @@ type ExportedPartition struct {
 
 func (x *ExportedPartition) Reset() {
 	*x = ExportedPartition{}
-	mi := &file_kelda_v1_group_export_proto_msgTypes[1]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +315,7 @@ func (x *ExportedPartition) String() string {
 func (*ExportedPartition) ProtoMessage() {}
 
 func (x *ExportedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_export_proto_msgTypes[1]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +328,7 @@ func (x *ExportedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedPartition.ProtoReflect.Descriptor instead.
 func (*ExportedPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{1}
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ExportedPartition) GetTopic() string {
@@ -363,7 +437,7 @@ type ExportedEnding struct {
 
 func (x *ExportedEnding) Reset() {
 	*x = ExportedEnding{}
-	mi := &file_kelda_v1_group_export_proto_msgTypes[2]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +449,7 @@ func (x *ExportedEnding) String() string {
 func (*ExportedEnding) ProtoMessage() {}
 
 func (x *ExportedEnding) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_export_proto_msgTypes[2]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +462,7 @@ func (x *ExportedEnding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedEnding.ProtoReflect.Descriptor instead.
 func (*ExportedEnding) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ExportedEnding) GetStartOffset() int64 {
@@ -450,7 +524,7 @@ type ExportedRecord struct {
 
 func (x *ExportedRecord) Reset() {
 	*x = ExportedRecord{}
-	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +536,7 @@ func (x *ExportedRecord) String() string {
 func (*ExportedRecord) ProtoMessage() {}
 
 func (x *ExportedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +549,7 @@ func (x *ExportedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedRecord.ProtoReflect.Descriptor instead.
 func (*ExportedRecord) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ExportedRecord) GetOffset() int64 {
@@ -580,7 +654,7 @@ var File_kelda_v1_group_export_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xfb\x04\n" +
+	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xb2\x05\n" +
 	"\vGroupExport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -599,7 +673,12 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\x14dead_letter_topic_id\x18\r \x01(\x04R\x11deadLetterTopicId\x12:\n" +
 	"\x1adead_letter_create_time_ms\x18\x02 \x01(\x03R\x16deadLetterCreateTimeMs\x121\n" +
 	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\x12\x16\n" +
-	"\x06filter\x18\x0f \x01(\tR\x06filter\"\xc4\x04\n" +
+	"\x06filter\x18\x0f \x01(\tR\x06filter\x125\n" +
+	"\tconsumers\x18\x10 \x03(\v2\x17.kelda.v1.QueueConsumerR\tconsumers\"]\n" +
+	"\rQueueConsumer\x12\x1c\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\x16\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\"\xc4\x04\n" +
 	"\x11ExportedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -658,41 +737,43 @@ func file_kelda_v1_group_export_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_group_export_proto_rawDescData
 }
 
-var file_kelda_v1_group_export_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_kelda_v1_group_export_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_kelda_v1_group_export_proto_goTypes = []any{
 	(*GroupExport)(nil),       // 0: kelda.v1.GroupExport
-	(*ExportedPartition)(nil), // 1: kelda.v1.ExportedPartition
-	(*ExportedEnding)(nil),    // 2: kelda.v1.ExportedEnding
-	(*ExportedRecord)(nil),    // 3: kelda.v1.ExportedRecord
-	(GroupMode)(0),            // 4: kelda.v1.GroupMode
-	(*GroupTopics)(nil),       // 5: kelda.v1.GroupTopics
-	(*QueueConfig)(nil),       // 6: kelda.v1.QueueConfig
-	(ThrottleReason)(0),       // 7: kelda.v1.ThrottleReason
-	(*GroupCounts)(nil),       // 8: kelda.v1.GroupCounts
-	(*OffsetRange)(nil),       // 9: kelda.v1.OffsetRange
-	(RecordState)(0),          // 10: kelda.v1.RecordState
-	(RedeliveryCause)(0),      // 11: kelda.v1.RedeliveryCause
-	(DeadLetterReason)(0),     // 12: kelda.v1.DeadLetterReason
+	(*QueueConsumer)(nil),     // 1: kelda.v1.QueueConsumer
+	(*ExportedPartition)(nil), // 2: kelda.v1.ExportedPartition
+	(*ExportedEnding)(nil),    // 3: kelda.v1.ExportedEnding
+	(*ExportedRecord)(nil),    // 4: kelda.v1.ExportedRecord
+	(GroupMode)(0),            // 5: kelda.v1.GroupMode
+	(*GroupTopics)(nil),       // 6: kelda.v1.GroupTopics
+	(*QueueConfig)(nil),       // 7: kelda.v1.QueueConfig
+	(ThrottleReason)(0),       // 8: kelda.v1.ThrottleReason
+	(*GroupCounts)(nil),       // 9: kelda.v1.GroupCounts
+	(*OffsetRange)(nil),       // 10: kelda.v1.OffsetRange
+	(RecordState)(0),          // 11: kelda.v1.RecordState
+	(RedeliveryCause)(0),      // 12: kelda.v1.RedeliveryCause
+	(DeadLetterReason)(0),     // 13: kelda.v1.DeadLetterReason
 }
 var file_kelda_v1_group_export_proto_depIdxs = []int32{
-	4,  // 0: kelda.v1.GroupExport.mode:type_name -> kelda.v1.GroupMode
-	5,  // 1: kelda.v1.GroupExport.topics:type_name -> kelda.v1.GroupTopics
-	6,  // 2: kelda.v1.GroupExport.config:type_name -> kelda.v1.QueueConfig
-	7,  // 3: kelda.v1.GroupExport.paused:type_name -> kelda.v1.ThrottleReason
-	8,  // 4: kelda.v1.GroupExport.counts:type_name -> kelda.v1.GroupCounts
-	1,  // 5: kelda.v1.GroupExport.partitions:type_name -> kelda.v1.ExportedPartition
-	9,  // 6: kelda.v1.GroupExport.redriven:type_name -> kelda.v1.OffsetRange
-	2,  // 7: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
-	3,  // 8: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
-	10, // 9: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
-	10, // 10: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
-	11, // 11: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
-	12, // 12: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	5,  // 0: kelda.v1.GroupExport.mode:type_name -> kelda.v1.GroupMode
+	6,  // 1: kelda.v1.GroupExport.topics:type_name -> kelda.v1.GroupTopics
+	7,  // 2: kelda.v1.GroupExport.config:type_name -> kelda.v1.QueueConfig
+	8,  // 3: kelda.v1.GroupExport.paused:type_name -> kelda.v1.ThrottleReason
+	9,  // 4: kelda.v1.GroupExport.counts:type_name -> kelda.v1.GroupCounts
+	2,  // 5: kelda.v1.GroupExport.partitions:type_name -> kelda.v1.ExportedPartition
+	10, // 6: kelda.v1.GroupExport.redriven:type_name -> kelda.v1.OffsetRange
+	1,  // 7: kelda.v1.GroupExport.consumers:type_name -> kelda.v1.QueueConsumer
+	3,  // 8: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
+	4,  // 9: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
+	11, // 10: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
+	11, // 11: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
+	12, // 12: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
+	13, // 13: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_export_proto_init() }
@@ -704,15 +785,15 @@ func file_kelda_v1_group_export_proto_init() {
 	file_kelda_v1_group_proto_init()
 	file_kelda_v1_group_service_proto_init()
 	file_kelda_v1_record_proto_init()
-	file_kelda_v1_group_export_proto_msgTypes[1].OneofWrappers = []any{}
-	file_kelda_v1_group_export_proto_msgTypes[3].OneofWrappers = []any{}
+	file_kelda_v1_group_export_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kelda_v1_group_export_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_export_proto_rawDesc), len(file_kelda_v1_group_export_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

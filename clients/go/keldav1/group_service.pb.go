@@ -903,8 +903,10 @@ type DescribeGroupResponse struct {
 	CoordinatorPartition int32 `protobuf:"varint,7,opt,name=coordinator_partition,json=coordinatorPartition,proto3" json:"coordinator_partition,omitempty"`
 	// The node that leads that partition.
 	CoordinatorId uint64 `protobuf:"varint,8,opt,name=coordinator_id,json=coordinatorId,proto3" json:"coordinator_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Whether the caller may not describe some of its topics. Their partitions are left out, and the counts that would tell of them are 0.
+	HasHiddenTopics bool `protobuf:"varint,9,opt,name=has_hidden_topics,json=hasHiddenTopics,proto3" json:"has_hidden_topics,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -991,6 +993,13 @@ func (x *DescribeGroupResponse) GetCoordinatorId() uint64 {
 		return x.CoordinatorId
 	}
 	return 0
+}
+
+func (x *DescribeGroupResponse) GetHasHiddenTopics() bool {
+	if x != nil {
+		return x.HasHiddenTopics
+	}
+	return false
 }
 
 // What has happened in a consumer group.
@@ -2941,7 +2950,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12-\n" +
 	"\x12damaged_partitions\x18\x03 \x03(\x05R\x11damagedPartitions\",\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x89\x03\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xb5\x03\n" +
 	"\x15DescribeGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12/\n" +
@@ -2952,7 +2961,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06counts\x18\x05 \x01(\v2\x15.kelda.v1.GroupCountsR\x06counts\x125\n" +
 	"\tthrottles\x18\x06 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x123\n" +
 	"\x15coordinator_partition\x18\a \x01(\x05R\x14coordinatorPartition\x12%\n" +
-	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\xa1\x04\n" +
+	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\x12*\n" +
+	"\x11has_hidden_topics\x18\t \x01(\bR\x0fhasHiddenTopics\"\xa1\x04\n" +
 	"\vGroupCounts\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\x01 \x01(\x03R\n" +

@@ -742,6 +742,8 @@ var File_kelda_v1_group_proto = stubs.File_kelda_v1_group_proto
 
 type GroupExport = stubs.GroupExport
 
+type QueueConsumer = stubs.QueueConsumer
+
 type ExportedPartition = stubs.ExportedPartition
 
 type ExportedEnding = stubs.ExportedEnding

@@ -102,6 +102,7 @@ class BackupServiceServicer:
     def BeginRestore(self, request, context):
         """Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
         restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+        Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

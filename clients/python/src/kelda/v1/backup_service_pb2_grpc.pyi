@@ -51,6 +51,7 @@ class BackupServiceStub:
     BeginRestore: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.BeginRestoreRequest, _backup_service_pb2.BeginRestoreResponse]
     """Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
     restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+    Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
     """
     RestoreRecords: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.RestoreRecordsRequest, _backup_service_pb2.RestoreRecordsResponse]
     """Appends batches with their old offsets and append times, and responds when they are committed. Batches that the log has
@@ -94,6 +95,7 @@ class BackupServiceAsyncStub(BackupServiceStub):
     BeginRestore: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.BeginRestoreRequest, _backup_service_pb2.BeginRestoreResponse]  # type: ignore[assignment]
     """Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
     restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+    Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
     """
     RestoreRecords: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.RestoreRecordsRequest, _backup_service_pb2.RestoreRecordsResponse]  # type: ignore[assignment]
     """Appends batches with their old offsets and append times, and responds when they are committed. Batches that the log has
@@ -146,6 +148,7 @@ class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_backup_service_pb2.BeginRestoreResponse, _abc.Awaitable[_backup_service_pb2.BeginRestoreResponse]]:
         """Creates a topic in RESTORE_STATE_RESTORING, and waits as CreateTopic does. Its id is new, and above the old one. If the same
         restore has created the topic already, returns it in whatever state it has; any other topic of the name is TOPIC_EXISTS.
+        Only an old id that is more than a day ahead of the time in milliseconds may get a lower one, since later topics count on.
         """
 
     @_abc_1.abstractmethod

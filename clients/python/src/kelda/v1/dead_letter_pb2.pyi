@@ -92,7 +92,7 @@ class DeadLetter(_message.Message):
     reason: Global___DeadLetterReason.ValueType
     """Why."""
     detail: _builtins.str
-    """Settlement.detail, or why the filter failed."""
+    """Settlement.detail, or why the filter failed. With authentication, it quotes no part of the filter."""
     attempts: _builtins.int
     """How many times it was delivered."""
     source_topic: _builtins.str

@@ -45,6 +45,7 @@ class GroupExport(_message.Message):
     DEAD_LETTER_CREATE_TIME_MS_FIELD_NUMBER: _builtins.int
     REDRIVEN_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    CONSUMERS_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -87,6 +88,10 @@ class GroupExport(_message.Message):
     def redriven(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.OffsetRange]:
         """Dead letters that are redriven or purged."""
 
+    @_builtins.property
+    def consumers(self) -> _containers.RepeatedCompositeFieldContainer[Global___QueueConsumer]:
+        """The last consumers of a queue, oldest first. An import ignores them unless its caller is an administrator."""
+
     def __init__(
         self,
         *,
@@ -105,14 +110,51 @@ class GroupExport(_message.Message):
         dead_letter_create_time_ms: _builtins.int = ...,
         redriven: _abc.Iterable[_group_pb2.OffsetRange] | None = ...,
         filter: _builtins.str = ...,
+        consumers: _abc.Iterable[Global___QueueConsumer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "counts", b"counts", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GroupExport: _TypeAlias = GroupExport  # noqa: Y015
+
+@_typing.final
+class QueueConsumer(_message.Message):
+    """A principal that has asked a queue for records. While no caller asks, its present grants decide whether the queue may apply its
+    filter and write dead letters.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRINCIPAL_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    principal: _builtins.str
+    """The principal."""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Groups that its certificate or JWT named; at most 64. The cluster knows those of a token."""
+
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Topics that it has asked for and was allowed to consume; at most 64."""
+
+    def __init__(
+        self,
+        *,
+        principal: _builtins.str = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "principal", b"principal", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___QueueConsumer: _TypeAlias = QueueConsumer  # noqa: Y015
 
 @_typing.final
 class ExportedPartition(_message.Message):

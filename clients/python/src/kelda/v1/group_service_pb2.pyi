@@ -505,12 +505,15 @@ class DescribeGroupResponse(_message.Message):
     THROTTLES_FIELD_NUMBER: _builtins.int
     COORDINATOR_PARTITION_FIELD_NUMBER: _builtins.int
     COORDINATOR_ID_FIELD_NUMBER: _builtins.int
+    HAS_HIDDEN_TOPICS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Its epoch."""
     coordinator_partition: _builtins.int
     """The partition of the topic "__groups" that stores it."""
     coordinator_id: _builtins.int
     """The node that leads that partition."""
+    has_hidden_topics: _builtins.bool
+    """Whether the caller may not describe some of its topics. Their partitions are left out, and the counts that would tell of them are 0."""
     @_builtins.property
     def group(self) -> Global___ConsumerGroup:
         """The consumer group."""
@@ -542,10 +545,11 @@ class DescribeGroupResponse(_message.Message):
         throttles: _abc.Iterable[_group_pb2.GroupThrottle] | None = ...,
         coordinator_partition: _builtins.int = ...,
         coordinator_id: _builtins.int = ...,
+        has_hidden_topics: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "group", b"group"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_id", b"coordinator_id", "coordinator_partition", b"coordinator_partition", "counts", b"counts", "epoch", b"epoch", "group", b"group", "members", b"members", "partitions", b"partitions", "throttles", b"throttles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_id", b"coordinator_id", "coordinator_partition", b"coordinator_partition", "counts", b"counts", "epoch", b"epoch", "group", b"group", "has_hidden_topics", b"has_hidden_topics", "members", b"members", "partitions", b"partitions", "throttles", b"throttles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -104,7 +104,7 @@ class TopicServiceServicer:
 
     def ListTopics(self, request, context):
         """Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-        disappear again.
+        disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

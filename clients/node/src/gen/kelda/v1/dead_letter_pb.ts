@@ -51,7 +51,7 @@ export type DeadLetter = Message<"kelda.v1.DeadLetter"> & {
   reason: DeadLetterReason;
 
   /**
-   * Settlement.detail, or why the filter failed.
+   * Settlement.detail, or why the filter failed. With authentication, it quotes no part of the filter.
    *
    * @generated from field: string detail = 4;
    */

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group_export.proto.
  */
 export const file_kelda_v1_group_export: GenFile = /*@__PURE__*/
-  fileDesc("ChtrZWxkYS92MS9ncm91cF9leHBvcnQucHJvdG8SCGtlbGRhLnYxItkDCgtHcm91cEV4cG9ydBINCgVncm91cBgBIAEoCRIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgEIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEhYKDmFkZGVkX3ByZWZpeGVzGAUgAygJEiUKBmNvbmZpZxgGIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEigKBnBhdXNlZBgHIAEoDjIYLmtlbGRhLnYxLlRocm90dGxlUmVhc29uEhQKDHNraXBfZGFtYWdlZBgIIAEoCBINCgVlcG9jaBgJIAEoBBIQCghsZWFzZV9pZBgKIAEoBBIlCgZjb3VudHMYCyABKAsyFS5rZWxkYS52MS5Hcm91cENvdW50cxIvCgpwYXJ0aXRpb25zGAwgAygLMhsua2VsZGEudjEuRXhwb3J0ZWRQYXJ0aXRpb24SHAoUZGVhZF9sZXR0ZXJfdG9waWNfaWQYDSABKAQSIgoaZGVhZF9sZXR0ZXJfY3JlYXRlX3RpbWVfbXMYAiABKAMSJwoIcmVkcml2ZW4YDiADKAsyFS5rZWxkYS52MS5PZmZzZXRSYW5nZRIOCgZmaWx0ZXIYDyABKAkiogMKEUV4cG9ydGVkUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRITCgZvZmZzZXQYBCABKANIAIgBARIQCghtZXRhZGF0YRgFIAEoCRIUCgxsb3N0X3JlY29yZHMYBiABKAMSHAoPbG9zdF9lbmRfb2Zmc2V0GAcgASgDSAGIAQESGgoSZGFtYWdlZF9lbmRfb2Zmc2V0GAggASgDEhYKDmhpc3Rvcnlfb2Zmc2V0GAkgASgDEikKB2VuZGluZ3MYCiADKAsyGC5rZWxkYS52MS5FeHBvcnRlZEVuZGluZxIpCgdyZWNvcmRzGAsgAygLMhgua2VsZGEudjEuRXhwb3J0ZWRSZWNvcmQSIAoTcmVzdG9yZWRfZW5kX29mZnNldBgMIAEoA0gCiAEBEhsKE2ZpbHRlcmVkX2VuZF9vZmZzZXQYDSABKANCCQoHX29mZnNldEISChBfbG9zdF9lbmRfb2Zmc2V0QhYKFF9yZXN0b3JlZF9lbmRfb2Zmc2V0ImAKDkV4cG9ydGVkRW5kaW5nEhQKDHN0YXJ0X29mZnNldBgBIAEoAxISCgplbmRfb2Zmc2V0GAIgASgDEiQKBXN0YXRlGAMgASgOMhUua2VsZGEudjEuUmVjb3JkU3RhdGUiqwMKDkV4cG9ydGVkUmVjb3JkEg4KBm9mZnNldBgBIAEoAxIkCgVzdGF0ZRgCIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlEhUKCGtleV9oYXNoGAMgASgGSACIAQESEgoKc2l6ZV9ieXRlcxgEIAEoDRITCgtkdWVfdGltZV9tcxgFIAEoAxIOCgZ0dGxfbXMYBiABKAMSEAoIYXR0ZW1wdHMYByABKA0SFQoNcmV0cnlfdGltZV9tcxgIIAEoAxIdChB3YWl0X2VuZF90aW1lX21zGAkgASgDSAGIAQESLQoKbGFzdF9jYXVzZRgKIAEoDjIZLmtlbGRhLnYxLlJlZGVsaXZlcnlDYXVzZRIQCghpc29sYXRlZBgLIAEoCBIqCgZyZWFzb24YDCABKA4yGi5rZWxkYS52MS5EZWFkTGV0dGVyUmVhc29uEg4KBmRldGFpbBgNIAEoCRIaCg1sZXR0ZXJfb2Zmc2V0GA4gASgDSAKIAQFCCwoJX2tleV9oYXNoQhMKEV93YWl0X2VuZF90aW1lX21zQhAKDl9sZXR0ZXJfb2Zmc2V0QmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_group_service, file_kelda_v1_record]);
+  fileDesc("ChtrZWxkYS92MS9ncm91cF9leHBvcnQucHJvdG8SCGtlbGRhLnYxIoUECgtHcm91cEV4cG9ydBINCgVncm91cBgBIAEoCRIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgEIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEhYKDmFkZGVkX3ByZWZpeGVzGAUgAygJEiUKBmNvbmZpZxgGIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEigKBnBhdXNlZBgHIAEoDjIYLmtlbGRhLnYxLlRocm90dGxlUmVhc29uEhQKDHNraXBfZGFtYWdlZBgIIAEoCBINCgVlcG9jaBgJIAEoBBIQCghsZWFzZV9pZBgKIAEoBBIlCgZjb3VudHMYCyABKAsyFS5rZWxkYS52MS5Hcm91cENvdW50cxIvCgpwYXJ0aXRpb25zGAwgAygLMhsua2VsZGEudjEuRXhwb3J0ZWRQYXJ0aXRpb24SHAoUZGVhZF9sZXR0ZXJfdG9waWNfaWQYDSABKAQSIgoaZGVhZF9sZXR0ZXJfY3JlYXRlX3RpbWVfbXMYAiABKAMSJwoIcmVkcml2ZW4YDiADKAsyFS5rZWxkYS52MS5PZmZzZXRSYW5nZRIOCgZmaWx0ZXIYDyABKAkSKgoJY29uc3VtZXJzGBAgAygLMhcua2VsZGEudjEuUXVldWVDb25zdW1lciJCCg1RdWV1ZUNvbnN1bWVyEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZncm91cHMYAiADKAkSDgoGdG9waWNzGAMgAygJIqIDChFFeHBvcnRlZFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSEwoGb2Zmc2V0GAQgASgDSACIAQESEAoIbWV0YWRhdGEYBSABKAkSFAoMbG9zdF9yZWNvcmRzGAYgASgDEhwKD2xvc3RfZW5kX29mZnNldBgHIAEoA0gBiAEBEhoKEmRhbWFnZWRfZW5kX29mZnNldBgIIAEoAxIWCg5oaXN0b3J5X29mZnNldBgJIAEoAxIpCgdlbmRpbmdzGAogAygLMhgua2VsZGEudjEuRXhwb3J0ZWRFbmRpbmcSKQoHcmVjb3JkcxgLIAMoCzIYLmtlbGRhLnYxLkV4cG9ydGVkUmVjb3JkEiAKE3Jlc3RvcmVkX2VuZF9vZmZzZXQYDCABKANIAogBARIbChNmaWx0ZXJlZF9lbmRfb2Zmc2V0GA0gASgDQgkKB19vZmZzZXRCEgoQX2xvc3RfZW5kX29mZnNldEIWChRfcmVzdG9yZWRfZW5kX29mZnNldCJgCg5FeHBvcnRlZEVuZGluZxIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAxIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlIqsDCg5FeHBvcnRlZFJlY29yZBIOCgZvZmZzZXQYASABKAMSJAoFc3RhdGUYAiABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIVCghrZXlfaGFzaBgDIAEoBkgAiAEBEhIKCnNpemVfYnl0ZXMYBCABKA0SEwoLZHVlX3RpbWVfbXMYBSABKAMSDgoGdHRsX21zGAYgASgDEhAKCGF0dGVtcHRzGAcgASgNEhUKDXJldHJ5X3RpbWVfbXMYCCABKAMSHQoQd2FpdF9lbmRfdGltZV9tcxgJIAEoA0gBiAEBEi0KCmxhc3RfY2F1c2UYCiABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2USEAoIaXNvbGF0ZWQYCyABKAgSKgoGcmVhc29uGAwgASgOMhoua2VsZGEudjEuRGVhZExldHRlclJlYXNvbhIOCgZkZXRhaWwYDSABKAkSGgoNbGV0dGVyX29mZnNldBgOIAEoA0gCiAEBQgsKCV9rZXlfaGFzaEITChFfd2FpdF9lbmRfdGltZV9tc0IQCg5fbGV0dGVyX29mZnNldEJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_group_service, file_kelda_v1_record]);
 
 /**
  * A page of the state of a consumer group, without members and leases. Backups store these messages, so every later version
@@ -131,6 +131,13 @@ export type GroupExport = Message<"kelda.v1.GroupExport"> & {
    * @generated from field: string filter = 15;
    */
   filter: string;
+
+  /**
+   * The last consumers of a queue, oldest first. An import ignores them unless its caller is an administrator.
+   *
+   * @generated from field: repeated kelda.v1.QueueConsumer consumers = 16;
+   */
+  consumers: QueueConsumer[];
 };
 
 /**
@@ -139,6 +146,42 @@ export type GroupExport = Message<"kelda.v1.GroupExport"> & {
  */
 export const GroupExportSchema: GenMessage<GroupExport> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group_export, 0);
+
+/**
+ * A principal that has asked a queue for records. While no caller asks, its present grants decide whether the queue may apply its
+ * filter and write dead letters.
+ *
+ * @generated from message kelda.v1.QueueConsumer
+ */
+export type QueueConsumer = Message<"kelda.v1.QueueConsumer"> & {
+  /**
+   * The principal.
+   *
+   * @generated from field: string principal = 1;
+   */
+  principal: string;
+
+  /**
+   * Groups that its certificate or JWT named; at most 64. The cluster knows those of a token.
+   *
+   * @generated from field: repeated string groups = 2;
+   */
+  groups: string[];
+
+  /**
+   * Topics that it has asked for and was allowed to consume; at most 64.
+   *
+   * @generated from field: repeated string topics = 3;
+   */
+  topics: string[];
+};
+
+/**
+ * Describes the message kelda.v1.QueueConsumer.
+ * Use `create(QueueConsumerSchema)` to create a new message.
+ */
+export const QueueConsumerSchema: GenMessage<QueueConsumer> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_export, 1);
 
 /**
  * A partition of an exported consumer group.
@@ -243,7 +286,7 @@ export type ExportedPartition = Message<"kelda.v1.ExportedPartition"> & {
  * Use `create(ExportedPartitionSchema)` to create a new message.
  */
 export const ExportedPartitionSchema: GenMessage<ExportedPartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_export, 1);
+  messageDesc(file_kelda_v1_group_export, 2);
 
 /**
  * Records that ended in the same way.
@@ -278,7 +321,7 @@ export type ExportedEnding = Message<"kelda.v1.ExportedEnding"> & {
  * Use `create(ExportedEndingSchema)` to create a new message.
  */
 export const ExportedEndingSchema: GenMessage<ExportedEnding> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_export, 2);
+  messageDesc(file_kelda_v1_group_export, 3);
 
 /**
  * An unsettled record of a queue.
@@ -391,5 +434,5 @@ export type ExportedRecord = Message<"kelda.v1.ExportedRecord"> & {
  * Use `create(ExportedRecordSchema)` to create a new message.
  */
 export const ExportedRecordSchema: GenMessage<ExportedRecord> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_export, 3);
+  messageDesc(file_kelda_v1_group_export, 4);
 

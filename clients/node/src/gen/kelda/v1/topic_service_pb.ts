@@ -645,7 +645,7 @@ export const TopicService: GenService<{
   },
   /**
    * Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-   * disappear again.
+   * disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
    *
    * @generated from rpc kelda.v1.TopicService.ListTopics
    */
