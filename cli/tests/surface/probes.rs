@@ -88,7 +88,9 @@ impl<'a> Probes<'a> {
         let (command, flag) = last_word(switch.unwrap_or(line));
         let ended = self.twice(command, flag);
         match switch {
-            Some(_) => ended.stderr.contains("a value is required"),
+            Some(_) if ended.stderr.contains("a value is required") => true,
+            // A flag whose value may begin with a hyphen takes its repeat as that value. A switch refuses an attached one.
+            Some(_) => self.binary.run(&format!("{command} {flag}=x --help")).code == Some(0),
             None => ended.code == Some(0) || ended.stderr.contains("multiple times"),
         }
     }
