@@ -161,6 +161,12 @@ impl ConsumerGroupCaller<may::ManageGroup> {
     }
 }
 
+/// Of a refusal on another node, only the text tells which one it is.
+fn passes_by_itself(error: &Error) -> bool {
+    let offset_taken = Refusal::OffsetTaken.to_string();
+    matches!(error, Error::QuotaExceeded(_)) || error.to_string().contains(&offset_taken)
+}
+
 impl Step<'_> {
     async fn run(mut self, rate: usize) -> Result<RedriveDeadLettersResponse, Error> {
         let (started, mut outcome) = (Instant::now(), Ok(()));
@@ -173,8 +179,8 @@ impl Step<'_> {
             .await;
         }
         match outcome {
-            // The client hears the count now, and of the quota with its next step.
-            Err(Error::QuotaExceeded(_)) if self.redriven_count > 0 => {}
+            // The client hears the count now, and of the cause with its next step.
+            Err(error) if self.redriven_count > 0 && passes_by_itself(&error) => {}
             outcome => outcome?,
         }
         self.store.trim(self.store.log.start).await?;
