@@ -128,7 +128,10 @@ impl Call {
             return None;
         }
         let principal = self.caller.identified().map(|it| it.principal.to_string());
-        self.caller.authenticator.audit().refusal(principal.as_deref())
+        self.caller
+            .authenticator
+            .audit()
+            .refusal(principal.as_deref())
     }
 
     /// Checks and remembers a permission. The credentials are checked again: a request may come long after its headers.
