@@ -89,9 +89,9 @@ pub struct Restored {
     pub damaged_group_partitions: Vec<i32>,
     /// Whether the backup has the consumer groups of the one before it.
     pub groups_unavailable: bool,
-    /// If the backup has no topics, the id of the newest one that has some.
+    /// The id of the newest backup that has another topic of the name, or the topics of another cluster, or any if this one has none.
     #[serde(skip)]
-    pub last_with_topics: Option<String>,
+    pub alternative: Option<String>,
 }
 
 impl Restored {
@@ -184,9 +184,7 @@ impl Run<'_> {
             return Ok(restored);
         }
         let planned = plan::topics(self, existing)?;
-        if planned.is_empty() {
-            restored.last_with_topics = Box::pin(plan::last_with_topics(self)).await;
-        }
+        restored.alternative = Box::pin(plan::alternative(self)).await;
         restored.access_skipped = self.plan_access(existing).await?;
         if self.options.topic.is_none() {
             let names = self.manifest.topics.iter().map(|it| it.name.clone());

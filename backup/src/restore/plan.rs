@@ -129,12 +129,26 @@ async fn find(
     Ok(after)
 }
 
-/// The id of the newest backup of a whole cluster that has topics. It is only a hint, so a failure leaves it out.
-pub(super) async fn last_with_topics(run: &Run<'_>) -> Option<String> {
-    let is_restored = |it: &Topic| !is_internal(&it.name, run.mode);
+/// The id of a backup that the user may have meant instead: a timer goes on after a cluster was lost, or a topic was created again.
+/// It is only a hint, so a failure leaves it out.
+pub(super) async fn alternative(run: &Run<'_>) -> Option<String> {
+    let (options, chosen) = (run.options, &run.manifest);
+    let has_topics = |it: &Manifest| it.topics.iter().any(|it| !is_internal(&it.name, run.mode));
+    if has_topics(chosen) && (options.backup.is_some() || options.until_ms.is_some()) {
+        return None;
+    }
+    let differs = |other: &Manifest| match &options.topic {
+        Some(name) => {
+            let id = |it: &Manifest| it.topic(name).map(|topic| topic.source.0.id);
+            id(other).is_some() && id(other) != id(chosen)
+        }
+        None => {
+            let is_other = !has_topics(chosen) || !other.may_be_of(chosen.cluster.as_deref());
+            is_other && other.selection.is_empty() && has_topics(other)
+        }
+    };
     for id in run.store.ids().await.ok()?.into_iter().rev() {
-        let manifest = run.store.manifest(&id).await;
-        if manifest.is_ok_and(|it| it.selection.is_empty() && it.topics.iter().any(is_restored)) {
+        if run.store.manifest(&id).await.is_ok_and(|it| differs(&it)) {
             return Some(id);
         }
     }

@@ -73,6 +73,17 @@ async fn a_restore_brings_back_no_topic_that_its_cluster_had_deleted_before_the_
 }
 
 #[tokio::test]
+async fn a_restore_names_the_backup_of_a_lost_cluster_whose_topic_was_created_again() {
+    let mut operator = Operator::of(Cluster::single().await);
+    operator.ok("topic create orders");
+    let advice = format!("--backup {}", text(&operator.json("backup create b")["id"]));
+    operator.cluster = Cluster::single().await;
+    operator.script("kelda topic create orders; kelda backup create b; kelda topic delete orders");
+    operator.says("backup restore b", 0, &advice);
+    operator.says("backup restore b --topic orders --as copy", 0, &advice);
+}
+
+#[tokio::test]
 async fn mistakes_are_refused_and_change_nothing() {
     let operator = Operator::with_orders().await;
     operator.ok("backup create b");

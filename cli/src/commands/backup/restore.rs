@@ -105,12 +105,13 @@ impl Restore {
             );
         }
         if !restored.topics.is_empty() {
+            warn_of_alternative(&restored, options.topic.as_deref());
             write_stderr(
                 "note: retention is held: check the topics, then run kelda topic release NAME, or --all",
             );
         } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");
-            if let Some(id) = &restored.last_with_topics {
+            if let Some(id) = &restored.alternative {
                 write_stderr(&format!("note: the last backup with topics is {id}"));
             }
         }
@@ -120,6 +121,17 @@ impl Restore {
         let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
         let message = format!("the restore is finished, but incomplete: {advice}");
         Err(Failure::new(Exit::Damaged, message))
+    }
+}
+
+fn warn_of_alternative(restored: &Restored, topic: Option<&str>) {
+    if let Some(id) = &restored.alternative {
+        let content = topic.map_or("the topics of an earlier cluster".to_owned(), |name| {
+            format!("an earlier topic {name}")
+        });
+        write_stderr(&format!(
+            "note: backup {id} has {content}: if you meant that, restore with --backup {id}"
+        ));
     }
 }
 
