@@ -32,7 +32,9 @@ impl Check {
         self.output.output.print(&report, view::text)?;
         let message = match (report.damaged, report.lost) {
             (false, _) => return Ok(()),
-            (true, false) => "found damage, but kelda storage salvage can recover everything",
+            (true, false) => {
+                "found damage that has cost no data; start the node, which repairs what it can; otherwise kelda storage salvage can recover everything"
+            }
             (true, true) if report.has_known_losses() => {
                 "found damage that has cost data; kelda storage salvage recovers the rest"
             }

@@ -74,7 +74,7 @@ pub enum StartError {
     },
     /// The data directory does not say whose its data are.
     #[error(
-        "data directory {path} has data but no file kelda.marker: restore that file, or use another --data-dir"
+        "data directory {path} has data but no file kelda.marker: save its records with `kelda storage salvage`, or use another --data-dir; see docs/run/recovery.md"
     )]
     NoMarker {
         /// The directory.
