@@ -137,13 +137,15 @@ pub(super) async fn alternative(run: &Run<'_>) -> Option<String> {
     if has_topics(chosen) && (options.backup.is_some() || options.until_ms.is_some()) {
         return None;
     }
+    let is_foreign = |other: &Manifest| !other.may_be_of(chosen.cluster.as_deref());
     let differs = |other: &Manifest| match &options.topic {
         Some(name) => {
             let id = |it: &Manifest| it.topic(name).map(|topic| topic.source.0.id);
-            id(other).is_some() && id(other) != id(chosen)
+            // Each cluster counts its own ids.
+            id(other).is_some() && (id(other) != id(chosen) || is_foreign(other))
         }
         None => {
-            let is_other = !has_topics(chosen) || !other.may_be_of(chosen.cluster.as_deref());
+            let is_other = !has_topics(chosen) || is_foreign(other);
             is_other && other.selection.is_empty() && has_topics(other)
         }
     };
