@@ -56,7 +56,7 @@ fn calls(help: &str) -> Vec<String> {
     let usage = help.lines().find_map(|it| it.strip_prefix("Usage: "));
     let words = usage.unwrap_or_default().split(' ').skip(1);
     let words = words.filter_map(|word| match word {
-        "[OPTIONS]" | "[OFFSET]" => None,
+        "[OPTIONS]" | "[OFFSET]" | "[VALUE]" => None,
         "<PARTITION>" | "<OFFSET>" | "<POSITION>" | "<RATE>" => Some("1"),
         "<SUBJECT>" => Some("node"),
         "<KIND>" => Some("requests"),
