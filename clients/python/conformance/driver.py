@@ -16,6 +16,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 import kelda
 from kelda._member.work import EXTENSION_LIMIT
+from kelda.v1.group_service_pb2 import UpdateGroupRequest
 from kelda.v1.quota_pb2 import QUOTA_SCOPE_TOPIC, QuotaKey
 from kelda.v1.record_pb2 import Header, LogRecord, RecordBatch, RecordSet
 from kelda.v1.topic_pb2 import Topic
@@ -161,16 +162,33 @@ class Driver:
             request["servers"], tls=tls, **options(request, "token_file", "timeout_ms")
         )
 
-    async def create_topic(self, request: Json) -> None:
-        await self._client.admin.create_topic(
+    async def create_topic(self, request: Json) -> Json:
+        topic = await self._client.admin.create_topic(
             request["topic"],
             schema=SCHEMAS.get(request.get("schema", "")),
-            **options(request, "partitions", "replication_factor"),
+            **options(request, "partitions", "replication_factor", "if_not_exists"),
         )
+        return {"partitions": topic.partition_count}
+
+    async def create_group(self, request: Json) -> Json:
+        given = options(request, "mode", "filter", "lease_ms", "attempts_max", "if_not_exists")
+        answer = await self._client.admin.create_group(request["group"], request["topic"], **given)
+        return {"created": answer.created, "declared": list(answer.group.declared)}
+
+    async def update_group(self, request: Json) -> Json:
+        update = UpdateGroupRequest(**options(request, "group", "filter", "undeclare", "validate_only"))
+        return {"declared": list((await self._client.admin.update_group(update)).declared)}
 
     async def update_schema(self, request: Json) -> Json:
-        updated = await self._client.admin.update_schema(request["topic"], SCHEMAS[request["schema"]])
-        return {"version": updated.current.version}
+        updated = await self._client.admin.update_schema(
+            request["topic"],
+            SCHEMAS.get(request.get("schema", "")),
+            **options(request, "force", "revert_to_version"),
+        )
+        return {
+            "version": updated.current.version,
+            "dependents": [it.group for it in updated.dependents.groups],
+        }
 
     async def get_schema(self, request: Json) -> Json:
         return {"message": (await self._client.admin.get_schema(request["topic"])).current.message_name}
@@ -179,7 +197,7 @@ class Driver:
         return {"versions": len(await self._client.admin.list_schema_versions(request["topic"]))}
 
     async def delete_schema(self, request: Json) -> None:
-        await self._client.admin.delete_schema(request["topic"])
+        await self._client.admin.delete_schema(request["topic"], **options(request, "force"))
 
     async def get_topic(self, request: Json) -> Json:
         return {"partitions": (await self._client.admin.get_topic(request["topic"])).partition_count}
@@ -322,7 +340,9 @@ class Driver:
 
         given = options(request, "group", "mode", "concurrency", "instance_id", "extension_limit_ms")
         given |= options(request, "session_timeout_ms", "processing_timeout_ms", "revoke_timeout_ms")
-        given |= options(request, "lease_ms", "attempts_max", "retry_delay_ms", "filter")
+        given |= options(
+            request, "lease_ms", "attempts_max", "retry_delay_ms", "filter", "follow_declared_filter"
+        )
         if request["mode"] == "log":
             given |= {"on_assign": partial(tell, "assigned"), "on_revoke": partial(tell, "revoked")}
         handle, count = partial(self._handle, request), request.get("batch_records")

@@ -59,8 +59,8 @@ async def work(client: kelda.Client) -> None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with kelda.Client.from_env() as client:
         # In production, an administrator creates the topic, and the service may not.
-        with suppress(kelda.errors.TopicExistsError, kelda.errors.PermissionDeniedError):
-            await client.admin.create_topic(TOPIC, partitions=3)
+        with suppress(kelda.errors.PermissionDeniedError):
+            await client.admin.create_topic(TOPIC, partitions=3, if_not_exists=True)
         async with client.producer(TOPIC) as app.state.producer:
             working = asyncio.create_task(work(client))
             try:

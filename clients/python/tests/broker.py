@@ -20,6 +20,7 @@ from kelda.v1 import group_service_pb2 as groups
 from kelda.v1 import produce_service_pb2 as produce
 from kelda.v1 import subscribe_pb2 as subscribe
 from kelda.v1 import topic_service_pb2 as topics
+from kelda.v1.group_pb2 import GroupThrottle, SettingOverride
 from kelda.v1.limits_pb2 import Limits
 from kelda.v1.record_pb2 import ConsumedRecord, LogRecord, RecordSet
 
@@ -75,6 +76,9 @@ class Broker:
         self.scripts: deque[Sequence[Message]] = deque()
         self.queue: deque[LogRecord] = deque()
         self.member_messages: list[subscribe.SubscribeRequest] = []
+        # For the start of each member's stream.
+        self.overrides: list[SettingOverride] = []
+        self.throttles: list[GroupThrottle] = []
         self.has_credit = threading.Event()
         self.heartbeat_ms = 4000
         self.has_heartbeat = threading.Event()
@@ -106,6 +110,7 @@ class Broker:
         self._add("GroupService/ListGroups", unary, self._list_groups, groups.ListGroupsRequest)
         self._add("GroupService/ListDeadLetters", unary, self._list_letters, letters.ListDeadLettersRequest)
         self._add("GroupService/RetryDeadLetters", unary, self._retry, letters.RetryDeadLettersRequest)
+        self._add("GroupService/CreateGroup", unary, self._delete, groups.CreateGroupRequest)
         # As an older node, it confirms no schema and no filter.
         self._add("TopicService/CreateTopic", unary, self._delete, topics.CreateTopicRequest)
         self._add("GroupService/UpdateGroup", unary, self._delete, groups.UpdateGroupRequest)
@@ -272,8 +277,10 @@ class Broker:
             resumed=bool(hello.resume_token),
             heartbeat_interval_ms=self.heartbeat_ms,
             silence_ms_max=600_000,
+            overrides=self.overrides,
         )
         yield subscribe.SubscribeResponse(welcome=welcome)
+        yield from (subscribe.SubscribeResponse(throttled=it) for it in self.throttles)
         for request in requests:
             self.member_messages.append(request)
             if request.HasField("heartbeat"):

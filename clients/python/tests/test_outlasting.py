@@ -8,12 +8,13 @@ from pathlib import Path
 
 import grpc
 import pytest
-from broker import TOPIC_ID, Broker, records_message, started, status
+from broker import TOPIC_ID, Broker, records_message, started, status, until
 
 import kelda
 from kelda import errors
 from kelda._log import Throttle, Wait
 from kelda.v1.produce_service_pb2 import ProduceHello
+from kelda.v1.record_pb2 import LogRecord
 
 DENIED = status(errors.PermissionDeniedError)
 
@@ -120,16 +121,67 @@ async def test_a_timeout_that_is_set_holds_and_so_does_the_default_without_follo
             await anext(reader)
 
 
-def test_a_following_reader_reports_a_refusal_and_goes_on_at_its_position(broker: Broker) -> None:
+def test_a_follower_with_a_timeout_reports_a_refusal_and_goes_on_at_its_position(broker: Broker) -> None:
     broker.scripts.append([started((0, 2)), records_message(0, 0, b"a"), DENIED])
     broker.scripts.append([started((1, 2)), records_message(0, 0, b"a", b"b")])
-    with kelda.sync.Client(broker.address) as client, client.reader("t", follow=True) as reader:
+    with kelda.sync.Client(broker.address, timeout=60) as client, client.reader("t", follow=True) as reader:
         broker.failures.append(DENIED)
         assert next(reader).value == b"a"
         for _ in range(2):
             with pytest.raises(errors.PermissionDeniedError):
                 next(reader)
         assert next(reader).value == b"b"
+
+
+@pytest.mark.parametrize("has_file", [True, False])
+async def test_a_follower_waits_for_a_grant_and_for_a_token_that_can_change(
+    broker: Broker,
+    has_file: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    monkeypatch.setattr("kelda._reader.reader.REFUSAL_PAUSE", 0)
+    broker.scripts.append([started((0, 2)), records_message(0, 0, b"a"), DENIED])
+    broker.scripts.append([started((1, 2)), records_message(0, 0, b"a", b"b")])
+    (file := tmp_path / "token").write_text("secret")
+    client = kelda.Client(
+        broker.address, token_file=file if has_file else None, token=None if has_file else "secret"
+    )
+    async with client, client.reader("t", follow=True) as reader:
+        broker.failures.extend([DENIED, status(errors.CredentialsRevokedError)])
+        assert (await anext(reader)).value == b"a"
+        if not has_file:
+            with pytest.raises(errors.CredentialsRevokedError):
+                await anext(reader)
+        assert (await anext(reader)).value == b"b"
+    assert caplog.messages.count("the reader of t waits, and keeps trying: scripted") == 1
+
+
+@pytest.mark.parametrize("limit", [None, "timeout", "reconnect_timeout"])
+async def test_a_member_waits_for_a_grant_only_after_it_has_joined_and_without_a_timeout(
+    broker: Broker, limit: str | None, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def handle(_record: kelda.Record) -> None:
+        broker.faults.append("drop")
+        broker.failures.extend([DENIED, DENIED])
+
+    monkeypatch.setattr("kelda._member.link.REFUSAL_PAUSE", 0)
+    client = kelda.Client(broker.address, timeout=60) if limit == "timeout" else kelda.Client(broker.address)
+    patience = 60 if limit == "reconnect_timeout" else None
+    async with client:
+        broker.failures.append(DENIED)
+        with pytest.raises(errors.PermissionDeniedError):
+            await client.member(handle, group="g", topics="t", mode="queue")
+        broker.queue.append(LogRecord(value=b"a"))
+        member = await client.member(handle, group="g", topics="t", mode="queue", reconnect_timeout=patience)
+        if limit:
+            with pytest.raises(errors.PermissionDeniedError):
+                await member.wait()
+        else:
+            await asyncio.wait_for(until(lambda: len(broker.actions()) == 2), 60)
+    warned = caplog.messages.count("a member of consumer group g waits, and keeps trying: scripted")
+    assert warned == (0 if limit else 1)
 
 
 def test_warnings_of_a_wait_begin_after_a_second_and_are_bounded(

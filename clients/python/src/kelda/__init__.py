@@ -12,7 +12,8 @@ A later version may add fields to `Record`, `Gap`, `Partition`, `Position`, `Tls
 from kelda import batch, errors, sync, testing
 from kelda._admin import Admin
 from kelda._append import Appended, NewRecord
-from kelda._client import Client, Mode
+from kelda._client import Client
+from kelda._group_options import Mode
 from kelda._member.call import Partition
 from kelda._member.handler import BatchHandler, NackError, RejectError, stop_signal
 from kelda._member.member import Member

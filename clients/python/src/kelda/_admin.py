@@ -1,18 +1,21 @@
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from google.protobuf.message import Message
+from grpc import StatusCode
 
+from kelda._group_options import Mode, group_topics, parse_mode, queue_config
 from kelda._net.transport import Transport
 from kelda._position import Start, start_position
 from kelda._schema import to_schema
 from kelda._watch import watch
+from kelda.errors import KeldaError, TopicExistsError
 from kelda.errors._base import ignored_error, require_type
 from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import dead_letter_pb2 as letters
 from kelda.v1 import group_service_pb2 as groups
 from kelda.v1 import schema_service_pb2 as schemas
 from kelda.v1 import topic_service_pb2 as topics
-from kelda.v1.group_pb2 import GroupOffset
+from kelda.v1.group_pb2 import GROUP_MODE_UNSPECIFIED, GroupOffset, QueueConfig
 from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
 from kelda.v1.schema_pb2 import SchemaVersion
 from kelda.v1.topic_pb2 import Schema, SchemaConfig, Topic, TopicConfig
@@ -43,8 +46,11 @@ class Admin:
         config: TopicConfig | None = None,
         schema: type[Message] | Schema | None = None,
         schema_config: SchemaConfig | None = None,
+        if_not_exists: bool = False,
     ) -> Topic:
-        """Creates a topic. A replication factor of 0 is 3, or 1 in a smaller cluster. Not idempotent.
+        """Creates a topic. A replication factor of 0 is 3, or 1 in a smaller cluster.
+
+        With `if_not_exists`, it returns a topic that exists as it is. Otherwise it is not idempotent.
 
         `schema` may be a generated message class. If an older broker has created the topic without it, the
         error has the code UNIMPLEMENTED.
@@ -56,11 +62,18 @@ class Admin:
             config=config,
             schema=to_schema(schema),
             schema_config=schema_config,
+            if_not_exists=if_not_exists,
         )
-        topic = (await self._call(lambda node: node.topics.CreateTopic, request, idempotent=False)).topic
-        if schema is not None and not topic.HasField("schema"):
+        try:
+            answer = await self._call(lambda node: node.topics.CreateTopic, request, idempotent=if_not_exists)
+        except TopicExistsError:
+            if not if_not_exists:
+                raise
+            # An older node ignores the field.
+            return await self.get_topic(name)
+        if schema is not None and not (answer.existed or answer.topic.HasField("schema")):
             raise ignored_error("schema")
-        return topic
+        return answer.topic
 
     async def get_topic(self, name: str) -> Topic:
         """Returns a topic with its partitions."""
@@ -95,13 +108,25 @@ class Admin:
         config: SchemaConfig | None = None,
         validate_only: bool = False,
         replace: bool = False,
+        force: bool = False,
+        revert_to_version: int = 0,
     ) -> schemas.UpdateSchemaResponse:
         """Gives a topic its first schema, a new version, or another configuration.
 
         `validate_only` only checks. `replace` deletes the earlier versions instead of comparing with them.
+        `revert_to_version`, in place of `schema`, takes later versions back: it adds that one again.
+
+        If filters of consumer groups would fail, it raises `kelda.errors.SchemaInUseError`. With `force` it
+        makes the change, and names them in `dependents`.
         """
         request = schemas.UpdateSchemaRequest(
-            topic=topic, schema=to_schema(schema), config=config, validate_only=validate_only, replace=replace
+            topic=topic,
+            schema=to_schema(schema),
+            config=config,
+            validate_only=validate_only,
+            replace=replace,
+            force=force,
+            revert_to_version=revert_to_version,
         )
         return await self._call(lambda node: node.schemas.UpdateSchema, request)
 
@@ -119,9 +144,10 @@ class Admin:
         request = schemas.ListSchemaVersionsRequest(topic=topic)
         return list((await self._call(lambda node: node.schemas.ListSchemaVersions, request)).versions)
 
-    async def delete_schema(self, topic: str) -> None:
-        """Deletes all versions, so that the topic takes any bytes again."""
-        await self._call(lambda node: node.schemas.DeleteSchema, schemas.DeleteSchemaRequest(topic=topic))
+    async def delete_schema(self, topic: str, *, force: bool = False) -> schemas.DeleteSchemaResponse:
+        """Deletes all versions, so that the topic takes any bytes again. `force` is as in `update_schema`."""
+        request = schemas.DeleteSchemaRequest(topic=topic, force=force)
+        return await self._call(lambda node: node.schemas.DeleteSchema, request)
 
     async def list_offsets(self, topic: str, position: Start = "latest") -> list[topics.PartitionOffset]:
         """Returns the offset of an end or a time in each partition."""
@@ -140,6 +166,59 @@ class Admin:
         # The two requests have the same fields.
         preview = groups.PreviewTrimRequest.FromString(request.SerializeToString())
         return list((await self._call(lambda node: node.groups.PreviewTrim, preview)).losses)
+
+    async def create_group(
+        self,
+        group: str,
+        topics: str | Sequence[str] = (),
+        *,
+        prefix: str = "",
+        mode: Mode | None = None,
+        start: Start = "earliest",
+        filter: str | None = None,  # noqa: A002
+        lease: float | None = None,
+        attempts_max: int | None = None,
+        retry_delay: float | None = None,
+        config: QueueConfig | None = None,
+        skip_damaged: bool = False,
+        if_not_exists: bool = False,
+        validate_only: bool = False,
+    ) -> groups.CreateGroupResponse:
+        """Creates a consumer group. It declares the given filter and settings, so no member changes them.
+
+        Args:
+            group: Name of the consumer group.
+            topics: Its topic or topics. They need not exist.
+            prefix: It also reads all topics whose name starts with this.
+            mode: As in `Client.member`. None: `"log"`, or any if the consumer group exists.
+            start: Where it starts.
+            filter: A CEL expression. `""` declares that it has none.
+            lease: Seconds of a lease.
+            attempts_max: A record becomes a dead letter after so many failed deliveries.
+            retry_delay: Seconds after the first failed delivery.
+            config: Further settings of a queue. The three arguments above replace its fields.
+            skip_damaged: Go on after records that are damaged on all replicas.
+            if_not_exists: Leave a consumer group that exists as it is. Without it, the call is not
+                idempotent, and raises `kelda.errors.GroupExistsError`.
+            validate_only: Check everything, and create nothing.
+        """
+        require_type(group, str, "group")
+        require_type(filter, str | None, "filter")
+        require_type(config, QueueConfig | None, "config")
+        request = groups.CreateGroupRequest(
+            group=group,
+            topics=group_topics(topics, prefix),
+            mode=GROUP_MODE_UNSPECIFIED if mode is None else parse_mode(mode),
+            start=start_position(start),
+            config=queue_config(lease, attempts_max, retry_delay, config),
+            filter=filter,
+            skip_damaged=skip_damaged,
+            if_not_exists=if_not_exists,
+            validate_only=validate_only,
+        )
+        return await self._call(
+            lambda node: node.groups.CreateGroup, request, idempotent=if_not_exists or validate_only
+        )
 
     async def list_groups(self, prefix: str = "") -> list[groups.ConsumerGroup]:
         """Returns the consumer groups of all pages, except those in a damaged partition of `__groups`."""
@@ -168,12 +247,26 @@ class Admin:
         return await self._call(lambda node: node.groups.DescribeRecord, request)
 
     async def update_group(self, request: groups.UpdateGroupRequest) -> groups.ConsumerGroup:
-        """Changes topics, filter or configuration of a consumer group, or pauses or resumes it."""
+        """Changes topics, filter or configuration of a consumer group, or pauses or resumes it.
+
+        It declares the values that it sets, and `undeclare` leaves settings to the members again.
+        """
         require_type(request, groups.UpdateGroupRequest, "request")
+        if request.validate_only:
+            await self._require_validation(request.group)
         group = (await self._call(lambda node: node.groups.UpdateGroup, request)).group
         if request.filter and not group.filter:
             raise ignored_error("filter")
         return group
+
+    async def _require_validation(self, group: str) -> None:
+        """An older node would ignore `validate_only`, and make the change. It lacks this call too."""
+        probe = groups.CreateGroupRequest(group=group, if_not_exists=True, validate_only=True)
+        try:
+            await self._call(lambda node: node.groups.CreateGroup, probe)
+        except KeldaError as error:
+            if error.code not in (StatusCode.INVALID_ARGUMENT, StatusCode.PERMISSION_DENIED):
+                raise
 
     async def delete_group(self, group: str) -> None:
         """Deletes a consumer group, but not its dead letters. Not idempotent."""

@@ -4,11 +4,11 @@ import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
-from typing import Literal
 
 from kelda._admin import Admin
 from kelda._append import Appended, NewRecord, append
 from kelda._environment import connection
+from kelda._group_options import Mode, group_topics, parse_mode, queue_config, to_ms
 from kelda._log import logger
 from kelda._member.handler import Callback, Handler
 from kelda._member.member import Member
@@ -27,22 +27,11 @@ from kelda._reader.reader import Reader
 from kelda._resource import Resource, cancel
 from kelda._values import Value
 from kelda.batch import Compression
-from kelda.errors._base import InvalidArgumentError, WrongTypeError, require, require_type
-from kelda.v1.group_pb2 import (
-    GROUP_MODE_LOG,
-    GROUP_MODE_QUEUE,
-    GROUP_MODE_QUEUE_BY_KEY,
-    GroupMode,
-    GroupTopics,
-    QueueConfig,
-)
+from kelda.errors._base import require, require_type
+from kelda.v1.group_pb2 import GROUP_MODE_LOG
 from kelda.v1.record_pb2 import RECORD_FORMAT_RECORDS
 from kelda.v1.subscribe_pb2 import SubscribeHello
 
-Mode = Literal["log", "queue", "queue_by_key", "queue-by-key"]
-"""How the members of a consumer group share records. The spellings of the other libraries work too."""
-
-_MODES = {"log": GROUP_MODE_LOG, "queue": GROUP_MODE_QUEUE, "queuebykey": GROUP_MODE_QUEUE_BY_KEY}
 # A partition has no other reader, so reading ahead takes nothing from anybody. Small records take much more
 # memory than buffer_bytes counts, so the prefetch grows only up to a number of handlers.
 _LOG_PREFETCH = 1000
@@ -64,7 +53,8 @@ class Client:
         token_file: A file with that token. The client reads it again after a second, and after
             UNAUTHENTICATED. If the token has changed, the client repeats the call.
         timeout: Seconds for all attempts of one call. A reader tries so long to open a stream, and a member
-            to join. Unless you give it, a following reader that has opened waits for ever.
+            to join. Unless you give it, a following reader that has opened waits for ever, and so does a
+            running member or following reader whose grant is removed or whose renewable credentials fail.
 
     Raises:
         kelda.errors.InvalidArgumentError: An argument is not valid.
@@ -265,10 +255,12 @@ class Client:
         on_assign: Callback | None = None,
         on_revoke: Callback | None = None,
         filter: str | None = None,  # noqa: A002
+        follow_declared_filter: bool = False,
     ) -> Member:
         """Returns a member of a consumer group. The opening joins the consumer group, or creates it.
 
-        `lease`, `attempts_max` and `retry_delay` change the whole queue; None keeps its value.
+        `lease`, `attempts_max` and `retry_delay` change the whole queue; None keeps its value. A value that
+        `Admin.create_group` or `Admin.update_group` has declared stays, and the member logs both once.
 
         Args:
             handler: The member calls it with each record, or a `BatchHandler` with lists of them.
@@ -300,8 +292,10 @@ class Client:
                 handler. A rebalance and a close wait for it.
             filter: The CEL filter of a new consumer group. If that exists with another filter or with none,
                 the opening raises `kelda.errors.GroupMismatchError`: change it with `Admin.update_group`.
+            follow_declared_filter: If the consumer group has declared another filter, join all the same, get
+                the records that match that one, and log both.
         """
-        group_mode = _mode(mode)
+        group_mode = parse_mode(mode)
         is_log = group_mode == GROUP_MODE_LOG
         require_type(group, str, "group")
         require_type(filter, str | None, "filter")
@@ -313,28 +307,24 @@ class Client:
         require(is_log or not program.has_callbacks, "a queue has no on_assign and no on_revoke")
         if prefetch is None and is_log:
             prefetch = _LOG_PREFETCH * min(concurrency, _LOG_PREFETCH_HANDLERS_MAX)
-        processing_ms = _ms(processing_timeout, "processing_timeout") or 0
+        processing_ms = to_ms(processing_timeout, "processing_timeout") or 0
         revoke_ms = 0 if processing_ms > _REVOKE_TIMEOUT_MS_MAX else processing_ms or _PROCESSING_TIMEOUT_MS
-        config = QueueConfig(
-            lease_ms=_ms(lease, "lease"),
-            attempts_max=attempts_max,
-            retry_delay_ms=_ms(retry_delay, "retry_delay"),
-        )
         hello = SubscribeHello(
             group=group,
-            topics=GroupTopics(names=[topics] if isinstance(topics, str) else topics),
+            topics=group_topics(topics),
             mode=group_mode,
             start=start_position(start),
-            config=config if config.ListFields() else None,
+            config=queue_config(lease, attempts_max, retry_delay),
             member_id=re.sub("[^a-zA-Z0-9._-]", "-", socket.gethostname())[:100],
             instance_id=instance_id or "",
-            session_timeout_ms=_ms(session_timeout, "session_timeout") or 0,
+            session_timeout_ms=to_ms(session_timeout, "session_timeout") or 0,
             processing_timeout_ms=processing_ms,
-            revoke_timeout_ms=_ms(revoke_timeout, "revoke_timeout") or revoke_ms,
+            revoke_timeout_ms=to_ms(revoke_timeout, "revoke_timeout") or revoke_ms,
             # Credit counts the compressed bytes of batches, and so would not bound the memory.
             format=RECORD_FORMAT_RECORDS,
             client_version=CLIENT_VERSION,
             filter=filter or "",
+            follow_declared_filter=follow_declared_filter,
         )
         limit = extension_limit or processing_ms / 1000 or EXTENSION_LIMIT
         settings = Settings(
@@ -367,19 +357,3 @@ class Client:
                 raise failures[0]
         finally:
             await self._close()
-
-
-def _mode(text: str) -> GroupMode.ValueType:
-    name = re.sub("[-_]", "", text.lower()).removeprefix("groupmode") if isinstance(text, str) else ""
-    if name not in _MODES:
-        raise InvalidArgumentError("mode must be log, queue or queue_by_key")
-    return _MODES[name]
-
-
-def _ms(seconds: float | None, name: str) -> int | None:
-    if seconds is None:
-        return None
-    if not hasattr(seconds, "__float__"):
-        raise WrongTypeError(f"{name} must be a number of seconds, not {type(seconds).__name__}")
-    require(0 <= seconds * 1000 < 2**31, f"{name} is out of range")
-    return round(seconds * 1000)

@@ -52,6 +52,10 @@ class Wait:
         else:
             logger.info("%s tries again: %s", self._subject, error)
 
+    def refused(self, error: KeldaError) -> None:
+        """Notes a refusal after which another attempt comes. Unlike a failover, even a short one matters."""
+        self.failed(error, monotonic() - _QUIET_WAIT)
+
     def succeeded(self) -> None:
         """Notes that the work goes on."""
         if self._has_warned:

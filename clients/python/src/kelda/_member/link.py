@@ -5,7 +5,7 @@ from time import monotonic
 
 from kelda._log import Wait, Warnings, logger
 from kelda._member.session import Session
-from kelda._net.backoff import Backoff
+from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.nodes import Node
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
@@ -24,7 +24,7 @@ _HURRIED_PAUSE = 0.2
 class Link:
     """Opens streams, and gives their messages to the session."""
 
-    def __init__(self, transport: Transport, session: Session) -> None:
+    def __init__(self, transport: Transport, session: Session, *, is_patient: bool) -> None:
         self.stream: SubscribeStream | None = None
         self.heartbeat_interval = self.silence_max = self.heard_at = 0.0
         self.error: KeldaError | None = None
@@ -35,12 +35,18 @@ class Link:
         self._backoff = Backoff()
         self._drain = 0.0
         self._outages, self._recoveries = Warnings(2), Warnings(2)
+        self._is_patient = is_patient
+        self._refusal = Wait(f"a member of consumer group {session.hello.group}")
 
     async def join(self) -> None:
         """Opens the first stream within the client's timeout."""
         wait = Wait(f"a member of consumer group {self._session.hello.group}")
         await self._transport.repeat(self._attempt, self._backoff, wait=wait)
         wait.succeeded()
+
+    def may_resume(self, error: KeldaError) -> bool:
+        """Whether a member that has joined goes on after this error."""
+        return error.retryable or (self._is_patient and self._transport.outlasts(error))
 
     async def resume(self, error: KeldaError) -> None:
         """Replaces a stream that has failed. Only a final error ends the attempts."""
@@ -52,18 +58,22 @@ class Link:
         goes_elsewhere = is_blamed and len(self._transport.addresses) > 1
         asked = 0 if goes_elsewhere else max(error.retry_after or 0, self._drain)
         while self.stream is None:
+            if not self.error.retryable:
+                self._refusal.refused(self.error)
+                asked = max(asked, REFUSAL_PAUSE)
             pause = self._backoff.jitter(_HURRIED_PAUSE if self._session.work.is_stopped else math.inf)
             await self.hurry.wait(monotonic() + max(asked, pause))
             try:
                 await self._attempt(await self._transport.nodes.pick(monotonic() + _PICK_TIMEOUT), math.inf)
             except KeldaError as failure:
-                if not failure.retryable:
+                if not self.may_resume(failure):
                     raise
                 self.error, asked = failure, failure.retry_after or 0
-                self._outages.log(
-                    "a member of consumer group %s keeps reconnecting: %s", hello.group, failure
-                )
-        if self.error is not error:
+                if failure.retryable:
+                    text = "a member of consumer group %s keeps reconnecting: %s"
+                    self._outages.log(text, hello.group, failure)
+        self._refusal.succeeded()
+        if self.error is not error and self.error.retryable:
             self._recoveries.log("a member of consumer group %s is connected again", hello.group)
 
     def take(self, message: SubscribeResponse, now: float) -> None:
@@ -90,7 +100,8 @@ class Link:
             stream.cancel()
             raise protocol_error("a subscribe stream did not begin with a welcome")
         # An operator may change the filter later, so only the first welcome must have it.
-        if hello.hello.filter and not (hello.hello.resume_token or first.welcome.filter):
+        is_known = first.welcome.filter or any(it.setting == "filter" for it in first.welcome.overrides)
+        if hello.hello.filter and not (hello.hello.resume_token or is_known):
             stream.cancel()
             raise ignored_error("filter")
         self.stream = stream

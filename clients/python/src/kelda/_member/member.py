@@ -35,6 +35,9 @@ class Member(Resource):
 
     The member sends heartbeats, extends leases, and reconnects until it is closed. All of that needs the
     event loop, so a handler must not block it. A long handler should watch `kelda.stop_signal`.
+
+    Once it has joined, it also waits for a removed grant, and for the renewal of credentials in files.
+    It ends with such a refusal if it has a `reconnect_timeout`, or if the client was given a `timeout`.
     """
 
     def __init__(
@@ -51,7 +54,7 @@ class Member(Resource):
         self._work = session.work
         self._program = program
         self._reconnect_timeout = reconnect_timeout
-        self._link = Link(transport, session)
+        self._link = Link(transport, session, is_patient=reconnect_timeout == math.inf)
         self._wakeup = Wakeup()
         self._handlers: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -157,7 +160,7 @@ class Member(Resource):
                 await self._serve(stream)
                 return
             except KeldaError as error:
-                if not error.retryable:
+                if not self._link.may_resume(error):
                     raise
                 await self._reconnect(error)
 

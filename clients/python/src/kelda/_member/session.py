@@ -29,6 +29,7 @@ _UNCONFIRMED_MAX = 4
 # Seconds before the repeat of a commit that the broker could not check, and for all repeats after a stop.
 _REPEAT_PAUSE = 0.5
 _REPEATS_TIMEOUT = 10.0
+_OVERRIDES_MAX = 256
 _CAUSES = {it: name.removeprefix("REDELIVERY_CAUSE_").lower() for name, it in RedeliveryCause.items() if it}
 
 
@@ -41,7 +42,8 @@ class Session:
         self.work = Work(hello.group, settings, is_log=self._is_log)
         self._credits = Credits(settings.buffer_bytes)
         self._gaps, self._refusals = Warnings(100), Warnings()
-        self._throttles: dict[int, Warnings] = defaultdict(lambda: Warnings(1))
+        self._throttles: dict[tuple[int, int], Warnings] = defaultdict(lambda: Warnings(1))
+        self._overrides: set[tuple[str, str, str]] = set()
         self._unconfirmed: deque[SubscribeRequest] = deque()
         # How many of them were sent on this stream.
         self._sent = 0
@@ -79,8 +81,9 @@ class Session:
                     text, self.hello.group, gap.topic, gap.partition, gap.to_offset, gap.from_offset
                 )
             case "throttled":
-                log = self._throttles[message.throttled.reason].log
-                log("consumer group %s: %s", self.hello.group, message.throttled.message)
+                throttle = message.throttled
+                text = "consumer group %s is stalled: %s" if throttle.stall else "consumer group %s: %s"
+                self._throttles[throttle.reason, throttle.stall].log(text, self.hello.group, throttle.message)
 
     def tick(self, now: float) -> float:
         """Extends leases, repeats commits, and releases records that will not start.
@@ -155,6 +158,18 @@ class Session:
         self._credits.reset()
         self._sent = 0
         self.hello.resume_token = welcome.resume_token
+        for override in welcome.overrides:
+            self._tell(override)
+
+    def _tell(self, override: group_pb2.SettingOverride) -> None:
+        values = (override.setting, override.declared or "(none)", override.requested or "(none)")
+        if values in self._overrides:
+            return
+        if len(self._overrides) >= _OVERRIDES_MAX:
+            self._overrides.clear()
+        self._overrides.add(values)
+        text = "consumer group %s has declared %s = %s, which holds; this member asked for %s"
+        logger.warning(text, self.hello.group, *values)
 
     def _records(self, message: group_pb2.GroupRecords, now: float) -> None:
         self._credits.spend(message.credit)

@@ -3,6 +3,8 @@ import random
 
 from kelda.errors import KeldaError
 
+# Each refused attempt costs the broker a line in its audit log.
+REFUSAL_PAUSE = 1.0
 _FIRST = 0.1
 _LONGEST = 3.0
 # With less time, an attempt could only replace a telling error by a timeout.

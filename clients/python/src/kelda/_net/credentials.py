@@ -40,6 +40,7 @@ class Credentials:
         require(token is None or token_file is None, "give token or token_file, not both")
         self.metadata = () if token is None else _bearer(token)
         self.channel: grpc.ChannelCredentials | None = None
+        self.is_renewable = token_file is not None or (tls is not None and tls.cert_file is not None)
         self._tls = tls
         self._token_file = token_file
         self._pems: list[bytes | None] = []

@@ -69,6 +69,13 @@ class Transport:
                 "the client belongs to another event loop: make one for each loop, or use kelda.sync"
             )
 
+    def outlasts(self, error: KeldaError) -> bool:
+        """Whether a stream that has worked waits for the end of this refusal, as for that of an outage."""
+        is_mendable = error.code == grpc.StatusCode.PERMISSION_DENIED or (
+            error.code == grpc.StatusCode.UNAUTHENTICATED and self._credentials.is_renewable
+        )
+        return is_mendable and self.patience == math.inf
+
     async def close(self) -> None:
         """Ends all calls and streams. It drops the channels, because gRPC runs while there is one."""
         self._is_closed = True

@@ -6,7 +6,7 @@ from grpc import StatusCode
 
 from kelda._functions import check_function, is_async
 from kelda._log import Throttle, Wait, Warnings
-from kelda._net.backoff import Backoff
+from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.nodes import Node
 from kelda._net.process import PROCESS
 from kelda._net.stream import Stream
@@ -33,8 +33,9 @@ class Reader(Resource):
     loses no record. The iteration raises a `kelda.errors.KeldaError` if the error is final, such as
     `OffsetOutOfRangeError`, or if no stream opens within the client's timeout.
 
-    With `follow`, it outlasts any outage unless the client was given a `timeout`. It raises the refusal of
-    its credentials or for a missing grant, but stays open: the next iteration goes on at its position.
+    With `follow`, it outlasts any outage, a removed grant, and the refusal of credentials that are in files,
+    unless the client was given a `timeout`. If it raises such a refusal, it stays open: the next iteration
+    goes on at its position.
     """
 
     def __init__(
@@ -69,6 +70,7 @@ class Reader(Resource):
         self._is_following = follow
         self._patience = transport.patience if follow else transport.timeout
         self._outage, self._throttle = Wait(f"the reader of {topic}"), Throttle(f"the reader of {topic}")
+        self._refusal = Wait(f"the reader of {topic}")
         self._gaps = Warnings(100)
         self._stream: Stream[ConsumeRequest, ConsumeResponse] | None = None
         self._silence_max = 0.0
@@ -126,7 +128,7 @@ class Reader(Resource):
             while not progress.records and not progress.has_ended:
                 if progress.unpack():
                     continue
-                message = await self._receive()
+                message = await self._outlast()
                 if message is None:
                     progress.has_ended = True
                 elif (gap := progress.take(message)) is not None:
@@ -145,6 +147,20 @@ class Reader(Resource):
         else:
             text = "the reader of %s skips the damaged offsets %d to %d of partition %d"
             self._gaps.log(text, self._topic, gap.from_offset, gap.to_offset - 1, gap.partition)
+
+    async def _outlast(self) -> ConsumeResponse | None:
+        """As `_receive`, but waits for a grant or for new credentials."""
+        while True:
+            try:
+                message = await self._receive()
+            except KeldaError as error:
+                if not (self._is_following and self._transport.outlasts(error)):
+                    raise
+                self._refusal.refused(error)
+                await asyncio.sleep(REFUSAL_PAUSE)
+            else:
+                self._refusal.succeeded()
+                return message
 
     async def _receive(self) -> ConsumeResponse | None:
         """Returns the next message of this stream or a later one, or None if nothing is left to read."""

@@ -16,6 +16,7 @@ class Admin(Face[AsyncAdmin]):
     delete_schema = blocking(AsyncAdmin.delete_schema)
     list_offsets = blocking(AsyncAdmin.list_offsets)
     delete_records = blocking(AsyncAdmin.delete_records)
+    create_group = blocking(AsyncAdmin.create_group)
     list_groups = blocking(AsyncAdmin.list_groups)
     describe_group = blocking(AsyncAdmin.describe_group)
     update_group = blocking(AsyncAdmin.update_group)
