@@ -19,6 +19,7 @@ import io.kelda.client.Receipt;
 import io.kelda.client.Schemas;
 import io.kelda.client.TestBroker;
 import io.kelda.v1.CreateTopicRequest;
+import io.kelda.v1.DeleteSchemaRequest;
 import io.kelda.v1.GetSchemaRequest;
 import io.kelda.v1.Header;
 import io.kelda.v1.QuotaKey;
@@ -26,6 +27,7 @@ import io.kelda.v1.QuotaKind;
 import io.kelda.v1.QuotaScope;
 import io.kelda.v1.RecordBatch;
 import io.kelda.v1.Schema;
+import io.kelda.v1.SchemaDependent;
 import io.kelda.v1.Topic;
 import io.kelda.v1.UpdateSchemaRequest;
 import io.opentelemetry.api.trace.Span;
@@ -105,8 +107,14 @@ public final class Driver {
     String name = Json.text(request, "name");
     switch (Json.text(request, "op")) {
       case "connect" -> client = connect(request);
-      case "create_topic" -> createTopic(request);
-      case "delete_schema" -> client.admin().deleteSchema(topic);
+      case "delete_schema" ->
+          client
+              .admin()
+              .deleteSchema(
+                  DeleteSchemaRequest.newBuilder()
+                      .setTopic(topic)
+                      .setForce(Json.flag(request, "force"))
+                      .build());
       case "delete_topic" -> client.admin().deleteTopic(topic);
       case "set_quota" ->
           client.admin().setQuota(quota(request), request.get("per_second").getAsLong());
@@ -140,11 +148,10 @@ public final class Driver {
           Json.object(
               "partitions",
               client.admin().getTopic(Json.text(request, "topic")).getPartitionCount());
-      case "update_schema" -> {
-        var update = UpdateSchemaRequest.newBuilder().setTopic(Json.text(request, "topic"));
-        var updated = client.admin().updateSchema(update.setSchema(schema(request)).build());
-        yield Json.object("version", updated.getCurrent().getVersion());
-      }
+      case "create_topic" -> createTopic(request);
+      case "create_group" -> Groups.create(client.admin(), request);
+      case "update_group" -> Groups.update(client.admin(), request);
+      case "update_schema" -> updateSchema(request);
       case "get_schema" -> {
         var get = GetSchemaRequest.newBuilder().setTopic(Json.text(request, "topic")).build();
         yield Json.object("message", client.admin().getSchema(get).getCurrent().getMessageName());
@@ -239,12 +246,25 @@ public final class Driver {
     return builder.build();
   }
 
-  private void createTopic(JsonObject request) {
+  private JsonObject createTopic(JsonObject request) {
     var create = CreateTopicRequest.newBuilder().setName(Json.text(request, "topic"));
     Json.integer(request, "partitions").ifPresent(create::setPartitionCount);
     Json.integer(request, "replication_factor").ifPresent(create::setReplicationFactor);
     Json.field(request, "schema").ifPresent(it -> create.setSchema(schema(request)));
-    client.admin().createTopic(create.build());
+    create.setIfNotExists(Json.flag(request, "if_not_exists"));
+    return Json.object(
+        "partitions", client.admin().createTopic(create.build()).getPartitionCount());
+  }
+
+  private JsonObject updateSchema(JsonObject request) {
+    var update = UpdateSchemaRequest.newBuilder().setTopic(Json.text(request, "topic"));
+    Json.field(request, "schema").ifPresent(it -> update.setSchema(schema(request)));
+    Json.integer(request, "revert_to_version").ifPresent(update::setRevertToVersion);
+    var updated = client.admin().updateSchema(update.setForce(Json.flag(request, "force")).build());
+    var dependents =
+        updated.getDependents().getGroupsList().stream().map(SchemaDependent::getGroup);
+    return Json.object(
+        "version", updated.getCurrent().getVersion(), "dependents", dependents.toList());
   }
 
   private static Schema schema(JsonObject request) {

@@ -40,6 +40,9 @@ final class Members {
     Json.integer(request, "prefetch_records").ifPresent(builder::prefetch);
     Json.millis(request, "extension_limit_ms").ifPresent(builder::extensionLimit);
     builder.instanceId(Json.text(request, "instance_id")).filter(Json.text(request, "filter"));
+    if (Json.flag(request, "follow_declared_filter")) {
+      builder.followDeclaredFilter();
+    }
     if (mode == Member.Mode.LOG) {
       builder
           .onAssign(it -> announce(id, "assigned", it))

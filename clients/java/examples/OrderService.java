@@ -3,12 +3,10 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import io.kelda.client.Client;
-import io.kelda.client.KeldaException;
 import io.kelda.client.Member;
 import io.kelda.client.Producer;
 import io.kelda.client.ProducerRecord;
 import io.kelda.client.Receipt;
-import io.kelda.v1.ErrorReason;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.Map;
@@ -33,7 +31,7 @@ public final class OrderService {
   public static void main(String[] arguments) throws IOException {
     Map<String, String> env = System.getenv();
     Client client = Client.builderFromEnv().build();
-    ensureTopic(client);
+    client.admin().createTopicIfNotExists(TOPIC, 3);
     Producer producer = client.producer(TOPIC).open();
 
     int port = Integer.parseInt(env.getOrDefault("PORT", "8000"));
@@ -57,16 +55,6 @@ public final class OrderService {
       // Without its worker, the service should be restarted.
       System.err.println("the worker has failed: " + e.getCause());
       System.exit(1);
-    }
-  }
-
-  private static void ensureTopic(Client client) {
-    try {
-      client.admin().createTopic(TOPIC, 3);
-    } catch (KeldaException e) {
-      if (e.reason() != ErrorReason.ERROR_REASON_TOPIC_EXISTS) {
-        throw e;
-      }
     }
   }
 

@@ -4,11 +4,14 @@ import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import io.kelda.v1.ClusterServiceGrpc;
 import io.kelda.v1.ConsumerGroup;
+import io.kelda.v1.CreateGroupRequest;
+import io.kelda.v1.CreateGroupResponse;
 import io.kelda.v1.CreateTopicRequest;
 import io.kelda.v1.DeadLetter;
 import io.kelda.v1.DeleteGroupRequest;
 import io.kelda.v1.DeleteQuotaRequest;
 import io.kelda.v1.DeleteSchemaRequest;
+import io.kelda.v1.DeleteSchemaResponse;
 import io.kelda.v1.DeleteTopicRequest;
 import io.kelda.v1.DescribeGroupRequest;
 import io.kelda.v1.DescribeGroupResponse;
@@ -23,7 +26,6 @@ import io.kelda.v1.GetTopicRequest;
 import io.kelda.v1.GroupLoss;
 import io.kelda.v1.GroupServiceGrpc;
 import io.kelda.v1.ListDeadLettersRequest;
-import io.kelda.v1.ListDeadLettersResponse;
 import io.kelda.v1.ListGroupsRequest;
 import io.kelda.v1.ListNodesRequest;
 import io.kelda.v1.ListQuotasRequest;
@@ -37,9 +39,7 @@ import io.kelda.v1.Quota;
 import io.kelda.v1.QuotaInfo;
 import io.kelda.v1.QuotaKey;
 import io.kelda.v1.RedriveDeadLettersRequest;
-import io.kelda.v1.RedriveDeadLettersResponse;
 import io.kelda.v1.RetryDeadLettersRequest;
-import io.kelda.v1.RetryDeadLettersResponse;
 import io.kelda.v1.SchemaServiceGrpc;
 import io.kelda.v1.SchemaVersion;
 import io.kelda.v1.SetQuotaRequest;
@@ -82,20 +82,26 @@ public final class Admin {
   }
 
   /**
+   * As {@link #createTopic(String, int)}, but returns a topic that exists as it is.
+   *
+   * @param name name of the topic
+   * @param partitions number of partitions of a new topic
+   * @return the topic
+   */
+  public Topic createTopicIfNotExists(String name, int partitions) {
+    var request = CreateTopicRequest.newBuilder().setName(name).setPartitionCount(partitions);
+    return createTopic(request.setIfNotExists(true).build());
+  }
+
+  /**
    * Creates a topic, and waits until its partitions have leaders.
    *
-   * @param request name, size, configuration, and a schema from {@link Schemas#of}
+   * @param request name, size, configuration, and a schema from {@link Schemas#of}; with {@code
+   *     if_not_exists} a topic that exists is returned as it is
    * @return the topic
    */
   public Topic createTopic(CreateTopicRequest request) {
-    // After NO_LEADER, the broker has deleted the topic again.
-    Predicate<KeldaException> isSafe =
-        error -> hadNoEffect(error) || error.reason() == ErrorReason.ERROR_REASON_NO_LEADER;
-    Topic topic = call(TopicServiceGrpc.getCreateTopicMethod(), request, isSafe).getTopic();
-    if (request.hasSchema() && !topic.hasSchema()) {
-      throw KeldaException.ignored("schema");
-    }
-    return topic;
+    return Declarations.createTopic(this, request);
   }
 
   /**
@@ -146,10 +152,11 @@ public final class Admin {
   }
 
   /**
-   * Gives a topic its first schema, a new version, or another configuration.
+   * Gives a topic its first schema, a new version, or another configuration. If filters of consumer
+   * groups would fail, it throws SCHEMA_IN_USE, unless the request has {@code force}.
    *
    * @param request the topic, and a schema from {@link Schemas#of}; with {@code validate_only} the
-   *     call only checks
+   *     call only checks, and {@code revert_to_version} takes later versions back
    * @return the schema in force
    */
   public UpdateSchemaResponse updateSchema(UpdateSchemaRequest request) {
@@ -181,8 +188,38 @@ public final class Admin {
    * @param topic name of the topic
    */
   public void deleteSchema(String topic) {
-    var request = DeleteSchemaRequest.newBuilder().setTopic(topic).build();
-    repeat(SchemaServiceGrpc.getDeleteSchemaMethod(), request);
+    deleteSchema(DeleteSchemaRequest.newBuilder().setTopic(topic).build());
+  }
+
+  /**
+   * As {@link #deleteSchema(String)}.
+   *
+   * @param request the topic; {@code force} is as in {@link #updateSchema}
+   * @return whether it had a schema, and the consumer groups that a forced change stalls
+   */
+  public DeleteSchemaResponse deleteSchema(DeleteSchemaRequest request) {
+    return repeat(SchemaServiceGrpc.getDeleteSchemaMethod(), request);
+  }
+
+  /**
+   * {@return a builder that creates a consumer group}
+   *
+   * @param group its name
+   * @param topics its topics, which need not exist
+   */
+  public NewGroup newGroup(String group, String... topics) {
+    return new NewGroup(this, group, List.of(topics));
+  }
+
+  /**
+   * Creates a consumer group, and declares the filter and the settings that the request has.
+   *
+   * @param request the consumer group; without {@code if_not_exists} the call may throw
+   *     GROUP_EXISTS
+   * @return the consumer group, and whether this call has created it
+   */
+  public CreateGroupResponse createGroup(CreateGroupRequest request) {
+    return Declarations.createGroup(this, request);
   }
 
   /**
@@ -230,17 +267,14 @@ public final class Admin {
   }
 
   /**
-   * Changes, pauses or resumes a consumer group.
+   * Changes, pauses or resumes a consumer group. It declares the values that it sets, and {@code
+   * undeclare} leaves settings to the members again.
    *
    * @param request the consumer group and its changes
    * @return the changed consumer group
    */
   public ConsumerGroup updateGroup(UpdateGroupRequest request) {
-    ConsumerGroup group = repeat(GroupServiceGrpc.getUpdateGroupMethod(), request).getGroup();
-    if (!request.getFilter().isEmpty() && group.getFilter().isEmpty()) {
-      throw KeldaException.ignored("filter");
-    }
-    return group;
+    return Declarations.updateGroup(this, request);
   }
 
   /**
@@ -261,17 +295,7 @@ public final class Admin {
    * @param visitor gets each dead letter, without value and headers
    */
   public void listDeadLetters(ListDeadLettersRequest request, Consumer<DeadLetter> visitor) {
-    var next = request.toBuilder();
-    ListDeadLettersResponse page;
-    do {
-      page = repeat(GroupServiceGrpc.getListDeadLettersMethod(), next.build());
-      page.getDeadLettersList().forEach(visitor);
-      next.setStartOffset(page.getNextOffset());
-      // An offset means nothing in a topic that was made again. An older broker tells no id.
-      if (page.getTopicId() != 0) {
-        next.setTopicId(page.getTopicId());
-      }
-    } while (page.hasNextOffset());
+    DeadLetters.list(this, request, visitor);
   }
 
   /**
@@ -302,17 +326,7 @@ public final class Admin {
    * @return how many were put back, without those of a step whose answer was lost
    */
   public long retryDeadLetters(RetryDeadLettersRequest request) {
-    var next = request.toBuilder();
-    long count = 0;
-    RetryDeadLettersResponse step;
-    do {
-      step = repeat(GroupServiceGrpc.getRetryDeadLettersMethod(), next.build());
-      count += step.getRetriedCount();
-      next.setStartOffset(step.getNextOffset())
-          .setEndOffset(step.getEndOffset())
-          .setTopicId(step.getTopicId());
-    } while (step.hasNextOffset());
-    return count;
+    return DeadLetters.retry(this, request);
   }
 
   /**
@@ -323,18 +337,7 @@ public final class Admin {
    * @return how many were produced
    */
   public long redriveDeadLetters(RedriveDeadLettersRequest request) {
-    var next = request.toBuilder();
-    long count = 0;
-    RedriveDeadLettersResponse step;
-    do {
-      step = call(GroupServiceGrpc.getRedriveDeadLettersMethod(), next.build());
-      count += step.getRedrivenCount();
-      next.setStartOffset(step.getNextOffset()).setEndOffset(step.getEndOffset());
-      if (step.getTopicId() != 0) {
-        next.setTopicId(step.getTopicId());
-      }
-    } while (step.hasNextOffset());
-    return count;
+    return DeadLetters.redrive(this, request);
   }
 
   /**
@@ -429,14 +432,13 @@ public final class Admin {
     return call(method, request, isSafe);
   }
 
-  private <Q, R> R call(
-      MethodDescriptor<Q, R> method, Q request, Predicate<KeldaException> isSafe) {
+  <Q, R> R call(MethodDescriptor<Q, R> method, Q request, Predicate<KeldaException> isSafe) {
     try (var link = new Link<>(nodes, method, request, new Signal(), isSafe)) {
       return link.await(request);
     }
   }
 
-  private <Q, R> R repeat(MethodDescriptor<Q, R> method, Q request) {
+  <Q, R> R repeat(MethodDescriptor<Q, R> method, Q request) {
     try (var link = new Link<>(nodes, method, request, new Signal())) {
       return link.await(request);
     }

@@ -174,7 +174,8 @@ public final class Client implements AutoCloseable {
     /**
      * Limits all attempts of one call together, how long a reader tries to resume, how long a
      * member tries to join at first, and how long a member that stops waits for its last confirms.
-     * Without this setting, a reader that follows and a watch of the cluster resume for ever.
+     * Without this setting, a reader that follows and a watch of the cluster resume for ever, and
+     * such a reader and a member also wait for a removed grant or for renewed credentials.
      *
      * @param timeout at least 1 ms; by default 60 s
      * @return this builder

@@ -9,6 +9,9 @@ import org.slf4j.LoggerFactory;
 final class Link<Q, R> implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Link.class);
 
+  /** Each refused attempt costs the broker a line in its audit log. */
+  private static final long REFUSAL_PAUSE_MS = 1_000;
+
   private final Nodes nodes;
   private final MethodDescriptor<Q, R> method;
   private final Signal signal;
@@ -130,6 +133,21 @@ final class Link<Q, R> implements AutoCloseable {
     }
     LOG.debug("repeating {} after {}", method.getBareMethodName(), error.toString());
     prepare(first, startAt);
+  }
+
+  /**
+   * If the stream waits for the end of this refusal, tells {@code refusal}, and prepares the next
+   * attempt. Returns whether it does.
+   */
+  boolean outlast(Q first, KeldaException error, Outage refusal) {
+    if (!patience.isEndless() || !nodes.outlasts(error) || call.mayRepeat(error)) {
+      return false;
+    }
+    call.close();
+    isOpen = false;
+    refusal.refuse(error, Clock.now());
+    prepare(first, patience.startOver(Clock.now() + REFUSAL_PAUSE_MS));
+    return true;
   }
 
   /** After a final error: prepares a new series of attempts, which the next poll begins. */

@@ -46,8 +46,13 @@ final class Log {
       return;
     }
     String note = count < WARNINGS_PER_PERIOD ? "" : " (more of these are hidden for up to 10 s)";
-    logger.warn(format + note, arguments);
-    fallBack(format + note, arguments);
+    warnAlways(format + note, arguments);
+  }
+
+  /** For a warning that comes only once, so that the limit must not hide it. */
+  void warnAlways(String format, Object... arguments) {
+    logger.warn(format, arguments);
+    fallBack(format, arguments);
   }
 
   void error(String format, Object... arguments) {

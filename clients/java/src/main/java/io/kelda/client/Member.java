@@ -21,6 +21,10 @@ import java.util.function.Consumer;
  * a revoked partition after its running handler. When its stream breaks or falls silent, it resumes
  * at another node, however long that takes. Delivery is at least once. Its threads keep the JVM
  * alive until it has ended.
+ *
+ * <p>Once it has joined, it also waits for a removed grant, and for the renewal of credentials that
+ * are in files. It ends with such a refusal if it has a {@link Builder#reconnectTimeout}, or if the
+ * program has set the client's timeout.
  */
 public final class Member implements AutoCloseable {
   private static final Log LOG = new Log(Member.class);
@@ -43,7 +47,7 @@ public final class Member implements AutoCloseable {
     /** As QUEUE, but the records of one key come in order, one at a time. */
     QUEUE_BY_KEY(GroupMode.GROUP_MODE_QUEUE_BY_KEY);
 
-    private final GroupMode wire;
+    final GroupMode wire;
 
     Mode(GroupMode wire) {
       this.wire = wire;
@@ -147,8 +151,9 @@ public final class Member implements AutoCloseable {
   }
 
   /**
-   * Settings of a member. Those of a queue change the consumer group, for all its members. A value
-   * out of range throws an {@link IllegalArgumentException}.
+   * Settings of a member. Those of a queue change the consumer group, for all its members, unless
+   * it has declared another value: then the member logs both once. A value out of range throws an
+   * {@link IllegalArgumentException}.
    */
   public static final class Builder {
     private static final int HOUR_MS = 3_600_000;
@@ -225,6 +230,17 @@ public final class Member implements AutoCloseable {
      */
     public Builder filter(String expression) {
       hello.setFilter(expression);
+      return this;
+    }
+
+    /**
+     * If the consumer group has declared another filter than {@link #filter}, joins all the same,
+     * gets the records that match that one, and logs both.
+     *
+     * @return this builder
+     */
+    public Builder followDeclaredFilter() {
+      hello.setFollowDeclaredFilter(true);
       return this;
     }
 

@@ -8,6 +8,7 @@ import io.kelda.v1.SubscribeRequest;
 import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.SubscribeWelcome;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 
 /**
@@ -34,6 +35,8 @@ final class MemberLoop {
   private final Log log = new Log(Member.class);
   private final Signal signal = new Signal();
   private final Link<SubscribeRequest, SubscribeResponse> link;
+  private final Outage refusal;
+  private final Overrides overrides;
 
   private volatile boolean isStopping;
   private SubscribeWelcome welcome;
@@ -48,8 +51,8 @@ final class MemberLoop {
   /** When an outage is logged again; 0 without one. */
   private long outageWarningAt;
 
-  /** By the reason of a throttle, which the broker repeats with each heartbeat. */
-  private final Map<Integer, Reminder> throttles = new HashMap<>();
+  /** By the reason and the stall of a throttle, which the broker repeats with each heartbeat. */
+  private final Map<List<Integer>, Reminder> throttles = new HashMap<>();
 
   /** When a member that has stopped no longer waits for its confirms. */
   private long giveUpAt = Clock.NEVER;
@@ -58,6 +61,8 @@ final class MemberLoop {
     var hello = session.hello().getHello();
     this.group = hello.getGroup();
     this.nodes = nodes;
+    this.refusal = new Outage(log, "a member of " + group);
+    this.overrides = new Overrides(log, group);
     this.sessionTimeout =
         hello.getSessionTimeoutMs() == 0 ? DEFAULT_SESSION_MS : hello.getSessionTimeoutMs();
     this.session = session;
@@ -203,6 +208,9 @@ final class MemberLoop {
         link.amend(session.hello());
         return null;
       }
+      if (link.outlast(session.hello(), error, refusal)) {
+        return null;
+      }
       link.reopen(session.hello(), error);
       if (Clock.now() >= outageWarningAt) {
         outageWarningAt = Clock.now() + Outage.REMINDER_MS;
@@ -213,7 +221,7 @@ final class MemberLoop {
     if (event != null && !wasOpen) {
       // An operator may change the filter later, so only the first welcome must have it.
       boolean needsFilter = welcome == null && !session.hello().getHello().getFilter().isEmpty();
-      if (needsFilter && event.getWelcome().getFilter().isEmpty()) {
+      if (needsFilter && !knowsFilters(event.getWelcome())) {
         throw KeldaException.ignored("filter");
       }
       welcome = event.getWelcome();
@@ -223,6 +231,11 @@ final class MemberLoop {
       link.call().expectHeartbeats(welcome.getSilenceMsMax());
     }
     return event;
+  }
+
+  private static boolean knowsFilters(SubscribeWelcome welcome) {
+    return !welcome.getFilter().isEmpty()
+        || welcome.getOverridesList().stream().anyMatch(it -> it.getSetting().equals("filter"));
   }
 
   private void send(long now) {
@@ -250,6 +263,8 @@ final class MemberLoop {
             "{} has {} the consumer group {} after an outage", welcome.getMemberId(), verb, group);
       }
       outageWarningAt = 0;
+      refusal.end();
+      overrides.tell(welcome.getOverridesList());
     } else if (event.hasThrottled()) {
       log(event.getThrottled());
     } else if (event.getConfirm().getOutcome().hasError()) {
@@ -261,11 +276,16 @@ final class MemberLoop {
   private void log(GroupThrottle throttle) {
     Reminder reminder =
         throttles.computeIfAbsent(
-            throttle.getReasonValue(), reason -> new Reminder(Throttling.REMINDER_MS));
+            List.of(throttle.getReasonValue(), throttle.getStallValue()),
+            cause -> new Reminder(Throttling.REMINDER_MS));
+    String format =
+        throttle.getStallValue() == 0
+            ? "records of {} are held back: {}"
+            : "consumer group {} is stalled: {}";
     if (reminder.isDue(Clock.now())) {
-      log.warn("records of {} are held back: {}", group, throttle.getMessage());
+      log.warn(format, group, throttle.getMessage());
     } else {
-      log.debug("records of {} are held back: {}", group, throttle.getMessage());
+      log.debug(format, group, throttle.getMessage());
     }
   }
 }

@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.MethodDescriptor;
+import io.grpc.Status;
 import io.kelda.client.Node.Health;
 import io.kelda.client.Node.State;
 import java.util.ArrayList;
@@ -55,6 +56,17 @@ final class Nodes {
   /** For a call or a stream that begins now. */
   Patience patience(boolean follows) {
     return new Patience(timeout, follows ? followTimeout : timeout, Clock.now());
+  }
+
+  /**
+   * Whether a stream that has worked waits for the end of this refusal, as for that of an outage.
+   */
+  boolean outlasts(KeldaException error) {
+    boolean isRenewable = token.isRenewable() || tls.isRenewable();
+    boolean isMendable =
+        error.code() == Status.Code.PERMISSION_DENIED
+            || (error.code() == Status.Code.UNAUTHENTICATED && isRenewable);
+    return isMendable && followTimeout == Clock.NEVER;
   }
 
   /** For a call, or the first stream of a producer. */

@@ -41,6 +41,11 @@ final class Outage {
     }
   }
 
+  /** As {@link #fail}, for a refusal. Unlike a failover, even a short one matters. */
+  void refuse(KeldaException error, long now) {
+    fail(error, now - QUIET_MS, now);
+  }
+
   /** Takes note of progress. */
   void end() {
     if (isLogged) {

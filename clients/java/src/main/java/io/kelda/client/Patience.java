@@ -29,6 +29,11 @@ final class Patience {
     return deadline;
   }
 
+  /** Whether a stream has opened, and the attempts after it have no limit. */
+  boolean isEndless() {
+    return timeout == Clock.NEVER;
+  }
+
   /** A stream has sent its first message. The timeout begins anew with the next failure. */
   void opened() {
     timeout = resumeTimeout;

@@ -20,9 +20,10 @@ import java.util.function.Consumer;
  *
  * <p>When its stream breaks or falls silent, it resumes at another node, for as long as the
  * client's timeout allows; one that follows has no limit, unless the program has set that timeout.
- * It has no thread, so it resumes only while it is asked for a record; a pause between two calls
- * uses a tenth of the timeout at most. It reads only a few messages ahead. One thread at a time may
- * take records; any thread may ask for the position, or close it.
+ * Without a limit, it also waits for a removed grant, and for the renewal of credentials that are
+ * in files. It has no thread, so it resumes only while it is asked for a record; a pause between
+ * two calls uses a tenth of the timeout at most. It reads only a few messages ahead. One thread at
+ * a time may take records; any thread may ask for the position, or close it.
  */
 public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private static final int HEARTBEAT_MS = 2_000;
@@ -32,6 +33,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private final Signal signal = new Signal();
   private final ConsumeRequest request;
   private final Throttling throttling;
+  private final Outage refusal;
 
   /** Also the lock. Nobody waits while holding it. */
   private final Progress progress;
@@ -46,6 +48,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private Reader(Nodes nodes, ConsumeRequest request, Consumer<Gap> onGap) {
     this.request = request;
     throttling = new Throttling(log, request.getTopic());
+    refusal = new Outage(log, "the reader of " + request.getTopic());
     // Without a listener, it skips only damaged records.
     Consumer<Gap> logGap = gap -> log.warn("damaged records were skipped: {}", gap);
     progress = new Progress(request, onGap == null ? logGap : onGap);
@@ -194,12 +197,13 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       ConsumeRequest rest = progress.resume();
       if (rest == null) {
         link.close();
-      } else {
+      } else if (!link.outlast(rest, error, refusal)) {
         link.reopen(rest, error);
       }
       return true;
     }
     if (response != null && wasOpen) {
+      refusal.end();
       throttling.add(
           response.getRecords().getThrottledMs() + response.getHeartbeat().getThrottledMs());
       progress.take(response);

@@ -49,6 +49,11 @@ final class Tls {
     credentials = isOn ? parse(contents) : InsecureChannelCredentials.create();
   }
 
+  /** Whether the client has a certificate, whose files may change. */
+  boolean isRenewable() {
+    return certificateFile != null;
+  }
+
   /** The same object until the files change. */
   synchronized ChannelCredentials current() {
     if (Clock.now() - readAt >= FRESH_MS) {

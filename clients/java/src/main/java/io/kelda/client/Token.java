@@ -34,6 +34,10 @@ final class Token {
     return new Token(file, read(file));
   }
 
+  boolean isRenewable() {
+    return file != null;
+  }
+
   /** Empty if there is none. */
   synchronized String current() {
     if (Clock.now() - readAt >= FRESH_MS) {

@@ -83,6 +83,28 @@ class MemberLifeTest {
   }
 
   @Test
+  void aMemberWaitsForAGrantOnlyAfterItHasJoinedAndWithoutATimeout() throws Exception {
+    var denied = status(Status.Code.PERMISSION_DENIED, "PERMISSION_DENIED");
+    Member member = builder.start(record -> {});
+    broker.accept().fail(denied);
+    assertEquals(Status.Code.PERMISSION_DENIED, failure(member.ended()).code());
+
+    try (var stderr = new Stderr()) {
+      member = builder.start(record -> {});
+      join(0).fail(denied);
+      var next = broker.accept();
+      assertEquals("token", next.take().getHello().getResumeToken());
+      assertEquals(1, stderr.count("a member of billing waits, and keeps trying"));
+      next.fail(status(Status.Code.UNAUTHENTICATED, ""));
+      assertEquals(Status.Code.UNAUTHENTICATED, failure(member.ended()).code());
+    }
+
+    member = builder.reconnectTimeout(Duration.ofHours(1)).start(record -> {});
+    join(0).fail(denied);
+    assertEquals(Status.Code.PERMISSION_DENIED, failure(member.ended()).code());
+  }
+
+  @Test
   void aReconnectTimeoutEndsAMember() throws Exception {
     Member member = builder.reconnectTimeout(Duration.ofHours(1)).start(record -> {});
     join(0).fail(Fixtures.delayed(AWAY, 86_400));

@@ -63,19 +63,34 @@ class ReaderTest {
   }
 
   @Test
-  void eachReadOfARefusedFollowerTriesAgainAtItsPosition() throws Exception {
+  void aFollowerWaitsForAGrantButNotForAFixedToken() throws Exception {
     var it = open(client.reader("t").follow());
     it.stream.fail(status(Status.Code.PERMISSION_DENIED, "PERMISSION_DENIED"));
-    assertEquals(Status.Code.PERMISSION_DENIED, failure(async(it.reader::take)).code());
-    for (var code : List.of(Status.Code.UNAUTHENTICATED, Status.Code.FAILED_PRECONDITION)) {
-      assertFalse(it.reader.hasEnded());
-      var record = async(it.reader::take);
-      var next = broker.accept();
-      assertEquals(List.of(Progress.startAt(0, 5)), next.take().getPartitionsList());
-      next.fail(status(code, ""));
-      assertEquals(code, failure(record).code());
+    var record = async(it.reader::take);
+    var next = broker.accept();
+    assertEquals(1, stderr.count("the reader of t waits, and keeps trying"));
+    assertEquals(List.of(Progress.startAt(0, 5)), next.take().getPartitionsList());
+    next.fail(status(Status.Code.UNAUTHENTICATED, ""));
+    assertEquals(Status.Code.UNAUTHENTICATED, failure(record).code());
+    assertFalse(it.reader.hasEnded());
+  }
+
+  @Test
+  void eachReadOfARefusedFollowerWithATimeoutTriesAgainAtItsPosition() throws Exception {
+    try (var limited = Client.builder(broker.address()).timeout(Duration.ofSeconds(60)).build()) {
+      var it = open(limited.reader("t").follow());
+      it.stream.fail(status(Status.Code.PERMISSION_DENIED, "PERMISSION_DENIED"));
+      assertEquals(Status.Code.PERMISSION_DENIED, failure(async(it.reader::take)).code());
+      for (var code : List.of(Status.Code.UNAUTHENTICATED, Status.Code.FAILED_PRECONDITION)) {
+        assertFalse(it.reader.hasEnded());
+        var record = async(it.reader::take);
+        var next = broker.accept();
+        assertEquals(List.of(Progress.startAt(0, 5)), next.take().getPartitionsList());
+        next.fail(status(code, ""));
+        assertEquals(code, failure(record).code());
+      }
+      assertTrue(it.reader.hasEnded());
     }
-    assertTrue(it.reader.hasEnded());
   }
 
   @Test

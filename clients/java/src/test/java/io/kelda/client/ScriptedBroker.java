@@ -1,11 +1,12 @@
 package io.kelda.client;
 
+import io.grpc.HandlerRegistry;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Server;
 import io.grpc.ServerCall;
 import io.grpc.ServerCallHandler;
-import io.grpc.ServerServiceDefinition;
+import io.grpc.ServerMethodDefinition;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
@@ -16,6 +17,7 @@ import java.util.Arrays;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.Stream;
 
 /** A server on a loopback port that hands each call of one method over to the test. */
 final class ScriptedBroker<Q, R> implements AutoCloseable {
@@ -71,7 +73,7 @@ final class ScriptedBroker<Q, R> implements AutoCloseable {
   }
 
   private final BlockingQueue<Exchange<Q, R>> exchanges = new LinkedBlockingQueue<>();
-  private final ServerServiceDefinition service;
+  private final ServerMethodDefinition<Q, R> definition;
   private final Server server;
 
   /** Probes get UNIMPLEMENTED, which counts as an answer. It also takes calls for the others. */
@@ -82,12 +84,20 @@ final class ScriptedBroker<Q, R> implements AutoCloseable {
           exchanges.add(exchange);
           return exchange;
         };
-    service =
-        ServerServiceDefinition.builder(method.getServiceName()).addMethod(method, handler).build();
+    definition = ServerMethodDefinition.create(method, handler);
     server =
         NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
-            .addService(service)
-            .addServices(Arrays.stream(others).map(other -> other.service).toList())
+            .fallbackHandlerRegistry(
+                new HandlerRegistry() {
+                  @Override
+                  public ServerMethodDefinition<?, ?> lookupMethod(String name, String authority) {
+                    return Stream.concat(Stream.of(ScriptedBroker.this), Arrays.stream(others))
+                        .map(it -> it.definition)
+                        .filter(it -> it.getMethodDescriptor().getFullMethodName().equals(name))
+                        .findFirst()
+                        .orElse(null);
+                  }
+                })
             .build()
             .start();
   }
