@@ -4,8 +4,19 @@ import (
 	"context"
 	"iter"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
+
+// CreateGroup creates a consumer group without taking a record. It declares the filter and the settings that the request has, so no
+// member changes them. It fails with [ErrGroupExists], unless IfNotExists is set, and with the code Unimplemented until all nodes have
+// this call. A [Mode] converts to the mode of the request: keldav1.GroupMode(mode).
+func (a Admin) CreateGroup(ctx context.Context, request *keldav1.CreateGroupRequest) (*keldav1.CreateGroupResponse, error) {
+	isRepeatable := request.GetIfNotExists() || request.GetValidateOnly()
+	return call[keldav1.CreateGroupResponse](ctx, a.client, keldav1.GroupService_CreateGroup_FullMethodName, request, isRepeatable)
+}
 
 // ListGroups yields the consumer groups whose name starts with prefix, in order of name. Those in a damaged partition of
 // __groups are missing.
@@ -23,10 +34,19 @@ func (a Admin) DescribeGroup(ctx context.Context, group string) (*keldav1.Descri
 	return repeatable[keldav1.DescribeGroupResponse](ctx, a, keldav1.GroupService_DescribeGroup_FullMethodName, request)
 }
 
-// UpdateGroup changes the topics, the filter or the configuration of a consumer group, or pauses or resumes it.
+// UpdateGroup changes the topics, the filter or the configuration of a consumer group, or pauses or resumes it. It declares the
+// values that it sets; Undeclare leaves them to the members again. With ValidateOnly it only checks, and fails with the code
+// Unimplemented if a node is too old for that.
 func (a Admin) UpdateGroup(ctx context.Context, request *keldav1.UpdateGroupRequest) (*keldav1.ConsumerGroup, error) {
+	if request.GetValidateOnly() {
+		// An older node would make the change. It lacks CreateGroup too.
+		_, err := a.CreateGroup(ctx, &keldav1.CreateGroupRequest{Group: request.GetGroup(), ValidateOnly: true, IfNotExists: true})
+		if code := status.Code(err); err != nil && code != codes.InvalidArgument && code != codes.PermissionDenied {
+			return nil, err
+		}
+	}
 	response, err := repeatable[keldav1.UpdateGroupResponse](ctx, a, keldav1.GroupService_UpdateGroup_FullMethodName, request)
-	if err == nil && request.GetFilter() != "" && response.GetGroup().GetFilter() == "" {
+	if err == nil && !request.GetValidateOnly() && request.GetFilter() != "" && response.GetGroup().GetFilter() == "" {
 		return nil, ignoredError("filter")
 	}
 	return response.GetGroup(), err

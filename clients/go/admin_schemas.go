@@ -35,8 +35,9 @@ func SchemaOf(message proto.Message) *keldav1.Schema {
 	return &keldav1.Schema{DescriptorSet: encoded, MessageName: string(root.FullName())}
 }
 
-// UpdateSchema gives a topic its first schema, a new version, or another configuration. With ValidateOnly it only checks. It
-// fails with [ErrIncompatibleSchema].
+// UpdateSchema gives a topic its first schema, a new version, or another configuration. With ValidateOnly it only checks, and
+// RevertToVersion takes later versions back. It fails with [ErrIncompatibleSchema], and with [ErrSchemaInUse] if the filter of a
+// consumer group would fail, unless Force is set.
 func (a Admin) UpdateSchema(ctx context.Context, request *keldav1.UpdateSchemaRequest) (*keldav1.UpdateSchemaResponse, error) {
 	return repeatable[keldav1.UpdateSchemaResponse](ctx, a, keldav1.SchemaService_UpdateSchema_FullMethodName, request)
 }
@@ -53,9 +54,14 @@ func (a Admin) ListSchemaVersions(ctx context.Context, topic string) ([]*keldav1
 	return response.GetVersions(), err
 }
 
-// DeleteSchema deletes all versions, so that the topic takes any bytes again.
+// DeleteSchema deletes all versions, so that the topic takes any bytes again. It fails with [ErrSchemaInUse] if the filter of a
+// consumer group would fail.
 func (a Admin) DeleteSchema(ctx context.Context, topic string) error {
-	request := &keldav1.DeleteSchemaRequest{Topic: topic}
-	_, err := repeatable[keldav1.DeleteSchemaResponse](ctx, a, keldav1.SchemaService_DeleteSchema_FullMethodName, request)
+	_, err := a.DeleteSchemaWith(ctx, &keldav1.DeleteSchemaRequest{Topic: topic})
 	return err
+}
+
+// DeleteSchemaWith is like [Admin.DeleteSchema] with the whole request. With Force, the response names the consumer groups that stall.
+func (a Admin) DeleteSchemaWith(ctx context.Context, request *keldav1.DeleteSchemaRequest) (*keldav1.DeleteSchemaResponse, error) {
+	return repeatable[keldav1.DeleteSchemaResponse](ctx, a, keldav1.SchemaService_DeleteSchema_FullMethodName, request)
 }

@@ -2,16 +2,22 @@ package kelda
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
-// CreateTopic creates a topic, and waits until its partitions have leaders. It fails with [ErrTopicExists].
-// If an older broker has created it without its schema, the error has the code Unimplemented.
+// CreateTopic creates a topic, and waits until its partitions have leaders. It fails with [ErrTopicExists]; with IfNotExists, it
+// returns that topic as it is. If an older broker has created it without its schema, the error has the code Unimplemented.
 func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequest) (*keldav1.Topic, error) {
-	response, err := atMostOnce[keldav1.CreateTopicResponse](ctx, a, keldav1.TopicService_CreateTopic_FullMethodName, request)
-	if err == nil && request.GetSchema() != nil && response.GetTopic().GetSchema() == nil {
+	method := keldav1.TopicService_CreateTopic_FullMethodName
+	response, err := call[keldav1.CreateTopicResponse](ctx, a.client, method, request, request.GetIfNotExists())
+	if request.GetIfNotExists() && errors.Is(err, ErrTopicExists) {
+		// An older node ignores the field.
+		return a.GetTopic(ctx, request.GetName())
+	}
+	if err == nil && request.GetSchema() != nil && !response.GetExisted() && response.GetTopic().GetSchema() == nil {
 		return nil, ignoredError("schema")
 	}
 	return response.GetTopic(), err

@@ -31,6 +31,7 @@ type broker struct {
 	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
 	call      func(context.Context) error
+	create    func(*keldav1.CreateTopicRequest) (*keldav1.CreateTopicResponse, error)
 	append    func(context.Context, *keldav1.ProduceRequest) (*keldav1.ProduceResponse, error)
 	produce   func(keldav1.ProduceService_ProduceStreamServer) error
 	consume   func(*keldav1.ConsumeRequest, keldav1.ConsumeService_ConsumeServer) error
@@ -43,6 +44,10 @@ func (b *broker) GetStatus(ctx context.Context, _ *keldav1.GetStatusRequest) (*k
 		return nil, hang(ctx)
 	}
 	return &keldav1.GetStatusResponse{Ready: !b.isNotReady}, nil
+}
+
+func (b *broker) CreateTopic(_ context.Context, request *keldav1.CreateTopicRequest) (*keldav1.CreateTopicResponse, error) {
+	return b.create(request)
 }
 
 func (b *broker) GetTopic(ctx context.Context, _ *keldav1.GetTopicRequest) (*keldav1.GetTopicResponse, error) {

@@ -30,6 +30,8 @@ type link struct {
 	opened     chan opening
 	pauses     backoff
 	goroutines sync.WaitGroup
+	// refusals logs the wait for a grant or for new credentials.
+	refusals waitLog
 }
 
 type memberStream struct {
@@ -62,6 +64,7 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 		timeout = l.client.timeout
 	}
 	if failure != nil {
+		l.logRefusal(failure)
 		asked := *failure
 		asked.RetryAfter = max(asked.RetryAfter, l.stream.drain)
 		failure = l.client.resumeAfter(&asked)
@@ -79,7 +82,7 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 		var outage backoff
 		o.err = l.client.persist(ctx, &l.pauses, nil, failure, func(ctx context.Context) *Error {
 			_, err := l.client.openStream(ctx, mainLane, func(r *route) error { return o.greet(r, hello) })
-			if err != nil && err.Retryable {
+			if err = l.outlast(err); err != nil && err.Retryable && !l.logRefusal(err) {
 				outage.failures++
 				l.logger.Log(ctx, outage.level(), "kelda: the member cannot reach its consumer group, and keeps trying", "error", err)
 			}
@@ -87,6 +90,22 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 		})
 		l.opened <- o
 	})
+}
+
+// outlast makes an outage of a refusal after the first join. A program that has set a timeout gets the refusal.
+func (l *link) outlast(err *Error) *Error {
+	if l.heardAt.IsZero() || l.reconnectTimeout > 0 || l.client.hasOwnTimeout {
+		return err
+	}
+	return l.client.outlast(err)
+}
+
+// logRefusal reports whether err is a refusal that the member waits out.
+func (l *link) logRefusal(err *Error) bool {
+	if err.isAwaitedRefusal() {
+		l.refusals.fail(err, time.Now())
+	}
+	return err.isAwaitedRefusal()
 }
 
 func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
@@ -104,7 +123,7 @@ func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
 		return protocolError("a subscribe stream did not begin with its heartbeat interval")
 	}
 	// An operator may change the filter later, so only the first welcome must have it.
-	if hello.GetFilter() != "" && hello.GetResumeToken() == "" && welcome.GetFilter() == "" {
+	if hello.GetFilter() != "" && hello.GetResumeToken() == "" && !knowsFilters(welcome) {
 		return ignoredError("filter")
 	}
 	now, silenceMax := time.Now(), milliseconds(welcome.GetSilenceMsMax())
@@ -158,6 +177,7 @@ func (l *link) check(heard received, now time.Time) *Error {
 		} else if heard.message.GetAssign() == nil {
 			// Every stream starts with an assignment, so that is no progress.
 			l.pauses = backoff{}
+			l.refusals.end()
 		}
 	}
 	return nil

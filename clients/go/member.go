@@ -11,7 +11,8 @@ import (
 // Member is a member of a consumer group, in any [Mode].
 //
 // It sends heartbeats, extends the leases of the records that it holds, and gives up a revoked partition after its running
-// handler. When its stream breaks or falls silent, it resumes its session on another, however long that takes.
+// handler. When its stream breaks or falls silent, it resumes its session on another, however long that takes. It waits in
+// the same way for a removed grant, and for new credentials in their files, unless [WithTimeout] or [WithReconnectTimeout] is set.
 // Delivery is at least once.
 type Member struct {
 	client *Client

@@ -25,7 +25,7 @@ func (r *memberRun) adopt(streams context.Context, opened opening) *Error {
 
 // hear takes a message, the end of the stream, or only the passing of time.
 func (r *memberRun) hear(streams context.Context, heard received) *Error {
-	err := r.link.check(heard, time.Now())
+	err := r.link.outlast(r.link.check(heard, time.Now()))
 	switch {
 	case err == nil:
 		return r.take(heard.message)
@@ -45,6 +45,9 @@ func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
 			r.logger.Warn("kelda: the member has lost its session and joined again, so records may come again")
 		}
 		r.logger.Info("kelda: the member has joined", "member", event.Welcome.GetMemberId(), "resumed", event.Welcome.GetResumed())
+		for _, override := range event.Welcome.GetOverrides() {
+			r.overrides.add(r.logger, r.config.hello.Group, override)
+		}
 	case *keldav1.SubscribeResponse_Throttled:
 		r.logThrottle(event.Throttled)
 	case *keldav1.SubscribeResponse_Confirm:
@@ -68,11 +71,21 @@ func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
 	return nil
 }
 
-// logThrottle warns once a minute for each reason. The broker repeats a throttle with each heartbeat.
+// throttleKind has the stall too, so that the warning of a harmless throttle does not hide one.
+type throttleKind struct {
+	reason keldav1.ThrottleReason
+	stall  keldav1.StallReason
+}
+
+// logThrottle warns once a minute for each kind. The broker repeats a throttle with each heartbeat.
 func (r *memberRun) logThrottle(throttle *keldav1.GroupThrottle) {
 	level := slog.LevelInfo
-	if reason := throttle.GetReason(); time.Since(r.warnedAt[reason]) > throttleReminder {
-		level, r.warnedAt[reason] = slog.LevelWarn, time.Now()
+	if kind := (throttleKind{throttle.GetReason(), throttle.GetStall()}); time.Since(r.warnedAt[kind]) > throttleReminder {
+		level, r.warnedAt[kind] = slog.LevelWarn, time.Now()
 	}
-	r.logger.Log(r.life, level, "kelda: records are held back", "why", throttle.GetMessage())
+	message := "kelda: records are held back"
+	if throttle.GetStall() != keldav1.StallReason_STALL_REASON_UNSPECIFIED {
+		message = "kelda: the consumer group is stalled until somebody acts"
+	}
+	r.logger.Log(r.life, level, message, "why", throttle.GetMessage())
 }

@@ -48,7 +48,8 @@ const (
 	handlerBatchMax = 10_000
 )
 
-// MemberOption configures a [Member]. Lease, attempts and retry delay change the configuration of the whole consumer group.
+// MemberOption configures a [Member]. Lease, attempts and retry delay change the configuration of the whole consumer group,
+// unless that has declared them: then its values hold, and the member logs both once. See [Admin.CreateGroup].
 type MemberOption func(*memberConfig)
 
 type memberConfig struct {
@@ -84,9 +85,15 @@ func WithGroupStart(start Start) MemberOption {
 }
 
 // WithGroupFilter gives a new consumer group a CEL filter, such as "value.total > 100". If the consumer group exists with another
-// filter or with none, the member fails with [ErrGroupMismatch]: change it with [Admin.UpdateGroup].
+// filter or with none, the member fails with [ErrGroupMismatch]: change it with [Admin.UpdateGroup]. Filters are compared by meaning.
 func WithGroupFilter(filter string) MemberOption {
 	return func(c *memberConfig) { c.hello.Filter = filter }
+}
+
+// WithFollowDeclaredFilter lets the member join although the consumer group has declared another filter than that of
+// [WithGroupFilter]. It logs both once, and gets the records of the declared one. So a filter can change in a rolling deploy.
+func WithFollowDeclaredFilter() MemberOption {
+	return func(c *memberConfig) { c.hello.FollowDeclaredFilter = true }
 }
 
 // WithInstanceID makes the member static: it keeps its partitions for the session timeout after it leaves, so a restart moves
@@ -119,8 +126,8 @@ func WithRevokeTimeout(timeout time.Duration) MemberOption {
 	}
 }
 
-// WithReconnectTimeout ends a member that has joined, and then gets no new stream for so long. With 0, the default, it tries for
-// ever.
+// WithReconnectTimeout ends a member that has joined, and then gets no new stream for so long, or is refused. With 0, the
+// default, it tries for ever.
 func WithReconnectTimeout(timeout time.Duration) MemberOption {
 	return func(c *memberConfig) { c.reconnectTimeout = c.checked("reconnect timeout", timeout) }
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kelda-io/kelda/clients/go/internal/defaults"
 	"github.com/kelda-io/kelda/clients/go/internal/session"
-	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
 // memberRun joins the session, which decides, with the link and the handlers. The client uses only stop, abort and done.
@@ -32,7 +31,8 @@ type memberRun struct {
 	// drainedAt is when the last handler of a stopped member ended, or zero.
 	drainedAt time.Time
 	// warnedAt has the time of the last warning of each throttle.
-	warnedAt map[keldav1.ThrottleReason]time.Time
+	warnedAt  map[throttleKind]time.Time
+	overrides overrideLog
 
 	handlers sync.WaitGroup
 	// running counts handlers and callbacks.
@@ -48,15 +48,17 @@ type memberRun struct {
 func (m *Member) newRun(ctx context.Context, limits session.Limits, handler BatchHandler) *memberRun {
 	logger := m.client.logger.With("group", m.config.hello.Group)
 	r := &memberRun{
-		Member:   m,
-		handler:  handler,
-		logger:   logger,
-		session:  session.New(m.config.hello, limits),
-		link:     link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
-		done:     make(chan struct{}),
-		warnedAt: map[keldav1.ThrottleReason]time.Time{},
-		finished: make(chan struct{}, 1),
+		Member:    m,
+		handler:   handler,
+		logger:    logger,
+		session:   session.New(m.config.hello, limits),
+		link:      link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
+		done:      make(chan struct{}),
+		warnedAt:  map[throttleKind]time.Time{},
+		overrides: overrideLog{},
+		finished:  make(chan struct{}, 1),
 	}
+	r.link.refusals = m.client.newWaitLog("the member", slog.String("group", m.config.hello.Group))
 	r.stopped, r.stop = context.WithCancelCause(ctx)
 	r.life, r.abort = context.WithCancelCause(context.WithoutCancel(ctx))
 	if m.config.hasCallbacks() {

@@ -61,7 +61,8 @@ func WithTokenFile(path string) ClientOption {
 // WithTimeout limits all attempts of one call together, and the time in which a reader must get a new stream, or a member
 // its first. The default is 1 minute. A context may end them earlier. See also [WithReconnectTimeout].
 //
-// Without this option, a reader with [WithFollow] and [Admin.WatchCluster] have that limit only for their first stream.
+// Without this option, a reader with [WithFollow] and [Admin.WatchCluster] have that limit only for their first stream. That
+// reader and a [Member] then also wait for a removed grant, and for new credentials in their files.
 func WithTimeout(timeout time.Duration) ClientOption {
 	return func(c *clientConfig) { c.timeout = &timeout }
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // Reader reads a topic: each partition in order, and no record twice. It resumes by itself when its stream breaks, and reads
-// only a few MiB ahead of the program. With [WithFollow] it outlasts any outage, unless the client has [WithTimeout].
+// only a few MiB ahead of the program. With [WithFollow] it outlasts any outage, and waits for a removed grant and for new
+// credentials in their files, unless the client has [WithTimeout].
 //
 // One goroutine at a time may call Next. Position and Close are safe to call from any.
 type Reader struct {
@@ -91,7 +92,7 @@ func (r *Reader) handOver(s step) bool {
 }
 
 // Next returns the next record, or [io.EOF] at the end. If ctx ends first, the reader stays usable. So does one with [WithFollow]
-// after the codes PermissionDenied and Unauthenticated: the next call asks the broker again.
+// after the codes PermissionDenied and Unauthenticated, if it cannot wait for their end: the next call asks the broker again.
 //
 // Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], the code DataLoss for a damaged batch, or the last failure if
 // the reader has run out of time; see [WithTimeout].
@@ -220,11 +221,12 @@ func (f *feed) run(ctx context.Context) error {
 
 // reopen gets the stream after one that has failed with err, or returns a final error.
 func (f *feed) reopen(ctx context.Context, err *Error) *Error {
-	if err.Retryable {
+	open := func(ctx context.Context) *Error { return f.outlast(f.open(ctx)) }
+	if err = f.outlast(err); err.Retryable {
 		f.client.logger.Info("kelda: the reader has lost its stream", "topic", f.first.GetTopic(), "error", err)
-		err = f.resume(ctx, err, f.open)
+		err = f.resume(ctx, err, open)
 	}
-	for err != nil && f.first.GetFollow() && (err.Code == codes.PermissionDenied || err.Code == codes.Unauthenticated) {
+	for err != nil && f.first.GetFollow() && err.isRefusal() {
 		f.client.logger.Warn("kelda: the reader is refused, and its next read tries again", "topic", f.first.GetTopic(), "error", err)
 		// The nil waits for the next read: the result of an earlier attempt would be stale by then.
 		for _, message := range []*Error{err, nil} {
@@ -235,10 +237,17 @@ func (f *feed) reopen(ctx context.Context, err *Error) *Error {
 			}
 		}
 		if err = f.client.sleep(ctx, f.pauses.pause(0)); err == nil {
-			err = f.resume(ctx, nil, f.open)
+			err = f.resume(ctx, nil, open)
 		}
 	}
 	return err
+}
+
+func (f *feed) outlast(err *Error) *Error {
+	if !f.isEndless {
+		return err
+	}
+	return f.client.outlast(err)
 }
 
 // serve reads the present stream until it ends or fails.

@@ -110,7 +110,7 @@ func TestOnlyAFollowingReaderResumesWithPartitionsThatWereAdded(t *testing.T) {
 	}
 }
 
-func TestEachReadOfARefusedFollowerTriesAgainAtItsPosition(t *testing.T) {
+func TestWithATimeoutEachReadOfARefusedFollowerTriesAgainAtItsPosition(t *testing.T) {
 	var streams atomic.Int32
 	client := (&broker{consume: func(request *keldav1.ConsumeRequest, s keldav1.ConsumeService_ConsumeServer) error {
 		switch streams.Add(1) {
@@ -124,7 +124,7 @@ func TestEachReadOfARefusedFollowerTriesAgainAtItsPosition(t *testing.T) {
 		_ = s.Send(started(request.Partitions[0].Start.GetOffset(), 2, 60_000))
 		_ = s.Send(batchAt(0, 2))
 		return refusal(codes.FailedPrecondition, ErrTopicReplaced, 0).Err()
-	}}).client(t)
+	}}).client(t, WithTimeout(patience))
 	r := must(client.NewReader(t.Context(), "t", WithFollow()))
 	equal(t, must(r.Next(t.Context())).Offset, 0)
 	is(t, errorOf(r.Next(t.Context())), ErrPermissionDenied)

@@ -128,11 +128,6 @@ func TestAnInvalidRecordDoesNotHideTheLossOfAValidOne(t *testing.T) {
 	equal(t, (*loss)(nil).add(1, late).add(1, violationError(nil)).last, late)
 }
 
-// CreateTopic ignores the schema, as an older node does.
-func (b *broker) CreateTopic(context.Context, *keldav1.CreateTopicRequest) (*keldav1.CreateTopicResponse, error) {
-	return &keldav1.CreateTopicResponse{Topic: &keldav1.Topic{}}, nil
-}
-
 type olderGroups struct {
 	keldav1.UnimplementedGroupServiceServer
 }
@@ -146,6 +141,9 @@ func TestABrokerThatIgnoresAFilterOrASchemaIsNoticed(t *testing.T) {
 		return []*keldav1.ConsumeResponse{started(0, 1, 60_000)}
 	})
 	b.groups = olderGroups{}
+	b.create = func(*keldav1.CreateTopicRequest) (*keldav1.CreateTopicResponse, error) {
+		return &keldav1.CreateTopicResponse{Topic: &keldav1.Topic{}}, nil
+	}
 	b.subscribe = func(s keldav1.ConsumeService_SubscribeServer) error {
 		welcome := &keldav1.SubscribeWelcome{HeartbeatIntervalMs: 60_000, SilenceMsMax: 600_000}
 		_ = s.Send(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Welcome{Welcome: welcome}})

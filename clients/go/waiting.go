@@ -48,6 +48,8 @@ type waitLog struct {
 	// since is zero while nothing waits.
 	since    time.Time
 	isLogged bool
+	// refusal is the last one that has cut the reminder short.
+	refusal Reason
 }
 
 func (c *Client) newWaitLog(subject string, name slog.Attr) waitLog {
@@ -58,6 +60,11 @@ func (c *Client) newWaitLog(subject string, name slog.Attr) waitLog {
 func (w *waitLog) fail(err *Error, now time.Time) {
 	if w.since.IsZero() {
 		w.since = now
+	}
+	if err.isAwaitedRefusal() && err.Reason != w.refusal {
+		// Somebody must act on it, so the warning of an earlier cause must not hide it.
+		w.refusal = err.Reason
+		w.reminder.reset()
 	}
 	// A silence has lasted for seconds already, and a long pause has no attempt that could warn.
 	isLong := err.cause == errSilence || err.RetryAfter >= quietWait-now.Sub(w.since)
@@ -73,7 +80,7 @@ func (w *waitLog) end() {
 		w.reminder.reset()
 		w.logger.Warn("kelda: "+w.subject+" goes on", w.name, "waited", time.Since(w.since).Round(time.Millisecond))
 	}
-	w.since, w.isLogged = time.Time{}, false
+	w.since, w.isLogged, w.refusal = time.Time{}, false, ""
 }
 
 // quotaLog warns when a quota has delayed a producer or a reader for long enough.

@@ -43,8 +43,8 @@ func run(address string) error {
 		return err
 	}
 	defer client.Close()
-	_, err = client.Admin().CreateTopic(ctx, &keldav1.CreateTopicRequest{Name: topic, PartitionCount: 3})
-	if err != nil && !errors.Is(err, kelda.ErrTopicExists) {
+	_, err = client.Admin().CreateTopic(ctx, &keldav1.CreateTopicRequest{Name: topic, PartitionCount: 3, IfNotExists: true})
+	if err != nil {
 		return err
 	}
 	producer, err := client.NewProducer(ctx, topic)

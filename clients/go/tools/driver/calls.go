@@ -149,12 +149,17 @@ func administer(ctx context.Context, admin kelda.Admin, r *request) (object, err
 	switch r.Op {
 	case "create_topic":
 		request := &keldav1.CreateTopicRequest{Name: r.Topic, PartitionCount: r.Partitions, ReplicationFactor: r.ReplicationFactor}
-		request.Schema = schemas[r.Schema]
-		_, err := admin.CreateTopic(ctx, request)
-		return nil, err
+		request.Schema, request.IfNotExists = schemas[r.Schema], r.IfNotExists
+		topic, err := admin.CreateTopic(ctx, request)
+		return object{"partitions": topic.GetPartitionCount()}, err
+	case "create_group":
+		return createGroup(ctx, admin, r)
+	case "update_group":
+		request := &keldav1.UpdateGroupRequest{Group: r.Group, Filter: r.Filter, Undeclare: r.Undeclare, ValidateOnly: r.ValidateOnly}
+		group, err := admin.UpdateGroup(ctx, request)
+		return object{"declared": append(names, group.GetDeclared()...)}, err
 	case "update_schema":
-		updated, err := admin.UpdateSchema(ctx, &keldav1.UpdateSchemaRequest{Topic: r.Topic, Schema: schemas[r.Schema]})
-		return object{"version": updated.GetCurrent().GetVersion()}, err
+		return updateSchema(ctx, admin, r)
 	case "get_schema":
 		found, err := admin.GetSchema(ctx, &keldav1.GetSchemaRequest{Topic: r.Topic})
 		return object{"message": found.GetCurrent().GetMessageName()}, err
@@ -162,7 +167,8 @@ func administer(ctx context.Context, admin kelda.Admin, r *request) (object, err
 		versions, err := admin.ListSchemaVersions(ctx, r.Topic)
 		return object{"versions": len(versions)}, err
 	case "delete_schema":
-		return nil, admin.DeleteSchema(ctx, r.Topic)
+		_, err := admin.DeleteSchemaWith(ctx, &keldav1.DeleteSchemaRequest{Topic: r.Topic, Force: r.Force})
+		return nil, err
 	case "get_topic":
 		topic, err := admin.GetTopic(ctx, r.Topic)
 		return object{"partitions": topic.GetPartitionCount()}, err
@@ -196,4 +202,35 @@ func administer(ctx context.Context, admin kelda.Admin, r *request) (object, err
 	default:
 		return nil, fmt.Errorf("the operation %q is not known", r.Op)
 	}
+}
+
+func createGroup(ctx context.Context, admin kelda.Admin, r *request) (object, error) {
+	request := &keldav1.CreateGroupRequest{
+		Group: r.Group, Topics: &keldav1.GroupTopics{Names: []string{r.Topic}}, Filter: r.Filter, IfNotExists: r.IfNotExists,
+	}
+	if r.Mode != "" {
+		mode, err := kelda.ParseMode(r.Mode)
+		if err != nil {
+			return nil, err
+		}
+		request.Mode = keldav1.GroupMode(mode)
+	}
+	if r.LeaseMs != nil || r.AttemptsMax != nil {
+		request.Config = &keldav1.QueueConfig{AttemptsMax: r.AttemptsMax}
+	}
+	if r.LeaseMs != nil {
+		request.Config.LeaseMs = proto.Int32(int32(*r.LeaseMs))
+	}
+	made, err := admin.CreateGroup(ctx, request)
+	return object{"created": made.GetCreated(), "declared": append([]string{}, made.GetGroup().GetDeclared()...)}, err
+}
+
+func updateSchema(ctx context.Context, admin kelda.Admin, r *request) (object, error) {
+	request := &keldav1.UpdateSchemaRequest{Topic: r.Topic, Schema: schemas[r.Schema], Force: r.Force, RevertToVersion: r.RevertToVersion}
+	updated, err := admin.UpdateSchema(ctx, request)
+	dependents := []string{}
+	for _, dependent := range updated.GetDependents().GetGroups() {
+		dependents = append(dependents, dependent.GetGroup())
+	}
+	return object{"version": updated.GetCurrent().GetVersion(), "dependents": dependents}, err
 }

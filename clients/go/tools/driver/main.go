@@ -35,7 +35,10 @@ type request struct {
 	Offset                         *int64
 	Count, Job                     int
 	Concurrency                    *int
-	Format, Text, Binary, Filter   string
+	Format, Text, Binary           string
+	Filter                         *string
+	Undeclare                      []string
+	Force                          bool
 	Follow, Latest, Unwatched      bool
 	FromEnv                        bool    `json:"from_env"`
 	SkipDamaged                    bool    `json:"skip_damaged"`
@@ -65,6 +68,10 @@ type request struct {
 	PrefetchRecords                *int    `json:"prefetch_records"`
 	BatchRecords                   *int    `json:"batch_records"`
 	BatchBytes                     *int    `json:"batch_bytes"`
+	RevertToVersion                int32   `json:"revert_to_version"`
+	IfNotExists                    bool    `json:"if_not_exists"`
+	ValidateOnly                   bool    `json:"validate_only"`
+	FollowDeclaredFilter           bool    `json:"follow_declared_filter"`
 }
 
 type record struct {

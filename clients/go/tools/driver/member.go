@@ -45,7 +45,10 @@ func (d *driver) runMember(ctx context.Context, r *request) error {
 	options = with(options, kelda.WithExtensionLimit, duration(r.ExtensionLimitMs))
 	options = with(options, kelda.WithInstanceID, r.InstanceID)
 	options = with(options, kelda.WithPrefetch, r.PrefetchRecords)
-	options = append(options, kelda.WithGroupFilter(r.Filter))
+	options = with(options, kelda.WithGroupFilter, r.Filter)
+	if r.FollowDeclaredFilter {
+		options = append(options, kelda.WithFollowDeclaredFilter())
+	}
 	if mode == kelda.ModeLog {
 		options = append(options, kelda.WithAssignHandler(d.tell(r, "assigned")), kelda.WithRevokeHandler(d.tell(r, "revoked")))
 	}

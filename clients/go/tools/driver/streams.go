@@ -82,7 +82,7 @@ type reader struct {
 
 func (d *driver) reader(ctx context.Context, r *request) (err error) {
 	opened := &reader{}
-	options := []kelda.ReaderOption{kelda.WithFilter(r.Filter)}
+	options := with(nil, kelda.WithFilter, r.Filter)
 	if r.Follow {
 		options = append(options, kelda.WithFollow())
 	}
