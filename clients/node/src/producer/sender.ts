@@ -45,7 +45,6 @@ export class Sender {
   /** While the broker refuses the producer, a send resolves it to get the next attempt. */
   #retry: Deferred | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  #work: Deferred | undefined;
   #isPumpQueued = false;
   /** Why the last attempt has failed, unless something was acknowledged since. */
   #failure: KeldaError | undefined;
@@ -112,8 +111,8 @@ export class Sender {
 
   /** Fails all records, and makes one attempt when a send asks for it. */
   async #outlast(error: KeldaError): Promise<Link> {
-    const { channel, scope, outbox, hello } = this.parts;
-    this.#warnOfRefusal(error);
+    const { channel, scope, outbox, hello, log } = this.parts;
+    log.write("warn", "refused", `refused, and tries again with its next record: ${error.message}`);
     if (SESSION_LOST.includes(error.reason ?? "")) hello.sessionId = randomUUID();
     this.#failure = undefined;
     this.#pausedUntil = 0;
@@ -135,34 +134,19 @@ export class Sender {
     return link;
   }
 
-  #warnOfRefusal({ message }: KeldaError): void {
-    const line = `refused, and tries again with its next record: ${message}`;
-    this.parts.log.write("warn", "refused", line);
-  }
-
   #throttled(waitedMs: number): void {
     this.parts.outbox.renew(performance.now());
     this.#quotaWait.note(waitedMs);
   }
 
   /** An idle producer needs a stream too, or it would place its next keys by an old count. */
-  async #reopen(): Promise<Link> {
+  #reopen(): Promise<Link> {
     const { channel, scope, outbox, hello } = this.parts;
     const open = (call: Call) => openLink(call, { ...hello, sessionEpoch: outbox.epoch });
     const onFailure = (error: KeldaError) => this.#note(error);
     // The delivery timeouts are the only limit.
     const timeoutMs = Number.POSITIVE_INFINITY;
-    for (;;) {
-      try {
-        return await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
-      } catch (error) {
-        if (outbox.bytes > 0 || scope.aborted) throw error;
-        this.#warnOfRefusal(asKeldaError(error));
-        // The cause, such as an expired token, may be gone by the next record.
-        this.#work = new Deferred();
-        await scope.race(this.#work.promise);
-      }
-    }
+    return channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
   }
 
   /** Uses a stream until it fails. */
@@ -237,7 +221,6 @@ export class Sender {
     }
     onRoom();
     if (this.#link) this.#feed(this.#link, now);
-    else if (outbox.bytes > 0) this.#work?.resolve();
     clearTimeout(this.#timer);
     if (outbox.bytes === 0) return;
     const wakeAt = outbox.wakeAt(this.#link?.window ?? 0);
