@@ -7,6 +7,7 @@ import {
   type Gap,
   jsonValue,
   KeldaError,
+  type Mode,
   Position,
   type Producer,
   packBatch,
@@ -174,17 +175,37 @@ const operations: Record<string, (request: Request) => unknown> = {
       ? Client.fromEnv({ timeoutMs: timeout_ms })
       : new Client({ servers, tls, tokenFile: token_file, timeoutMs: timeout_ms });
   },
-  async create_topic({ topic, partitions, replication_factor, schema }) {
-    await client.admin.topics.create({
+  async create_topic({ topic, partitions, replication_factor, schema, if_not_exists }) {
+    const made = await client.admin.topics.create({
       name: topic,
       partitionCount: partitions,
       replicationFactor: replication_factor,
       schema: schema && schemaOf(TYPES[schema]),
+      ifNotExists: if_not_exists,
     });
+    return { partitions: made.partitionCount };
   },
-  async update_schema({ topic, schema }) {
-    const request = { topic, schema: schema && schemaOf(TYPES[schema]) };
-    return { version: (await client.admin.schemas.update(request)).current?.version };
+  async create_group({ group, topic, mode, filter, lease_ms, attempts_max, if_not_exists }) {
+    const hasConfig = lease_ms !== undefined || attempts_max !== undefined;
+    const made = await client.admin.groups.create({
+      group,
+      topics: { names: [topic] },
+      mode: mode as Mode,
+      filter,
+      config: hasConfig ? { leaseMs: lease_ms, attemptsMax: attempts_max } : undefined,
+      ifNotExists: if_not_exists,
+    });
+    return { created: made.created, declared: made.group?.declared };
+  },
+  async update_group({ group, filter, undeclare, validate_only: validateOnly }) {
+    const request = { group, filter, undeclare, validateOnly };
+    return { declared: (await client.admin.groups.update(request)).declared };
+  },
+  async update_schema({ topic, schema, force, revert_to_version: revertToVersion }) {
+    const request = { topic, schema: schema && schemaOf(TYPES[schema]), force, revertToVersion };
+    const { current, dependents } = await client.admin.schemas.update(request);
+    const names = dependents?.groups.map((it) => it.group) ?? [];
+    return { version: current?.version, dependents: names };
   },
   async get_schema({ topic }) {
     return { message: (await client.admin.schemas.get({ topic })).current?.messageName };
@@ -192,8 +213,8 @@ const operations: Record<string, (request: Request) => unknown> = {
   async list_schema_versions({ topic }) {
     return { versions: (await client.admin.schemas.listVersions({ topic })).versions.length };
   },
-  async delete_schema({ topic }) {
-    await client.admin.schemas.delete({ topic });
+  async delete_schema({ topic, force }) {
+    await client.admin.schemas.delete({ topic, force });
   },
   async get_topic({ topic }) {
     return { partitions: (await client.admin.topics.get({ name: topic })).partitionCount };

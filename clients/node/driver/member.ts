@@ -34,6 +34,7 @@ export async function member(client: Client, request: Request): Promise<void> {
     concurrency: request.concurrency,
     prefetchRecords: request.prefetch_records,
     filter: request.filter,
+    followDeclaredFilter: request.follow_declared_filter,
     instanceId: request.instance_id,
     sessionTimeoutMs: request.session_timeout_ms,
     processingTimeoutMs: request.processing_timeout_ms,

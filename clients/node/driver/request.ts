@@ -23,6 +23,9 @@ type Optional = Record<
   string
 > &
   Record<"follow" | "skip_gaps" | "latest" | "unwatched" | "from_env" | "skip_damaged", boolean> &
+  Record<"if_not_exists" | "validate_only" | "force" | "follow_declared_filter", boolean> &
+  Record<"revert_to_version", number> &
+  Record<"undeclare", string[]> &
   Record<"partition" | "offset" | "concurrency" | "attempts_max" | "expected_offset", number> &
   Record<`${string}_${"ms" | "bytes" | "records"}`, number> & { compression: Compression };
 export type Request = Required &

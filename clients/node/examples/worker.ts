@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
-import { Client, KeldaError, RejectError } from "@kelda/client";
+import { Client, RejectError } from "@kelda/client";
 
 const ORDER_BYTES_MAX = 64 * 1024;
 const SHIPPED_MAX = 100;
@@ -17,9 +17,7 @@ for (const signal of ["SIGTERM", "SIGINT"]) process.once(signal, () => stopping.
 
 async function main() {
   await using client = new Client({ servers: process.env.KELDA_SERVER ?? "127.0.0.1:8080" });
-  await client.admin.topics.create({ name: topic }).catch((error) => {
-    if (!KeldaError.is(error, "TOPIC_EXISTS")) throw error;
-  });
+  await client.admin.topics.create({ name: topic, ifNotExists: true });
   await using producer = await client.producer(topic);
 
   async function answer(request: IncomingMessage): Promise<[status: number, body: unknown]> {

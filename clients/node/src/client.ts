@@ -5,6 +5,7 @@ import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./che
 import { withEnvironment } from "./environment.js";
 import { invalid } from "./errors.js";
 import { Log, type Logger } from "./log.js";
+import { isAwaitedBy } from "./member/caller.js";
 import { Member } from "./member/member.js";
 import type { MemberOptions } from "./member/options.js";
 import { addresses, Channel, CONNECTION_RULES, type ConnectionOptions } from "./net/channel.js";
@@ -76,7 +77,8 @@ export class Client implements AsyncDisposable {
     this.#connections = servers.map((server) => new Connection(server, tls));
     const nodes = this.#connections.map(({ node }) => node);
     this.#logger = settings.logger ?? console;
-    this.#channel = new Channel(nodes, { ...settings, token }, this.#logger);
+    const hasCertificate = typeof files === "object" && files.certFile !== undefined;
+    this.#channel = new Channel(nodes, { ...settings, token, hasCertificate }, this.#logger);
     this.admin = new Admin(this.#channel);
   }
 
@@ -161,12 +163,31 @@ export class Client implements AsyncDisposable {
 
   /**
    * Closes the members, then the producers that their handlers may use, then the readers and the
-   * connections. Calls that are still under way fail with CANCELLED. A handler must not wait for it.
+   * connections. Calls that are still under way fail with CANCELLED.
+   *
+   * For a handler or a callback that awaits it, it returns once the producers are flushed. The close goes
+   * on when the handlers have ended.
    *
    * @throws KeldaError as {@link Producer.close} does, otherwise as {@link Member.close} does.
    */
   async close(): Promise<void> {
-    const members = await Promise.allSettled(Array.from(this.#members, (it) => it.close()));
+    const callers = Array.from(this.#members, (it) => it.caller);
+    const closing = this.#close();
+    if (callers.length === 0 || !(await isAwaitedBy(callers, closing))) return closing;
+    // No caller is left for its error, which must not get lost.
+    void closing.then();
+    await Promise.all(Array.from(this.#producers, (it) => it.flush()));
+  }
+
+  /** Calls {@link Client.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close(): Promise<void> {
+    const members = await Promise.allSettled(
+      Array.from(this.#members, (it) => it.closeWithClient()),
+    );
     const closed = [];
     // Another producer may open, and take records, while these flush.
     while (this.#producers.size > 0) {
@@ -176,10 +197,5 @@ export class Client implements AsyncDisposable {
     this.#channel.close();
     for (const connection of this.#connections) connection.close();
     for (const result of closed) if (result.status === "rejected") throw result.reason;
-  }
-
-  /** Calls {@link Client.close}. */
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
   }
 }

@@ -1,9 +1,10 @@
 // Producers and following readers live until they are closed, and say what they wait for.
 
 import assert from "node:assert/strict";
+import type { ServerHttp2Stream } from "node:http2";
 import { test } from "node:test";
 import type { ConnectError, ConnectRouter } from "@connectrpc/connect";
-import { KeldaError } from "../src/index.js";
+import { Client, KeldaError } from "../src/index.js";
 import { Log } from "../src/log.js";
 import { QuotaWait, Wait } from "../src/net/wait.js";
 import { ConsumeService, type ProduceHello, ProduceService } from "../src/proto.js";
@@ -14,6 +15,7 @@ import {
   lease,
   recorder,
   refusal,
+  serve,
   status,
   subscribing,
   until,
@@ -91,6 +93,22 @@ test("only later records go to a new topic, by its own partitions", async (t) =>
   );
 });
 
+test("an idle producer whose topic was replaced in an outage writes to the new one", async (t) => {
+  const [{ state, routes }, logger] = [changeable(), recorder()];
+  const streams: ServerHttp2Stream[] = [];
+  const servers = await serve(t, routes, (it, path) => /Produce/.test(path) && streams.push(it));
+  await using client = new Client({ servers, logger });
+  const producer = await client.producer("t");
+  state.topicId = 2n;
+  streams[0]?.destroy();
+  await until(() => /refused.*TOPIC_REPLACED/.test(logger.lines.join()));
+  await producer.send({});
+  assert.deepEqual(
+    state.hellos.map((it) => it.topicId),
+    [undefined, 1n, undefined],
+  );
+});
+
 test("a session of another principal is replaced", async (t) => {
   const { state, routes } = changeable();
   await using client = await connect(t, routes);
@@ -126,9 +144,66 @@ function breaking(...errors: ConnectError[]) {
     });
 }
 
-test("a refusal ends a loop over a following reader, and the next loop goes on", async (t) => {
+test("a follower waits for its grant, and for a new token unless that is fixed", async (t) => {
+  for (const token of [() => "renewable", "fixed"]) {
+    const logger = recorder();
+    const errors = [refusal(7, "PERMISSION_DENIED"), refusal(16, "CREDENTIALS_REVOKED")];
+    const broker = breaking(...errors, refusal(9, "TOPIC_REPLACED"));
+    await using client = await connect(t, broker, { logger, token });
+    const offsets: bigint[] = [];
+    const loop = async () => {
+      for await (const { offset } of await client.reader("t", { follow: true }))
+        offsets.push(offset);
+    };
+    const isFixed = token === "fixed";
+    await assert.rejects(loop(), { reason: isFixed ? "CREDENTIALS_REVOKED" : "TOPIC_REPLACED" });
+    assert.deepEqual(offsets, isFixed ? [0n, 1n] : [0n, 1n, 2n]);
+    assert.match(logger.lines.join("\n"), /reader of t: waits.*PERMISSION_DENIED\n.*goes on/);
+  }
+});
+
+test("a running member waits for its grant and for a new token", async (t) => {
+  const [logger, times] = [recorder(), [] as number[]];
+  const broker = subscribing(function* () {
+    times.push(performance.now());
+    if (times.length === 2) throw refusal(16, "CREDENTIALS_REVOKED");
+    yield welcome();
+    if (times.length === 1) throw refusal(7, "PERMISSION_DENIED");
+    yield lease({});
+  });
+  await using client = await connect(t, broker, { logger, token: () => "renewable" });
+  const member = client.member({ group: "g", mode: "queue" });
+  await member.run(() => void member.close());
+  assert.match(
+    logger.lines.join("\n"),
+    /^.*of g.*PERMISSION_DENIED\n.*CREDENTIALS_REVOKED\n.*again.*$/,
+  );
+  assert.ok(Number(times[2]) - Number(times[0]) >= 2000);
+});
+
+test("a refusal ends a member that starts, has a timeout, or has a fixed token", async (t) => {
+  for (const { joins = true, code = 7, timeoutMs, reconnectTimeoutMs } of [
+    { joins: false },
+    { timeoutMs: 60_000 },
+    { reconnectTimeoutMs: 60_000 },
+    { code: 16 },
+  ]) {
+    const broker = subscribing(function* () {
+      if (joins) yield welcome();
+      throw refusal(code, "REFUSED");
+    });
+    await using client = await connect(t, broker, { token: "fixed", timeoutMs });
+    const member = client.member({ group: "g", mode: "queue", reconnectTimeoutMs });
+    await assert.rejects(
+      member.run(() => {}),
+      { reason: "REFUSED", retryable: false },
+    );
+  }
+});
+
+test("with a timeout, a refusal ends a loop over a follower, and the next loop goes on", async (t) => {
   const errors = [refusal(7, "PERMISSION_DENIED"), refusal(9, "TOPIC_REPLACED")];
-  await using client = await connect(t, breaking(...errors));
+  await using client = await connect(t, breaking(...errors), { timeoutMs: 60_000 });
   const reader = await client.reader("t", { follow: true });
   const offsets: bigint[] = [];
   const loop = async () => {

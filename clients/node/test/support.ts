@@ -18,6 +18,7 @@ import {
   StatusSchema,
   type SubscribeHello,
   type SubscribeResponseSchema,
+  type SubscribeWelcomeSchema,
 } from "../src/proto.js";
 
 /** Makes a status as the broker does. */
@@ -130,7 +131,7 @@ type SubscribeEvent = MessageInitShape<typeof SubscribeResponseSchema>["event"];
 
 /** Makes the welcome of a member that need not hurry. */
 export function welcome(
-  fields: { heartbeatIntervalMs?: number; silenceMsMax?: number } = {},
+  fields: Omit<MessageInitShape<typeof SubscribeWelcomeSchema>, "$typeName"> = {},
 ): SubscribeEvent {
   const value = { resumeToken: "r", heartbeatIntervalMs: 1000, silenceMsMax: 600_000, ...fields };
   return { case: "welcome", value };

@@ -1,6 +1,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { checkedMessage } from "../check/message.js";
-import { ignored, present } from "../errors.js";
+import { check } from "../check/options.js";
+import { ignored, KeldaError, present } from "../errors.js";
 import {
   type DeadLetter,
   ListDeadLettersRequestSchema,
@@ -9,11 +10,13 @@ import {
   RedriveDeadLettersRequestSchema,
   RetryDeadLettersRequestSchema,
 } from "../gen/kelda/v1/dead_letter_pb.js";
-import type { GroupOffset } from "../gen/kelda/v1/group_pb.js";
+import type { GroupMode, GroupOffset } from "../gen/kelda/v1/group_pb.js";
 import {
   type CancelScheduledRequestSchema,
   type CommitOffsetsRequestSchema,
   type ConsumerGroup,
+  CreateGroupRequestSchema,
+  type CreateGroupResponse,
   type DeleteGroupRequestSchema,
   type DescribeGroupRequestSchema,
   type DescribeGroupResponse,
@@ -27,11 +30,15 @@ import {
   type PreviewTrimRequestSchema,
   type ResetGroupsPartitionRequestSchema,
   type ResetOffsetsRequestSchema,
-  type UpdateGroupRequestSchema,
+  UpdateGroupRequestSchema,
 } from "../gen/kelda/v1/group_service_pb.js";
+import type { Mode } from "../member/options.js";
+import { MODE, MODES, type ModeName, modeOf } from "../mode.js";
 import type { CallOptions, Channel } from "../net/channel.js";
 
 const { method } = GroupService;
+/** These errors of a call show that the node knows it. */
+const PROBE_ANSWERS = ["INVALID_ARGUMENT", "PERMISSION_DENIED"];
 
 /** Manages consumer groups and their dead letters. Most calls throw UNKNOWN_GROUP if there is none. */
 export class Groups {
@@ -40,6 +47,28 @@ export class Groups {
   /** @internal */
   constructor(channel: Channel) {
     this.#channel = channel;
+  }
+
+  /**
+   * Creates a consumer group without taking a record. It declares the filter and the settings of the
+   * request, so no member changes them. `mode` may be spelled as for a member.
+   *
+   * @throws KeldaError GROUP_EXISTS without `ifNotExists`; UNIMPLEMENTED until all nodes have this call.
+   */
+  async create(
+    request: Omit<MessageInitShape<typeof CreateGroupRequestSchema>, "mode"> & {
+      mode?: GroupMode | Mode | undefined;
+    },
+    options?: CallOptions,
+  ): Promise<CreateGroupResponse> {
+    const fields = request as MessageInitShape<typeof CreateGroupRequestSchema>;
+    const message = { ...checkedMessage(CreateGroupRequestSchema, fields) };
+    if (typeof request.mode === "string") {
+      check("mode", request.mode, MODE);
+      message.mode = MODES[modeOf(request.mode) as ModeName];
+    }
+    const call = message.ifNotExists || message.validateOnly ? "call" : "callOnce";
+    return this.#channel[call](method.createGroup, message, options);
   }
 
   /** Yields the consumer groups of all pages in order of name, except damaged ones. */
@@ -80,13 +109,26 @@ export class Groups {
     return (await this.#channel.call(method.previewTrim, request, options)).losses;
   }
 
-  /** Changes topics, filter or configuration, pauses or resumes. */
+  /**
+   * Changes topics, filter or configuration, pauses or resumes. It declares the values that it sets;
+   * `undeclare` leaves them to the members again. `validateOnly` only checks, and throws UNIMPLEMENTED
+   * if a node is too old for that.
+   */
   async update(
     request: MessageInitShape<typeof UpdateGroupRequestSchema>,
     options?: CallOptions,
   ): Promise<ConsumerGroup> {
+    const { group: name, filter, validateOnly } = checkedMessage(UpdateGroupRequestSchema, request);
+    if (validateOnly) {
+      // An older node would make the change. It lacks CreateGroup too.
+      await this.create({ group: name, validateOnly, ifNotExists: true }, options).catch(
+        (error) => {
+          if (!KeldaError.is(error) || !PROBE_ANSWERS.includes(error.code)) throw error;
+        },
+      );
+    }
     const { group } = await this.#channel.call(method.updateGroup, request, options);
-    if (request.filter && !group?.filter) throw ignored("filter");
+    if (filter && !validateOnly && !group?.filter) throw ignored("filter");
     return present(group);
   }
 

@@ -47,7 +47,12 @@ export class Schemas {
     this.#channel = channel;
   }
 
-  /** Gives a topic its first schema, a new version, or another configuration. `validateOnly` only checks. */
+  /**
+   * Gives a topic its first schema, a new version, or another configuration. `validateOnly` only checks,
+   * and `revertToVersion` takes later versions back.
+   *
+   * @throws KeldaError SCHEMA_IN_USE if the filter of a consumer group would fail, unless `force` is set.
+   */
   update(
     request: MessageInitShape<typeof UpdateSchemaRequestSchema>,
     options?: CallOptions,
@@ -71,7 +76,7 @@ export class Schemas {
     return this.#channel.call(method.listSchemaVersions, request, options);
   }
 
-  /** Deletes all versions, so that the topic takes any bytes again. */
+  /** Deletes all versions, so that the topic takes any bytes again. `force` is as for an update. */
   delete(
     request: MessageInitShape<typeof DeleteSchemaRequestSchema>,
     options?: CallOptions,

@@ -1,10 +1,10 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { checkedMessage } from "../check/message.js";
-import { ignored, present } from "../errors.js";
+import { ignored, KeldaError, present } from "../errors.js";
 import type { Topic } from "../gen/kelda/v1/topic_pb.js";
 import {
   type AddPartitionsRequestSchema,
-  type CreateTopicRequestSchema,
+  CreateTopicRequestSchema,
   type DeleteRecordsRequestSchema,
   type DeleteRecordsResponse,
   type DeleteTopicRequestSchema,
@@ -28,14 +28,25 @@ export class Topics {
     this.#channel = channel;
   }
 
-  /** Creates a topic, and waits until its partitions have leaders. It throws TOPIC_EXISTS if there is one. */
+  /**
+   * Creates a topic, and waits until its partitions have leaders. It throws TOPIC_EXISTS if there is
+   * one; with `ifNotExists`, it returns that as it is.
+   */
   async create(
     request: MessageInitShape<typeof CreateTopicRequestSchema>,
     options?: CallOptions,
   ): Promise<Topic> {
-    const { topic } = await this.#channel.callOnce(method.createTopic, request, options);
-    if (request.schema && !topic?.schema) throw ignored("schema");
-    return present(topic);
+    const { name, schema, ifNotExists } = checkedMessage(CreateTopicRequestSchema, request);
+    const call = ifNotExists ? "call" : "callOnce";
+    try {
+      const { topic, existed } = await this.#channel[call](method.createTopic, request, options);
+      if (schema && !existed && !topic?.schema) throw ignored("schema");
+      return present(topic);
+    } catch (error) {
+      // An older node ignores the field.
+      if (ifNotExists && KeldaError.is(error, "TOPIC_EXISTS")) return this.get({ name }, options);
+      throw error;
+    }
   }
 
   /** Returns a topic with its partitions. It throws UNKNOWN_TOPIC if there is none. */

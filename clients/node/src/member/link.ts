@@ -31,7 +31,9 @@ export class Link {
     if (heartbeatIntervalMs <= 0 || silenceMsMax <= 0)
       throw protocolError("a welcome has no intervals");
     // An operator may change the filter later, so only the first welcome must have it.
-    if (hello.filter && !hello.resumeToken && !event.value.filter) throw ignored("filter");
+    const { filter, overrides } = event.value;
+    const knowsFilters = filter || overrides.some((it) => it.setting === "filter");
+    if (hello.filter && !hello.resumeToken && !knowsFilters) throw ignored("filter");
     return new Link(stream, requests, heartbeatIntervalMs, silenceMsMax);
   }
 

@@ -13,6 +13,7 @@ import type { Channel } from "../net/channel.js";
 import { Deferred, Scope } from "../net/scope.js";
 import { Tracing } from "../tracing.js";
 import type { Claims } from "./backlog.js";
+import { isAwaitedBy, newCaller } from "./caller.js";
 import type { BatchHandler, Handler } from "./handler.js";
 import type { Link } from "./link.js";
 import { Membership } from "./membership.js";
@@ -20,7 +21,7 @@ import { NoticeLog } from "./notices.js";
 import type { BatchOptions, MemberOptions, RunOptions } from "./options.js";
 import { Session } from "./session.js";
 import { OPTION_NAMES } from "./settings.js";
-import type { Failure, Task } from "./task.js";
+import type { Task } from "./task.js";
 import { Watched } from "./watched.js";
 
 /** Handlers may block the event loop so long. Then it gets a rest, to send and to receive. */
@@ -39,9 +40,12 @@ type Handle = (task: Task) => unknown;
  *
  * It sends heartbeats, extends the leases of the records that it holds, and gives up a revoked
  * partition after the running handler and its commit. Once it has joined, it outlasts any outage.
+ * Unless it or its client has a timeout, it also waits for a removed grant and for new credentials.
  * Delivery is at least once; a resumed session repeats no record that is done.
  */
 export class Member implements AsyncDisposable {
+  /** @internal */
+  readonly caller = newCaller();
   readonly #timeoutMs: number;
   /** The options that it was not given. A run must not seem to set them. */
   readonly #unset: string[];
@@ -53,6 +57,7 @@ export class Member implements AsyncDisposable {
   readonly #idle = new Deferred();
   #handle!: Handle;
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #slowClose: ReturnType<typeof setTimeout> | undefined;
   #immediate: ReturnType<typeof setImmediate> | undefined;
   #run: Watched<void> | undefined;
   /** No handler starts before this time. */
@@ -66,7 +71,7 @@ export class Member implements AsyncDisposable {
       .join();
     this.#session = new Session(options, cluster, claims);
     this.#unset = unsetIn(options, OPTION_NAMES);
-    this.#log = new NoticeLog(new Log(logger, `member of ${options.group}`));
+    this.#log = new NoticeLog(new Log(logger, `member of ${options.group}`), options.group);
     this.#membership = new Membership(channel, this.#session, this.#log, () => this.#schedule());
     this.#timeoutMs = channel.timeoutMs;
     this.#onEnd = onEnd;
@@ -114,20 +119,23 @@ export class Member implements AsyncDisposable {
 
   /**
    * Starts no more handlers, signals the running ones, waits for them and for the broker's confirms,
-   * and leaves. A handler or a callback must not wait for it.
+   * and leaves. For one of its own handlers or callbacks that awaits it, it returns once the close has
+   * begun; {@link Member.run} then tells of the end.
    *
    * @throws the error of {@link Member.run}, if nobody has awaited or caught that.
    */
   async close(): Promise<void> {
-    this.#stop();
-    const slow = setTimeout(
-      () => this.#session.work.isIdle || this.#log.slowClose(),
-      SLOW_CLOSE_MS,
-    );
+    this.#beginClose();
+    if (this.#run && (await isAwaitedBy([this.caller], this.#idle.promise))) return;
+    await this.closeWithClient();
+  }
+
+  /** @internal As {@link Member.close}, but it waits for all handlers. */
+  async closeWithClient(): Promise<void> {
+    this.#beginClose();
     try {
       await this.#run?.claim();
     } finally {
-      clearTimeout(slow);
       this.#onEnd();
     }
   }
@@ -147,6 +155,13 @@ export class Member implements AsyncDisposable {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  #beginClose(): void {
+    this.#stop();
+    if (!this.#run || this.#slowClose) return;
+    this.#slowClose = setTimeout(() => this.#log.slowClose(), SLOW_CLOSE_MS);
+    void this.#idle.promise.then(() => clearTimeout(this.#slowClose));
   }
 
   #stop(): void {
@@ -243,13 +258,13 @@ export class Member implements AsyncDisposable {
   }
 
   async #process(task: Task): Promise<void> {
-    const failure = await failureOf(() => this.#handle(task));
+    const failure = await this.caller(() => this.#handle(task));
     this.#session.work.finish(task, failure, performance.now());
     this.#schedule();
   }
 
   async #callBack(callback: () => unknown): Promise<void> {
-    const failure = await failureOf(callback);
+    const failure = await this.caller(callback);
     this.#session.work.handovers.finish();
     if (failure) this.#session.work.stop(failure);
     this.#schedule();
@@ -258,13 +273,4 @@ export class Member implements AsyncDisposable {
 
 function recordsOf({ jobs }: Task) {
   return jobs.map((job) => job.record);
-}
-
-async function failureOf(call: () => unknown): Promise<Failure | undefined> {
-  try {
-    await call();
-    return undefined;
-  } catch (error) {
-    return { error };
-  }
 }

@@ -58,7 +58,9 @@ export class Membership {
   }
 
   get #persistence() {
+    const isEndless = !Number.isFinite(this.session.settings.reconnectTimeoutMs);
     return {
+      outlastsRefusals: this.#hasJoined && isEndless && !this.isLeaving,
       scope: this.scope,
       backoff: this.#backoff,
       timeoutMs: this.#hasJoined ? this.session.settings.reconnectTimeoutMs : undefined,
@@ -91,7 +93,8 @@ export class Membership {
         this.session.take(message, performance.now());
         this.onChange();
       }
-    } catch (error) {
+    } catch (thrown) {
+      const error = this.#persistence.outlastsRefusals ? this.channel.outlast(thrown) : thrown;
       this.link = undefined;
       this.scope.throwIfAborted();
       if (!KeldaError.is(error) || !error.retryable) throw error;

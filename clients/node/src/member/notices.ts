@@ -1,5 +1,6 @@
 import { type KeldaError, messageOf, RejectError } from "../errors.js";
 import type { Log } from "../log.js";
+import { isAwaitedRefusal } from "../net/failures.js";
 import type { ConsumedRecord } from "../record.js";
 import { NackError } from "./handler.js";
 import { placeOf } from "./job.js";
@@ -13,7 +14,10 @@ export class NoticeLog {
   readonly #remindAt = new Map<string, number>();
   #hasJoined = false;
 
-  constructor(private readonly log: Log) {}
+  constructor(
+    private readonly log: Log,
+    private readonly group: string,
+  ) {}
 
   write(notice: Notice): void {
     const warn = (message: string) => this.log.write("warn", notice.type, message);
@@ -37,14 +41,20 @@ export class NoticeLog {
           `the handler of ${nameOf(notice.record)} is overdue, so another member may get the record`,
         );
         break;
-      case "throttled":
+      case "throttled": {
+        const state = notice.stall ? "stalled until somebody acts" : "records are held back";
+        const line = `${state}: ${notice.message}`;
         // Each cause has its own reminder, though the figures in its message change.
-        this.#remind(
-          "throttled",
-          `records are held back: ${notice.message}`,
-          notice.message.replace(/\d/g, ""),
-        );
+        this.#remind(notice.stall ? "stalled" : "throttled", line, line.replace(/\d/g, ""));
         break;
+      }
+      case "overridden": {
+        const holds = `has declared ${notice.setting} = ${shown(notice.declared)}, which holds`;
+        const asked = `this member asked for ${shown(notice.requested)}`;
+        // It comes only once, so no limit may drop it.
+        this.log.emit("warn", `consumer group ${this.group} ${holds}; ${asked}`);
+        break;
+      }
       case "gap": {
         const { fromOffset, toOffset } = notice.gap;
         const range = `offsets ${fromOffset} up to ${toOffset} of ${placeOf(notice.gap)}`;
@@ -55,11 +65,13 @@ export class NoticeLog {
   }
 
   unreachable(error: KeldaError): void {
-    this.#remind("unreachable", `cannot join, and keeps trying: ${error.message}`);
+    // Somebody must act on a refusal, so the reminder of an outage must not hide it.
+    const cause = isAwaitedRefusal(error) ? error.reason : undefined;
+    this.#remind("unreachable", `cannot join, and keeps trying: ${error.message}`, cause);
   }
 
   slowClose(): void {
-    const advice = "a handler or callback that awaits close() waits for itself";
+    const advice = "one that waits for this close through a callback waits for itself";
     this.log.write("warn", "closing", `the close waits for handlers; ${advice}`);
   }
 
@@ -74,6 +86,11 @@ export class NoticeLog {
     this.#remindAt.set(cause, now + REMINDER_MS);
     this.log.write("warn", kind, message);
   }
+}
+
+/** A filter may have line breaks. */
+function shown(value: string): string {
+  return value.replace(/[\r\n]/g, " ") || "(none)";
 }
 
 function nameOf(record: ConsumedRecord): string {

@@ -1,4 +1,5 @@
 import type { KeldaError } from "../errors.js";
+import type { StallReason } from "../gen/kelda/v1/group_pb.js";
 import type { Start } from "../position.js";
 import type { ConsumedRecord, Gap } from "../record.js";
 
@@ -13,7 +14,10 @@ import type { ConsumedRecord, Gap } from "../record.js";
  */
 export type Mode = "log" | "queue" | "queue-by-key" | "queue_by_key";
 
-/** How a member joins, and how much it does at a time. */
+/**
+ * How a member joins, and how much it does at a time. If the consumer group has declared its lease,
+ * attempts or retry delay, that value holds, and the member logs both once.
+ */
 export interface MemberOptions {
   /** The name of the consumer group. The first member creates it. */
   group: string;
@@ -34,9 +38,14 @@ export interface MemberOptions {
   bufferBytes?: number | undefined;
   /**
    * The CEL filter of a new consumer group. If that exists with another filter or with none, the
-   * member fails with GROUP_MISMATCH: change it with `admin.groups.update`.
+   * member fails with GROUP_MISMATCH: change it with `admin.groups.update`. Filters are compared by meaning.
    */
   filter?: string | undefined;
+  /**
+   * Joins although the consumer group has declared another filter, logs both once, and gets the records
+   * of the declared one. So a filter can change in a rolling deploy.
+   */
+  followDeclaredFilter?: boolean | undefined;
   /** Makes the member static: a restart within the session timeout moves no partition. */
   instanceId?: string | undefined;
   /** Milliseconds that a silent member keeps its partitions and leases. Default 10,000. */
@@ -45,7 +54,10 @@ export interface MemberOptions {
   processingTimeoutMs?: number | undefined;
   /** Logs: milliseconds that a rebalance waits for a handler. By default the processing timeout. */
   revokeTimeoutMs?: number | undefined;
-  /** A member that has joined ends after so many milliseconds without a stream. By default never. */
+  /**
+   * A member that has joined ends after so many milliseconds without a stream, and at once if it is
+   * refused. By default never.
+   */
   reconnectTimeoutMs?: number | undefined;
   /**
    * Queues: after a handler has run for so many milliseconds, its signal aborts and its lease runs
@@ -100,7 +112,8 @@ export interface OwnedPartition {
  * - `overdue`: a handler has outlasted the extension limit or the revoke timeout.
  * - `refused`: the broker has refused a commit or a settlement, so records may come again.
  * - `gap`: records were deleted before they were processed.
- * - `throttled`: the broker holds records back.
+ * - `throttled`: the broker holds records back. With `stall`, they wait until somebody acts.
+ * - `overridden`: the consumer group has declared another value than the member has asked for.
  */
 export type Notice =
   | { type: "joined"; memberId: string; resumed: boolean }
@@ -108,4 +121,5 @@ export type Notice =
   | { type: "failed"; record: ConsumedRecord; error: unknown }
   | { type: "overdue"; record: ConsumedRecord }
   | { type: "gap"; gap: Gap }
-  | { type: "throttled"; message: string };
+  | { type: "throttled"; message: string; stall?: StallReason }
+  | { type: "overridden"; setting: string; requested: string; declared: string };

@@ -1,6 +1,6 @@
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { KeldaError, protocolError } from "../errors.js";
-import type { GroupRecords } from "../gen/kelda/v1/group_pb.js";
+import type { GroupRecords, GroupThrottle, SettingOverride } from "../gen/kelda/v1/group_pb.js";
 import {
   type SubscribeAssign,
   SubscribeCommitSchema,
@@ -25,6 +25,8 @@ const UNCONFIRMED_MAX = 4;
 /** So many times a stopped member repeats a commit that the broker could not check. */
 const LAST_REPEATS_MAX = 3;
 
+const OVERRIDES_MAX = 256;
+
 export type Request = MessageInitShape<typeof SubscribeRequestSchema>;
 type Verdicts = Extract<SubscribeRequest["message"], { case: "commit" | "settle" }>;
 
@@ -39,6 +41,8 @@ export class Session {
   readonly settings: MemberSettings;
   readonly work: Dispatcher;
   readonly #realm: string;
+  /** Those that it has told. The broker repeats them in each welcome. */
+  readonly #overrides = new Set<string>();
   #credits: Credits;
   #unconfirmed: Verdicts[] = [];
   /** How many of them were sent on this stream. */
@@ -88,8 +92,7 @@ export class Session {
       this.work.partitions.revoke(event.value.partitions, now + Number(event.value.timeoutMs));
     else if (event.case === "confirm") this.#confirm(event.value, now);
     else if (event.case === "heartbeat") this.#heartbeat();
-    else if (event.case === "throttled")
-      this.notices.push({ type: "throttled", message: event.value.message });
+    else if (event.case === "throttled") this.#throttled(event.value);
     else if (event.case === "gap") {
       const { topic, partition, fromOffset, toOffset } = event.value;
       this.work.partitions.skip(event.value);
@@ -163,7 +166,12 @@ export class Session {
     this.work.partitions.assign(partitions, now + this.settings.revokeTimeoutMs);
   }
 
-  #welcome({ memberId, resumed, resumeToken, config }: SubscribeWelcome, now: number): void {
+  #throttled({ message, stall }: GroupThrottle): void {
+    this.notices.push({ type: "throttled", message, ...(stall ? { stall } : {}) });
+  }
+
+  #welcome(welcome: SubscribeWelcome, now: number): void {
+    const { memberId, resumed, resumeToken, config, overrides } = welcome;
     if (!resumed) {
       this.work.loseSession(now);
       this.#unconfirmed = [];
@@ -176,6 +184,15 @@ export class Session {
     this.hello.resumeToken = resumeToken;
     this.#endsAt = Number.POSITIVE_INFINITY;
     this.notices.push({ type: "joined", memberId, resumed });
+    for (const override of overrides) this.#overridden(override);
+  }
+
+  #overridden({ setting, requested, declared }: SettingOverride): void {
+    const key = JSON.stringify([setting, requested, declared]);
+    if (this.#overrides.has(key)) return;
+    if (this.#overrides.size >= OVERRIDES_MAX) this.#overrides.clear();
+    this.#overrides.add(key);
+    this.notices.push({ type: "overridden", setting, requested, declared });
   }
 
   /** Its interval is the pause before the repeat of a commit. */

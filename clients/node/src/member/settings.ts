@@ -2,6 +2,7 @@ import { create } from "@bufbuild/protobuf";
 import {
   arrayOf,
   atLeast,
+  BOOLEAN,
   check,
   checked,
   FUNCTION,
@@ -10,30 +11,24 @@ import {
   whole,
 } from "../check/options.js";
 import { invalid } from "../errors.js";
-import { GroupMode } from "../gen/kelda/v1/group_pb.js";
 import { type SubscribeHello, SubscribeHelloSchema } from "../gen/kelda/v1/subscribe_pb.js";
+import { MODE, MODES, type ModeName, modeOf } from "../mode.js";
 import { START, startPosition } from "../position.js";
 import { VERSION } from "../version.js";
-import type { MemberOptions, Mode } from "./options.js";
+import type { MemberOptions } from "./options.js";
 
 const HOUR_MS = 3_600_000;
-
-const MODES = {
-  log: GroupMode.LOG,
-  queue: GroupMode.QUEUE,
-  "queue-by-key": GroupMode.QUEUE_BY_KEY,
-} satisfies Partial<Record<Mode, GroupMode>>;
-const MODE_NAMES = Object.keys(MODES) as (keyof typeof MODES)[];
 
 const RULES: Rules<MemberOptions> = {
   group: TEXT,
   topics: arrayOf(TEXT),
-  mode: [`one of ${MODE_NAMES.join(", ")}`, (it) => modeOf(it) !== undefined],
+  mode: MODE,
   from: START,
   concurrency: atLeast(1),
   prefetchRecords: atLeast(0),
   bufferBytes: atLeast(1),
   filter: TEXT,
+  followDeclaredFilter: BOOLEAN,
   instanceId: TEXT,
   sessionTimeoutMs: whole(0, HOUR_MS),
   processingTimeoutMs: whole(1000, 24 * HOUR_MS),
@@ -56,7 +51,7 @@ export type MemberSettings = ReturnType<typeof memberSettings>;
 export function memberSettings(options: MemberOptions) {
   const given = checked("the options of a member", options, RULES);
   for (const name of ["group", "mode"] as const) check(name, given[name], RULES[name]);
-  const mode = modeOf(given.mode) as keyof typeof MODES;
+  const mode = modeOf(given.mode) as ModeName;
   const { concurrency = 1, processingTimeoutMs = 300_000 } = given;
   if (mode !== "log" && (given.onAssign || given.onRevoke)) {
     throw invalid('onAssign and onRevoke need the mode "log": a queue assigns no partitions');
@@ -91,23 +86,13 @@ export function firstHello(settings: MemberSettings): SubscribeHello {
     start: startPosition(from),
     config: Object.values(config).some((value) => value !== undefined) ? config : undefined,
     filter: settings.filter ?? "",
+    followDeclaredFilter: settings.followDeclaredFilter ?? false,
     instanceId: settings.instanceId ?? "",
     sessionTimeoutMs,
     processingTimeoutMs,
     revokeTimeoutMs: isImplied || mode !== "log" ? 0 : revokeTimeoutMs,
     clientVersion: `kelda-node/${VERSION}`,
   });
-}
-
-/** Returns this library's name of a mode, however it is spelled. */
-function modeOf(spelled: unknown): keyof typeof MODES | undefined {
-  if (typeof spelled !== "string") return undefined;
-  const letters = (text: string) =>
-    text
-      .toLowerCase()
-      .replace(/[-_]/g, "")
-      .replace(/^groupmode/, "");
-  return MODE_NAMES.find((name) => letters(name) === letters(spelled.trim()));
 }
 
 /** Returns a whole number that is far from the broker's limit for the sum of credits. */

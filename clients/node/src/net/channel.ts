@@ -19,7 +19,7 @@ import { KeldaError } from "../errors.js";
 import { Log, type Logger } from "../log.js";
 import { Backoff } from "./backoff.js";
 import { Call } from "./call.js";
-import { hadNoEffect } from "./failures.js";
+import { hadNoEffect, isRefusal, REFUSAL_PAUSE_MS } from "./failures.js";
 import { type Node, Nodes } from "./nodes.js";
 import { Scope } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
@@ -39,7 +39,8 @@ export interface ConnectionOptions {
   /**
    * Milliseconds for all attempts of a call. A reader gives up after so long without a stream, and
    * so does a member that has never joined. Default 60,000; `Infinity` is allowed. Unless it is set,
-   * a following reader and a watch outlast every outage once they have opened.
+   * a following reader and a watch outlast every outage once they have opened. That reader and a
+   * member then also wait for a removed grant, and for new credentials from a file or a function.
    */
   timeoutMs?: number | undefined;
 }
@@ -66,6 +67,8 @@ interface Persistence {
   backoff?: Backoff;
   /** The call must not be repeated after an unknown outcome. */
   once?: boolean;
+  /** See {@link Channel.outlast}. */
+  outlastsRefusals?: boolean;
   /** Gets each failure that is repeated, in place of the log of calls. */
   onFailure?: (error: KeldaError) => void;
 }
@@ -84,18 +87,20 @@ export class Channel {
   readonly timeoutMs: number;
   /** How long a following reader or a watch may be without a stream, after its first one. */
   readonly followTimeoutMs: number;
+  readonly #mayRenew: boolean;
   readonly #log: Log;
   readonly #pace = { quietUntil: 0 };
 
   constructor(
     nodes: Node[],
-    options: Omit<ConnectionOptions, "servers">,
+    options: Omit<ConnectionOptions, "servers"> & { hasCertificate?: boolean },
     readonly logger: Logger = console,
   ) {
     this.nodes = new Nodes(nodes, this.scope);
     this.#token = options.token;
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.followTimeoutMs = options.timeoutMs ?? Number.POSITIVE_INFINITY;
+    this.#mayRenew = typeof options.token === "function" || options.hasCertificate === true;
     this.#log = new Log(logger, "a call");
   }
 
@@ -121,11 +126,23 @@ export class Channel {
     return this.#unary(method, request, options, true);
   }
 
+  /**
+   * Makes an outage of a refusal that can end while the program runs: a grant can come back, and
+   * credentials can be renewed. A program that has set a timeout gets the refusal.
+   */
+  outlast(error: unknown): unknown {
+    if (!isRefusal(error) || error.retryable || Number.isFinite(this.followTimeoutMs)) return error;
+    if (error.code === "UNAUTHENTICATED" && !this.#mayRenew) return error;
+    const retryAfterMs = Math.max(error.retryAfterMs ?? 0, REFUSAL_PAUSE_MS);
+    return new KeldaError(error.code, error.message, { ...error, retryable: true, retryAfterMs });
+  }
+
   /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
   async persist<T>(
     attempt: (call: Call, leftMs: number) => Promise<T>,
-    { scope, timeoutMs = this.timeoutMs, backoff = new Backoff(), once, onFailure }: Persistence,
+    { scope, timeoutMs = this.timeoutMs, backoff = new Backoff(), ...how }: Persistence,
   ): Promise<T> {
+    const { once, onFailure, outlastsRefusals } = how;
     const deadline = performance.now() + timeoutMs;
     const limit = new Scope(scope);
     let last: KeldaError | undefined;
@@ -144,7 +161,8 @@ export class Channel {
           const result = await limit.race(attempt(call, deadline - performance.now()));
           wait.end();
           return result;
-        } catch (error) {
+        } catch (thrown) {
+          const error = outlastsRefusals && !limit.aborted ? this.outlast(thrown) : thrown;
           call?.scope.abort(error);
           if (limit.aborted || !KeldaError.is(error) || !error.retryable) throw error;
           if (once && call && !hadNoEffect(error)) throw error;

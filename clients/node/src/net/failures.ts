@@ -13,6 +13,9 @@ const NODE_REASONS = [
 const UNVERIFIED = /^(?!ERR_SSL).*(CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE)/;
 const STREAM_END = "the broker ended the stream";
 
+/** The shortest pause of a member or a reader that waits for a grant or for new credentials. */
+export const REFUSAL_PAUSE_MS = 1000;
+
 /** Translates an error of the transport. */
 export function fromTransport(thrown: unknown, address: string): KeldaError {
   const cause = ConnectError.from(thrown);
@@ -45,6 +48,17 @@ export function isStreamEnd({ message }: KeldaError): boolean {
 export function isUnverified(error: unknown): boolean {
   const { code, cause } = Object(error);
   return UNVERIFIED.test(String(code)) || (cause !== undefined && isUnverified(cause));
+}
+
+/** Whether the broker has refused the credentials, or found a grant missing. */
+export function isRefusal(error: unknown): error is KeldaError {
+  if (!KeldaError.is(error)) return false;
+  return error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED";
+}
+
+/** Tells a refusal that is waited out from that of a token which is renewed already. */
+export function isAwaitedRefusal(error: KeldaError): boolean {
+  return isRefusal(error) && (error.retryAfterMs ?? 0) >= REFUSAL_PAUSE_MS;
 }
 
 /** Whether another node may do better. */

@@ -2,6 +2,7 @@
 
 import type { KeldaError } from "../errors.js";
 import type { Log } from "../log.js";
+import { isAwaitedRefusal } from "./failures.js";
 
 /** A shorter wait, as at a failover, is not worth a line. */
 const SILENT_MS = 1000;
@@ -12,6 +13,8 @@ const QUOTA_REMINDER_MS = 60_000;
 export class Wait {
   #since: number | undefined;
   #isLogged = false;
+  /** The last refusal in this wait. */
+  #refusal: string | undefined;
 
   /** Waits with the same `pace` share one limit on their lines. */
   constructor(
@@ -20,10 +23,13 @@ export class Wait {
   ) {}
 
   /** An attempt has failed, and another one follows. */
-  note({ code, message, retryAfterMs = 0 }: KeldaError, now = performance.now()): void {
+  note(error: KeldaError, now = performance.now()): void {
+    const { code, message, reason = code, retryAfterMs = 0 } = error;
     this.#since ??= now;
     const isLong = now - this.#since + retryAfterMs > SILENT_MS || code === "DEADLINE_EXCEEDED";
-    if (!isLong || now < this.pace.quietUntil) return;
+    // Somebody must act on a refusal, so the line of an earlier cause must not hide it.
+    if (isAwaitedRefusal(error) && reason !== this.#refusal) this.#refusal = reason;
+    else if (!isLong || now < this.pace.quietUntil) return;
     this.pace.quietUntil = now + OUTAGE_REMINDER_MS;
     this.#isLogged = true;
     this.log.emit("warn", `waits and retries: ${message}`);
@@ -38,6 +44,7 @@ export class Wait {
     }
     this.#since = undefined;
     this.#isLogged = false;
+    this.#refusal = undefined;
   }
 }
 

@@ -24,6 +24,7 @@ import { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
+import { isRefusal } from "../net/failures.js";
 import { Scope } from "../net/scope.js";
 import { QuotaWait, Wait } from "../net/wait.js";
 import { Position, START, type Start, startPosition } from "../position.js";
@@ -72,8 +73,9 @@ const RULES: Rules<ReaderOptions> = {
  * Reads one topic with `for await`: each partition in order, and each record once. It resumes a
  * broken stream by itself, and reads only a few megabytes ahead. Leaving the loop closes it.
  *
- * With `follow`, it outlasts every outage unless the client has a `timeoutMs`. PERMISSION_DENIED and
- * UNAUTHENTICATED then end only the loop: the next one tries again at the same position.
+ * With `follow`, it outlasts every outage, and waits for a removed grant and for new credentials,
+ * unless the client has a `timeoutMs`. Then, and for a fixed token, PERMISSION_DENIED and
+ * UNAUTHENTICATED end only the loop: the next one tries again at the same position.
  */
 export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #backoff = new Backoff();
@@ -83,8 +85,8 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #channel: Channel;
   readonly #wait: Wait;
   readonly #quotaWait: QuotaWait;
-  /** How long it may be without a stream. */
-  #timeoutMs: number;
+  /** It follows the topic, and has had its first stream. */
+  #isFollowing = false;
   #records!: AsyncGenerator<ConsumedRecord, void>;
   /** The rest of the message at which that generator has paused. */
   #rest: Generator<ConsumedRecord, void> | undefined;
@@ -103,7 +105,6 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     this.#progress = new Progress(topic, this.#request.follow, unpack, options.onGap ?? logGap);
     this.#wait = new Wait(log);
     this.#quotaWait = new QuotaWait(log);
-    this.#timeoutMs = channel.timeoutMs;
     this.#scope = new Scope(channel.scope, options.signal);
   }
 
@@ -114,7 +115,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     const reader = new Reader(channel, topic, settings, unpack);
     try {
       reader.#records = reader.#read(await reader.#open(reader.#request));
-      if (settings.follow) reader.#timeoutMs = channel.followTimeoutMs;
+      reader.#isFollowing = reader.#request.follow;
       return reader;
     } catch (error) {
       reader.close();
@@ -181,7 +182,8 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
         try {
           stream.call.expect(this.#silenceMsMax);
           message = await stream.next();
-        } catch (error) {
+        } catch (thrown) {
+          const error = this.#isFollowing ? this.#channel.outlast(thrown) : thrown;
           await this.#channel.pause(error, this.#persistence);
           stream = await this.#resume();
           continue;
@@ -216,7 +218,8 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     return {
       scope: this.#scope,
       backoff: this.#backoff,
-      timeoutMs: this.#timeoutMs,
+      timeoutMs: this.#isFollowing ? this.#channel.followTimeoutMs : undefined,
+      outlastsRefusals: this.#isFollowing,
       onFailure: (error: KeldaError) => this.#wait.note(error),
     };
   }
@@ -248,11 +251,6 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     this.#progress.start(event.value);
     return stream;
   }
-}
-
-function isRefusal(error: unknown): boolean {
-  if (!KeldaError.is(error)) return false;
-  return error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED";
 }
 
 function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean): ConsumeRequest {
