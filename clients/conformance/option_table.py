@@ -34,6 +34,8 @@ OPTIONS = {
     "idempotency key": "append",
     "expected offset": "append",
     "skip damaged records": "damaged-records",
+    "create unless it exists": "create-unless-exists",
+    "follow the declared filter": "declared-filter",
 }
 
 

@@ -3,9 +3,10 @@
 import asyncio
 import itertools
 
-from caller import DENIED, ENDLESS_MS, REREAD_SECONDS, Files, first_error, foreign_secrets, send_error
+from caller import DENIED, ENDLESS_MS, MODES, REREAD_SECONDS, Files, first_error, foreign_secrets, send_error
 from case import Case
 from checks import all_of, is_error, require, same, until
+from cluster import lag
 from driver import Driver
 from member import Member
 from records import numbered, record, values
@@ -72,6 +73,48 @@ async def regrant(case: Case) -> None:
     same("records in the log", stored, sorted({*stored, *probes.acked}))
     after = await driver.read(reader, len(stored) - len(before["records"]))
     same("records of the reader", values(before["records"] + after["records"]), stored)
+
+
+@scenario(cluster="secure")
+async def refused_while_running(case: Case) -> None:
+    cluster, topic = case.cluster, await case.topic(replicas=1)
+    groups = [f"--group={topic}-{mode}" for mode in MODES]
+    old, new = [await cluster.token(case.name, f"--consume={topic}", *groups) for _ in range(2)]
+    files = Files(case, token_file=old)
+    driver = await case.driver(cluster.addresses[:1], None, **files.options)
+    reading = driver.ask("read", name=await driver.open("reader", topic, follow=True), count=3)
+    members = [Member(driver, topic, mode) for mode in MODES]
+
+    async def carry(text: str) -> None:
+        await cluster.produce(topic, [text])
+        for member in members:
+            await member.until(f"{member.group} has {text}", lambda it=member: text in it.values)
+            await cluster.until_group(member.group, f"{text} is done", lambda it: not lag(it))
+
+    async def all_warn(cause: str) -> None:
+        def reader_warns() -> bool:
+            require(not reading.done, f"the reader has not waited: {reading.message}")
+            return any(all(it.group not in line for it in members) for line in driver.logged(topic, cause))
+
+        for member in members:
+            await member.until(f"{member.group} warns", lambda it=member: driver.logged(it.group, cause))
+        await until("the reader warns", reader_warns)
+
+    await carry("0")
+    await cluster.run("auth", "revoke", case.name, f"--consume={topic}")
+    await all_warn("lacks a permission")
+    is_error("a member that starts", await Member(driver, topic, "queue").request.error(), **DENIED)
+    await cluster.run("auth", "grant", case.name, f"--consume={topic}")
+    await carry("1")
+
+    await cluster.revoke(old)
+    await all_warn("revoked")
+    files.write(token_file=new)
+    await carry("2")
+    same("records of the reader", values((await reading.ok())["records"]), numbered(0, 3))
+    for member in members:
+        await member.close()
+        same(f"records of {member.group}", sorted(set(member.values)), numbered(0, 3))
 
 
 @scenario()

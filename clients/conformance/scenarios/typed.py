@@ -23,7 +23,7 @@ async def schemas(case: Case) -> None:
     driver, topic = await case.common_driver(), await case.topic(replicas=1)
     # The file of this message has imports.
     for _ in range(2):
-        same("the version", await driver.call("update_schema", topic=topic, schema="Topic"), {"version": 1})
+        same("the version", (await driver.call("update_schema", topic=topic, schema="Topic"))["version"], 1)
     same("the schema", await driver.call("get_schema", topic=topic), {"message": "kelda.v1.Topic"})
     is_error(
         "another message",
