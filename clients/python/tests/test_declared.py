@@ -63,6 +63,15 @@ async def test_an_older_node_never_gets_an_update_that_is_only_to_be_checked(
     assert broker.calls[-1] == update
 
 
+async def test_a_member_may_leave_its_topics_to_the_consumer_group(
+    broker: Broker, client: kelda.Client
+) -> None:
+    async with client.member(ignore, group="g"):
+        hello = broker.calls[0]
+    assert isinstance(hello, SubscribeHello)
+    assert not hello.HasField("topics")
+
+
 async def test_a_member_tells_of_each_override_and_of_a_stall_once(
     broker: Broker, client: kelda.Client, caplog: pytest.LogCaptureFixture
 ) -> None:

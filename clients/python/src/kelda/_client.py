@@ -237,7 +237,7 @@ class Client:
         /,
         *,
         group: str,
-        topics: str | Sequence[str],
+        topics: str | Sequence[str] | None = None,
         mode: Mode = "log",
         start: Start = "earliest",
         concurrency: int = 1,
@@ -266,6 +266,7 @@ class Client:
             handler: The member calls it with each record, or a `BatchHandler` with lists of them.
             group: Name of the consumer group.
             topics: The topic or topics of this member. The consumer group gains those that it lacks.
+                None: all topics of a consumer group that exists.
             mode: `"log"`: each partition has one owner, which reads it in order. `"queue"`: any member gets
                 any record. `"queue_by_key"`: a queue that keeps the order of each key. Another mode than the
                 consumer group has raises `kelda.errors.GroupMismatchError`.
@@ -311,7 +312,7 @@ class Client:
         revoke_ms = 0 if processing_ms > _REVOKE_TIMEOUT_MS_MAX else processing_ms or _PROCESSING_TIMEOUT_MS
         hello = SubscribeHello(
             group=group,
-            topics=group_topics(topics),
+            topics=None if topics is None else group_topics(topics),
             mode=group_mode,
             start=start_position(start),
             config=queue_config(lease, attempts_max, retry_delay),
