@@ -1,4 +1,4 @@
-//! The files of the web console of Kelda, as they stand in `web/`.
+//! The files of the web console of Kelda, from `web/`, without indentation and comment lines.
 //!
 //! Only the binary depends on this crate, and hands the files to its nodes, so a change of the console does not
 //! recompile the server. `docs/use/console.md` describes the modules.
@@ -14,6 +14,16 @@ mod tests {
     fn the_files_take_at_most_300_kb() {
         let bytes: usize = FILES.iter().map(|(_, content)| content.len()).sum();
         assert!(bytes <= 300_000, "{bytes} bytes");
+    }
+
+    #[test]
+    fn a_module_keeps_its_lines_and_its_template_literals() {
+        let source = include_str!("../web/views/start/snippets.js");
+        let found = FILES.iter().find(|it| it.0 == "views/start/snippets.js");
+        let embedded = String::from_utf8_lossy(found.expect("the module").1);
+        assert_eq!(embedded.lines().count(), source.lines().count());
+        assert!(!embedded.contains("@param"));
+        assert!(embedded.contains("async def main():\n    async with"));
     }
 
     #[test]
