@@ -47,12 +47,18 @@ interface Column<Row> {
   numeric?: boolean;
   /** Left out on narrow screens. */
   wide?: boolean;
-  sort?(row: Row): Numeric;
+  /** Rows without a value come last. */
+  sort?(row: Row): Numeric | undefined;
+  /** Its values take a call of their own, so sorting by it needs that call for all rows. */
+  isMeasured?: boolean;
 }
 
 interface TableOptions<Row> {
   label: string;
-  columns: Column<Row>[];
+  /** A function gets the rows of the page. */
+  columns: Column<Row>[] | ((rows: Row[]) => Column<Row>[]);
+  /** Keeps the order in its address. */
+  view?: View;
   empty?: Child | (() => Child);
   pageSize?: number;
   /** Called when the user asks for other rows. */
@@ -63,6 +69,7 @@ interface Table<Row> {
   element: HTMLElement;
   /** The page token to send to the node. */
   readonly token: string;
+  readonly sortedBy: Column<Row> | undefined;
   set(rows: Row[], nextPageToken?: string): void;
   visible(): Row[];
   /** Goes back to the first page. */
@@ -97,6 +104,8 @@ interface FormOptions {
   /** Called after each input and each preview. It may throw for incomplete values. */
   command(values: Values): string;
   preview?(values: Values, signal: AbortSignal): Promise<Child>;
+  /** Called after each preview. A text labels a box that the user must tick. */
+  consent?(): Optional<string>;
   /** A string that it returns becomes a toast. The signal aborts when the dialog closes. */
   run(
     values: Values,

@@ -11,6 +11,7 @@ export * from "./ui/chart.js";
 export * from "./ui/controls.js";
 export * from "./ui/dialog.js";
 export * from "./ui/errors.js";
+export * from "./ui/finder.js";
 export * from "./ui/icons.js";
 export * from "./ui/layout.js";
 export * from "./ui/live.js";

@@ -29,7 +29,7 @@ export function formDialog(options) {
       : field({ name: "confirm", label: `Type ${confirm} to confirm` });
   const values = () => Object.fromEntries(fields.map((it) => [it.name, it.value()]));
   const closed = new AbortController();
-  const preview = previewer(options.preview, closed.signal, check);
+  const preview = previewer(options, closed.signal, check);
   const command = h("div.command");
   const outcome = h("div.status", { "aria-live": "polite" });
   const submit = h(
@@ -60,7 +60,7 @@ export function formDialog(options) {
   const element = dialog(options, form);
 
   function check() {
-    submit.disabled = !preview.isReady || name?.value().trim() !== confirm?.trim();
+    submit.disabled = !preview.isApproved() || name?.value().trim() !== confirm?.trim();
   }
 
   function update() {
@@ -91,6 +91,8 @@ export function formDialog(options) {
     } catch (error) {
       fill(outcome, errorBox(error));
       outcome.scrollIntoView({ block: "center" });
+      // The cause may be a change since the preview.
+      if (options.consent) update();
       if (!element.open && !isAbort(error)) toast(`${title}: ${outcome.textContent}`, "bad");
     }
     submit.ariaBusy = null;
@@ -117,13 +119,17 @@ function commandOf(options, values) {
 
 /**
  * Is ready only while it shows the preview of the present values.
- * @param {FormOptions["preview"]} load @param {AbortSignal} closed @param {() => void} changed
+ * @param {FormOptions} options @param {AbortSignal} closed @param {() => void} changed
  */
-function previewer(load, closed, changed) {
+function previewer({ preview: load, consent }, closed, changed) {
   let current = new AbortController();
   return {
     element: h("div.preview.stack", load && loading()),
     isReady: !load,
+    /** A consent holds for one preview. */
+    isApproved() {
+      return this.isReady && !this.element.querySelector("[name=consent]:not(:checked)");
+    },
     /** @param {Values} values */
     async update(values) {
       this.isReady = !load;
@@ -138,7 +144,12 @@ function previewer(load, closed, changed) {
         signal.throwIfAborted();
         const content = await load(values, signal);
         signal.throwIfAborted();
-        fill(this.element, content);
+        const label = consent?.();
+        fill(
+          this.element,
+          content,
+          label && field({ name: "consent", label, type: "checkbox" }).element,
+        );
         this.isReady = true;
       } catch (error) {
         if (signal.aborted) return;

@@ -26,6 +26,15 @@ class PagedTable {
   /** @param {TableOptions<Row>} options */
   constructor(options) {
     this.#options = { pageSize: 50, ...options };
+    const { columns, view } = options;
+    const order = view?.query.get("sort") ?? "";
+    this.#isDescending = order.startsWith("-");
+    if (Array.isArray(columns))
+      this.#sortedBy = columns.find((it) => it.sort && it.title === order.replace(/^-/, ""));
+  }
+
+  get sortedBy() {
+    return this.#sortedBy;
   }
 
   get token() {
@@ -49,16 +58,16 @@ class PagedTable {
   visible() {
     const key = this.#sortedBy?.sort;
     const sign = this.#isDescending ? -1 : 1;
-    const rows = key
-      ? this.#rows.toSorted((a, b) => (key(a) < key(b) ? -sign : key(a) > key(b) ? sign : 0))
-      : this.#rows;
+    const rows = key ? this.#rows.toSorted((a, b) => compare(key(a), key(b), sign)) : this.#rows;
     const size = this.#options.pageSize;
     return this.#next === undefined ? rows.slice(this.#page * size, (this.#page + 1) * size) : rows;
   }
 
   #render() {
-    const { label, columns, empty: nothing = empty("Nothing here") } = this.#options;
-    const rows = this.visible().map((row) =>
+    const { label, columns: given, empty: nothing = empty("Nothing here") } = this.#options;
+    const visible = this.visible();
+    const columns = Array.isArray(given) ? given : given(visible);
+    const rows = visible.map((row) =>
       h(
         "tr",
         columns.map((it) => h("td", { class: classes(it) }, it.cell(row))),
@@ -94,6 +103,8 @@ class PagedTable {
     const onclick = () => {
       this.#isDescending = isSorted ? !this.#isDescending : Boolean(column.numeric);
       this.#sortedBy = column;
+      this.#options.view?.setQuery({ sort: `${this.#isDescending ? "-" : ""}${column.title}` });
+      this.reset();
       this.#render();
       this.#options.onPage?.();
     };
@@ -130,6 +141,12 @@ class PagedTable {
       button("Next", () => turn(1), { small: true, disabled: !hasMore }),
     );
   }
+}
+
+/** @param {Numeric | undefined} a @param {Numeric | undefined} b @param {number} sign */
+function compare(a, b, sign) {
+  if (a === undefined || b === undefined) return Number(a === undefined) - Number(b === undefined);
+  return a < b ? -sign : a > b ? sign : 0;
 }
 
 /** @param {{numeric?: boolean, wide?: boolean}} column */

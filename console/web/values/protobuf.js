@@ -8,7 +8,7 @@ const FIELD_NUMBER_MAX = 2 ** 29 - 1;
 const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
 
 /** Yields where each field's content is. Throws if the bytes are no message. @param {Uint8Array} bytes */
-function* fields(bytes) {
+export function* fields(bytes) {
   let at = 0;
   // Exact for tags and lengths. Values are read again, as BigInt.
   const varint = () => {

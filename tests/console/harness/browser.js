@@ -23,7 +23,7 @@ export async function newTab(browser, cluster, options) {
   const context = await browser.newContext({
     // The cluster's CA is made for this run.
     ignoreHTTPSErrors: true,
-    viewport: { width: 1360, height: 900 },
+    viewport: { width: 1360, height: 860 },
     permissions: ["clipboard-read", "clipboard-write"],
     ...options,
   });
@@ -95,7 +95,14 @@ async function audit(page) {
       const wide = [...document.querySelectorAll("html, dialog, .card")].filter(
         (it) => it.scrollWidth > it.clientWidth + 1,
       );
+      const cut = [
+        ...document.querySelectorAll("dialog :is(header, .stack > footer) button"),
+      ].filter((it) => {
+        const [own, frame] = [it, it.closest("dialog")].map((it) => it.getBoundingClientRect());
+        return own.top < frame.top || own.bottom > Math.min(frame.bottom, innerHeight);
+      });
       return [
+        ...cut.map((it) => `cut off: ${it.textContent || it.ariaLabel}`),
         ...serious.flatMap(({ id, nodes }) =>
           nodes.map((it) => `${id}: ${it.html}: ${it.failureSummary}`),
         ),

@@ -33,7 +33,7 @@ async function endOf(topic) {
 }
 
 scenario(
-  "a dead letter is shown as text, and is redriven or purged alone",
+  "a dead letter is shown as text, and is retried, redriven or purged alone",
   async ({ page, open, audit, submit }) => {
     await createTopic("poison");
     await fail("poison", [{ key: HOSTILE, value: '{"id":9007199254740993}' }], {
@@ -54,8 +54,8 @@ scenario(
     await states(page, { Detail: detail, Key: HOSTILE, Attempts: 1, Source: "poison/0 @ 0" });
     await sees(page, "9007199254740993");
     await audit();
-    await buttonOf(page, "Redrive").click();
-    await submit();
+    await buttonOf(page, "Retry").click();
+    assert.match(await submit(), /^kelda dlq retry poison 0 /);
     await shows(page, "Dead letters", { Offset: [1, 2, 3, 4] });
     assert.equal((await work("poison", 1))[0].lastCause, "REDELIVERY_CAUSE_REDRIVEN");
     assert.equal(await endOf("poison"), 5);
@@ -72,13 +72,13 @@ scenario(
     await sees(page, "No dead letter here");
     await page.evaluate("location.hash = '#/dead-letters/poison?offset=4'");
     await buttonOf(page, "Redrive").click();
-    await submit({ "Send to": "source" });
+    assert.match(await submit({ "Send to": "source" }), /^kelda dlq redrive poison 4 /);
     assert.deepEqual([await letters("poison"), await endOf("poison")], [[1], 6]);
   },
 );
 
 scenario(
-  "a purge and a redrive spare dead letters that came later",
+  "a purge and a retry spare dead letters that came later",
   async ({ page, open, submit, setHidden }) => {
     await createTopic("late");
     await fail("late", blanks(52));
@@ -100,13 +100,13 @@ scenario(
     await setHidden(false);
     await buttonOf(page, "Include them").click();
     await shows(page, "Dead letters", { Offset: [52, 53] });
-    await buttonOf(page, "Redrive all").click();
-    await sees(page, "Redrives 2 dead letters");
+    await buttonOf(page, "Retry all").click();
+    await sees(page, "Retries 2 dead letters");
     await fail("late", blanks(1));
     // At this rate it takes two steps.
-    const redrive = await submit({ "Records per second": 1 });
-    await sees(page, "2 dead letters redriven");
-    cluster.shell(redrive);
+    const retry = await submit({ "Records per second": 1 });
+    await sees(page, "2 dead letters retried");
+    cluster.shell(retry);
     assert.deepEqual(await letters("late"), [54]);
   },
 );

@@ -45,9 +45,9 @@ scenario(
     await shows(page, "Consumer groups", { Name: worst });
     await setHidden(false);
     await eventually(() => assert.deepEqual(asked.at(-1), worst));
-    await page.getByLabel("Name starts with").fill("many-10");
+    await page.getByLabel("Name contains").fill("ny-10");
     await shows(page, "Consumer groups", { Lag: [9, 8, 7, 6, 5, 4, 3, 2, 1] });
-    assert.match(page.url(), /prefix=many-10&order=lag$/);
+    assert.match(page.url(), /order=lag&q=ny-10$/);
     assert(!calls.includes("GroupService/DescribeGroup"));
     await page.getByRole("link", { name: "many-107" }).click();
     await states(page, { Lag: 7 });

@@ -25,9 +25,9 @@ scenario(
     await eventually(() => assert.deepEqual(asked.at(-1), names.slice(50)));
     assert(asked.every((it) => it.length <= 50));
 
-    await page.getByLabel("Filter by prefix").fill("paged.10");
+    await page.getByLabel("Name contains").fill("GED.10");
     await shows(page, "Records", [0]);
-    assert.match(page.url(), /prefix=paged.10$/);
+    assert.match(page.url(), /q=GED.10$/);
     await page.getByRole("link", { name: "paged.10" }).evaluate((link) => {
       link.focus();
       getSelection().selectAllChildren(link);

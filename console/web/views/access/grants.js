@@ -20,9 +20,14 @@ import { CLUSTER_OPERATIONS, flagOf, inWords, permissionsOf, RIGHTS } from "./pe
 
 /** @type {Column<v1.GrantJson>[]} */
 const COLUMNS = [
-  { title: "Principal", cell: (it) => h("span.wrap", visible(it.principal ?? "")) },
+  {
+    title: "Principal",
+    cell: (it) => h("span.wrap", visible(it.principal ?? "")),
+    sort: (it) => it.principal,
+  },
   {
     title: "Permission",
+    sort: (it) => Object.values(inWords(it.permission)).join(" "),
     cell({ permission }) {
       const { operation, kind, pattern } = inWords(permission);
       return h(

@@ -1,46 +1,47 @@
-// A table of tokens or grants, which the node pages and filters by principal.
+// A table of tokens or grants, with a search within their principals.
 
-import { button, card, empty, follow, h, searchBox, table } from "../../kit.js";
+import { button, card, empty, Finder, follow, h, table } from "../../kit.js";
 
 /**
- * @template Row
+ * @template {{principal?: string}} Row
  * @param {View} view @param {string} label @param {Column<Row>[]} columns
  * @param {(request: v1.ListTokensRequestJson, signal: AbortSignal) => Promise<[rows?: Row[], next?: string]>} load
  */
 export function listing(view, label, columns, load) {
-  const principal = () => view.query.get("principal") ?? "";
   const list = table({
     label,
+    view,
     columns,
-    onPage: () => refresh(),
+    onPage: () => live.refresh(),
     empty: () =>
-      empty(
-        `No ${label.toLowerCase()}`,
-        principal() && "The filter needs a whole name, such as shop or cert:shop.",
-      ),
+      empty(`No ${label.toLowerCase()}`, finder.text && `No principal contains “${finder.text}”.`),
   });
+  /** @type {Finder<Row>} */
+  const finder = new Finder(view, {
+    by: "principal",
+    grid: list,
+    nameOf: (it) => it.principal,
+    changed: () => live.refresh(),
+    list: (page, principal, signal) => load({ ...page, principal }, signal),
+  });
+  let isStale = false;
   // Not polled: each of these calls is written to the audit log.
-  const { status, refresh } = follow(view.signal, async (signal) => {
-    const [rows = [], next = ""] = await load(
-      { principal: principal(), pageSize: 50, pageToken: list.token },
-      signal,
-    );
+  const live = follow(view.signal, async (signal) => {
+    const { rows, next } = await finder.find(signal, isStale ? 0 : Infinity);
+    isStale = false;
     list.set(rows, next);
   });
-  const search = searchBox("Filter by principal", principal(), (text) => {
-    view.setQuery({ principal: text.trim() });
-    list.reset();
-    refresh();
-  });
+  function refresh() {
+    isStale = true;
+    live.refresh();
+  }
+  const toolbar = h(
+    "div.toolbar",
+    finder.box,
+    button("", refresh, { icon: "refresh", label: "Refresh" }),
+  );
   return {
-    body: [
-      status,
-      card(
-        { flush: true },
-        h("div.toolbar", search, button("", refresh, { icon: "refresh", label: "Refresh" })),
-        list.element,
-      ),
-    ],
+    body: [live.status, finder.note, card({ flush: true }, toolbar, list.element)],
     refresh,
   };
 }

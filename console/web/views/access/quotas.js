@@ -6,6 +6,7 @@ import {
   button,
   call,
   card,
+  contains,
   empty,
   format,
   formDialog,
@@ -14,6 +15,7 @@ import {
   may,
   parseBytes,
   poll,
+  searchBox,
   table,
 } from "../../kit.js";
 import { visible } from "../../values/bytes.js";
@@ -39,6 +41,46 @@ const shownRate = (key, rate) =>
 /** @param {View} view */
 export function quotasTab(view) {
   const manages = may("manage", "cluster");
+  /** @type {v1.QuotaInfoJson[]} */
+  let quotas = [];
+  const text = () => view.query.get("q") ?? "";
+  const show = () => list.set(quotas.filter((it) => contains(subjectOf(it.quota?.key), text())));
+  const search = searchBox("Subject contains", text(), (q) => {
+    view.setQuery({ q: q.trim() });
+    list.reset();
+    show();
+  });
+  /** @type {Table<v1.QuotaInfoJson>} */
+  const list = table({
+    label: "Quotas",
+    view,
+    empty: () =>
+      quotas.length
+        ? empty("No match")
+        : empty(
+            "No quotas",
+            "A quota limits the requests, records or bytes of clients per second.",
+          ),
+    columns: columns(manages, () => refresh()),
+  });
+  const { status, refresh } = poll(
+    view.signal,
+    async (signal) => {
+      quotas = (await call("ClusterService/ListQuotas", {}, { signal })).quotas ?? [];
+      show();
+    },
+    { everyMs: 10_000 },
+  );
+  return {
+    body: [status, card({ flush: true }, h("div.toolbar", search), list.element)],
+    actions:
+      manages &&
+      button("Set quota", () => setQuota().then(refresh), { kind: "primary", icon: "plus" }),
+  };
+}
+
+/** @param {boolean} manages @param {() => void} refresh @returns {Column<v1.QuotaInfoJson>[]} */
+function columns(manages, refresh) {
   /** @param {v1.QuotaInfoJson} info */
   const buttons = ({ quota, fromConfiguration }) => {
     const name = `${subjectOf(quota?.key)} ${kindOf(quota?.key)}`;
@@ -58,50 +100,38 @@ export function quotasTab(view) {
         }),
     ];
   };
-  /** @type {Table<v1.QuotaInfoJson>} */
-  const list = table({
-    label: "Quotas",
-    empty: () =>
-      empty("No quotas", "A quota limits the requests, records or bytes of clients per second."),
-    columns: [
-      {
-        title: "Subject",
-        cell: ({ quota, fromConfiguration }) =>
-          h(
-            "span.wrap",
-            !quota?.key?.name && "each ",
-            visible(subjectOf(quota?.key)),
-            " ",
-            fromConfiguration && badge("from --quotas"),
-          ),
-      },
-      { title: "Kind", cell: ({ quota }) => kindOf(quota?.key) },
-      {
-        title: "Rate",
-        numeric: true,
-        cell: ({ quota }) => shownRate(quota?.key, quota?.perSecond),
-      },
-      {
-        title: "Share of a node",
-        numeric: true,
-        wide: true,
-        cell: (it) => shownRate(it.quota?.key, Math.round(Number(it.nodePerSecond) * 10) / 10),
-      },
-      { title: "", numeric: true, cell: (it) => manages && buttons(it) },
-    ],
-  });
-  const { status, refresh } = poll(
-    view.signal,
-    async (signal) =>
-      list.set((await call("ClusterService/ListQuotas", {}, { signal })).quotas ?? []),
-    { everyMs: 10_000 },
-  );
-  return {
-    body: [status, card({ flush: true }, list.element)],
-    actions:
-      manages &&
-      button("Set quota", () => setQuota().then(refresh), { kind: "primary", icon: "plus" }),
-  };
+  return [
+    {
+      title: "Subject",
+      sort: ({ quota }) => subjectOf(quota?.key),
+      cell: ({ quota, fromConfiguration }) =>
+        h(
+          "span.wrap",
+          !quota?.key?.name && "each ",
+          visible(subjectOf(quota?.key)),
+          " ",
+          fromConfiguration && badge("from --quotas"),
+        ),
+    },
+    {
+      title: "Kind",
+      cell: ({ quota }) => kindOf(quota?.key),
+      sort: ({ quota }) => kindOf(quota?.key),
+    },
+    {
+      title: "Rate",
+      sort: ({ quota }) => big(quota?.perSecond),
+      numeric: true,
+      cell: ({ quota }) => shownRate(quota?.key, quota?.perSecond),
+    },
+    {
+      title: "Share of a node",
+      numeric: true,
+      wide: true,
+      cell: (it) => shownRate(it.quota?.key, Math.round(Number(it.nodePerSecond) * 10) / 10),
+    },
+    { title: "", numeric: true, cell: (it) => manages && buttons(it) },
+  ];
 }
 
 /** @param {v1.QuotaJson} [old] */

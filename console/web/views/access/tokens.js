@@ -33,10 +33,32 @@ export function principalsTab(view) {
         h("p", link("See your own grants", ["access", "grants"])),
       ),
     };
-  /** @type {Column<v1.TokenJson>[]} */
-  const columns = [
+  const columns = tokenColumns(() => refresh());
+  const { body, refresh } = listing(view, "Tokens", columns, async (request, signal) => {
+    const { tokens, nextPageToken } = await call("AuthService/ListTokens", request, { signal });
+    return [tokens, nextPageToken];
+  });
+  return {
+    body: [
+      body,
+      h(
+        "p.muted.small",
+        "Principals with a certificate or a JWT need no token. They appear under Grants.",
+      ),
+    ],
+    actions: button("Create token", () => createToken().then(refresh), {
+      kind: "primary",
+      icon: "plus",
+    }),
+  };
+}
+
+/** @param {() => void} refresh @returns {Column<v1.TokenJson>[]} */
+function tokenColumns(refresh) {
+  return [
     {
       title: "Principal",
+      sort: (it) => it.principal,
       cell: ({ principal = "", description = "" }) => [
         h("div.wrap", link(visible(principal), ["access", "grants"], { principal })),
         h("div.muted.small.wrap", visible(description)),
@@ -44,9 +66,15 @@ export function principalsTab(view) {
     },
     { title: "Token", wide: true, cell: (it) => h("span.mono", it.id) },
     { title: "Member of", wide: true, cell: (it) => visible(it.groups?.join(", ") ?? "–") },
-    { title: "Created", wide: true, cell: (it) => format.time(it.createTimeMs) },
+    {
+      title: "Created",
+      wide: true,
+      cell: (it) => format.time(it.createTimeMs),
+      sort: (it) => Number(it.createTimeMs),
+    },
     {
       title: "Expires",
+      sort: (it) => Number(it.expireTimeMs ?? Infinity),
       wide: true,
       cell: (it) => h("span", { title: format.time(it.expireTimeMs) }, format.ago(it.expireTimeMs)),
     },
@@ -70,23 +98,6 @@ export function principalsTab(view) {
         }),
     },
   ];
-  const { body, refresh } = listing(view, "Tokens", columns, async (request, signal) => {
-    const { tokens, nextPageToken } = await call("AuthService/ListTokens", request, { signal });
-    return [tokens, nextPageToken];
-  });
-  return {
-    body: [
-      body,
-      h(
-        "p.muted.small",
-        "Principals with a certificate or a JWT need no token. They appear under Grants.",
-      ),
-    ],
-    actions: button("Create token", () => createToken().then(refresh), {
-      kind: "primary",
-      icon: "plus",
-    }),
-  };
 }
 
 function createToken() {

@@ -77,10 +77,27 @@ export function nodesTable(current) {
   const right = needs(may("manage", "cluster"), "manage on the cluster");
   /** @type {Column<Row>[]} */
   const figures = [
-    { title: "Replicas", cell: (it) => format.count(it.replicaCount), wide: false },
-    { title: "Leaders", cell: (it) => format.count(it.leaderCount) },
-    { title: "Stored", cell: (it) => known(it.storage?.usedBytes, format.bytes) },
-    { title: "Free", cell: (it) => known(it.storage?.freeBytes, format.bytes) },
+    {
+      title: "Replicas",
+      cell: (it) => format.count(it.replicaCount),
+      sort: (it) => it.replicaCount ?? 0,
+      wide: false,
+    },
+    {
+      title: "Leaders",
+      cell: (it) => format.count(it.leaderCount),
+      sort: (it) => it.leaderCount ?? 0,
+    },
+    {
+      title: "Stored",
+      cell: (it) => known(it.storage?.usedBytes, format.bytes),
+      sort: (it) => Number(it.storage?.usedBytes ?? 0),
+    },
+    {
+      title: "Free",
+      cell: (it) => known(it.storage?.freeBytes, format.bytes),
+      sort: (it) => Number(it.storage?.freeBytes ?? 0),
+    },
   ];
   return table({
     label: "Nodes",
@@ -88,10 +105,11 @@ export function nodesTable(current) {
     columns: [
       {
         title: "Node",
+        sort: (it) => it.name,
         cell: (it) => h("strong", { title: `Version ${it.version}` }, current().name(it.id)),
       },
       { title: "State", cell: (it) => stateOf(current(), it) },
-      { title: "Rack", wide: true, cell: (it) => it.rack },
+      { title: "Rack", wide: true, cell: (it) => it.rack, sort: (it) => it.rack },
       { title: "Address", wide: true, cell: (it) => it.address },
       {
         title: "Catalog",

@@ -1,4 +1,4 @@
-// Redrives and purges the dead letters of a scope.
+// Retries, redrives and purges the dead letters of a scope.
 
 import { big, button, call, format, formDialog, h, may, meter, notice } from "../../kit.js";
 import { command, needs, whole } from "../groups/words.js";
@@ -8,7 +8,6 @@ import { collect, selection } from "./scope.js";
 
 const COUNTED_MAX = 1000;
 const DESTINATIONS = [
-  ["queue", "This queue alone"],
   ["source", "The source topic, for all its readers"],
   ["topic", "Another topic"],
 ];
@@ -32,26 +31,47 @@ export function actionButtons(scope, changed) {
         `manage on ${group} and ${group}.dlq`,
       ),
     }),
-    button(`Redrive${which}`, action(redriveDialog), {
-      icon: "send",
-      kind: "primary",
-      ...needs(mayManage, `manage on ${group}`),
-    }),
+    button(
+      `Redrive${which}`,
+      action((it) => sendDialog(it, "Redrive")),
+      {
+        icon: "send",
+        ...needs(mayManage, `manage on ${group}`),
+      },
+    ),
+    button(
+      `Retry${which}`,
+      action((it) => sendDialog(it, "Retry")),
+      {
+        icon: "refresh",
+        kind: "primary",
+        ...needs(mayManage, `manage on ${group}`),
+      },
+    ),
   ];
 }
 
-/** @param {Scope} scope */
-function redriveDialog(scope) {
+/** @param {Scope} scope @param {"Retry" | "Redrive"} verb */
+function sendDialog(scope, verb) {
   const { group, offset, reason, key, endOffset, topicId } = scope;
+  const isRetry = verb === "Retry";
   return formDialog({
-    title: offset ? `Redrive dead letter ${offset}` : `Redrive dead letters of ${group}`,
+    title: offset ? `${verb} dead letter ${offset}` : `${verb} dead letters of ${group}`,
+    intro: isRetry
+      ? "A retry hands dead letters to the workers of this queue again. No other reader gets them."
+      : "A redrive produces dead letters as new records, so every reader of the topic gets them. For this queue alone, use Retry.",
     fields: [
-      { name: "to", label: "Send to", type: "select", options: DESTINATIONS },
-      { name: "topic", label: "Topic", required: true, when: (it) => it.to === "topic" },
+      !isRetry && { name: "to", label: "Send to", type: "select", options: DESTINATIONS },
+      !isRetry && {
+        name: "topic",
+        label: "Topic",
+        required: true,
+        when: (it) => it.to === "topic",
+      },
       !offset && { name: "rate", label: "Records per second", value: "1000" },
     ],
-    preview: extent(scope, "info", "Redrives"),
-    submit: "Redrive",
+    preview: extent(scope, "info", isRetry ? "Retries" : "Redrives"),
+    submit: verb,
     command(values) {
       const { topic, rate } = read(values);
       const flags = {
@@ -62,11 +82,7 @@ function redriveDialog(scope) {
         rate,
         "topic-id": topicId,
       };
-      return command(
-        values.to === "queue" ? "dlq retry" : "dlq redrive",
-        offset ? [group, offset] : [group],
-        flags,
-      );
+      return command(`dlq ${verb.toLowerCase()}`, offset ? [group, offset] : [group], flags);
     },
     async run(values, { signal, progress }) {
       const { topic, rate } = read(values);
@@ -74,12 +90,11 @@ function redriveDialog(scope) {
       // A step is never cut off, so that the count is right after a cancel, too.
       for (let count = 0n; ; ) {
         /** @type {v1.RetryDeadLettersResponseJson & v1.RedriveDeadLettersResponseJson} */
-        const step =
-          values.to === "queue"
-            ? await call("GroupService/RetryDeadLetters", request)
-            : await call("GroupService/RedriveDeadLetters", { ...request, topic });
+        const step = isRetry
+          ? await call("GroupService/RetryDeadLetters", request)
+          : await call("GroupService/RedriveDeadLetters", { ...request, topic });
         count += big(step.retriedCount ?? step.redrivenCount);
-        const done = `${format.plural(count, "dead letter")} redriven`;
+        const done = `${format.plural(count, "dead letter")} ${isRetry ? "retried" : "redriven"}`;
         if (!step.nextOffset) return done;
         if (signal.aborted) return `Stopped: ${done}`;
         request.startOffset = step.nextOffset;
@@ -108,7 +123,7 @@ function purgeDialog(scope) {
   const { group, offset, endOffset, topicId } = scope;
   return formDialog({
     title: offset ? `Purge dead letter ${offset}` : `Purge dead letters of ${group}`,
-    intro: "A purged dead letter can never be redriven.",
+    intro: "A purged dead letter can never be retried or redriven.",
     preview: extent(scope, "bad", "Deletes"),
     submit: "Purge",
     confirm: group,

@@ -2,7 +2,7 @@
 
 import { empty, h, link, page } from "../../kit.js";
 import { groupList } from "../groups/list.js";
-import { known, stateOf, topicsOf } from "../groups/words.js";
+import { byFigure, known, stateOf, topicsOf } from "../groups/words.js";
 import { lettersPage } from "./letters.js";
 
 /** @param {View} view */
@@ -16,14 +16,20 @@ export default function (view) {
     columns: [
       {
         title: "Queue",
+        sort: (it) => it.name,
         cell: ({ name }) => h("span.group-name", link(name, ["dead-letters", name])),
       },
       { title: "State", wide: true, cell: (it) => stateOf(it.stats ?? it.group) },
       { title: "Topics", wide: true, cell: (it) => topicsOf(it.group, 3) },
-      { title: "Dead letters", numeric: true, cell: (it) => known(it.stats?.deadLetters) },
+      {
+        title: "Dead letters",
+        numeric: true,
+        cell: (it) => known(it.stats?.deadLetters),
+        ...byFigure("deadLetters"),
+      },
     ],
   });
   const subtitle =
-    "Records that a queue has given up on. They stay until you redrive or purge them.";
+    "Records that a queue has given up on. They stay until you retry, redrive or purge them.";
   return page({ title: "Dead letters", subtitle }, list);
 }

@@ -22,12 +22,12 @@ import { endOf } from "./scope.js";
 
 /** By their names on the command line. @type {Record<string, string>} */
 export const REASONS = {
-  nacked: "Its last attempt failed. Repair the worker, then redrive it.",
+  nacked: "Its last attempt failed. Repair the worker, then retry it.",
   rejected: "A worker said that no attempt can succeed.",
   lease_expired: "The worker did not settle it in time. Extend the lease, or raise it.",
   member_lost: "The worker died or fell silent while it had this record.",
   retention: "Retention was about to delete it while it waited.",
-  filter_failed: "The filter failed on it. Correct the filter, then redrive it.",
+  filter_failed: "The filter failed on it. Correct the filter, then retry it.",
 };
 
 /** @param {v1.DeadLetterJson} letter */
@@ -54,7 +54,10 @@ export function letterDialog(view, place, changed) {
     const topicId = place.topicId ?? (await endOf(group, signal)).topicId;
     const letter = await peek({ group, offset, topicId }, signal);
     if (!letter)
-      return fill(body, empty("No dead letter here", "Someone may have redriven or purged it."));
+      return fill(
+        body,
+        empty("No dead letter here", "Someone may have retried, redriven or purged it."),
+      );
     if (letter.schemaVersion) await decoder(letter.sourceTopic)([letter.record ?? {}], signal);
     const scope = { group, offset, topicId, endOffset: String(big(offset) + 1n) };
     const buttons = actionButtons(scope, () => {

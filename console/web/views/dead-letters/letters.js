@@ -113,7 +113,7 @@ function arrivals(include) {
   const box = notice(
     "info",
     "New dead letters have arrived",
-    h("p", "The list, a redrive and a purge leave them out."),
+    h("p", "The list and its actions leave them out."),
   );
   box.append(button("Include them", include, { small: true }));
   return box;

@@ -5,10 +5,8 @@ import {
   button,
   call,
   card,
-  chart,
   fill,
   follow,
-  format,
   formDialog,
   h,
   href,
@@ -17,10 +15,12 @@ import {
   patch,
   sleep,
 } from "../../kit.js";
+import { deleteGroup, editGroup } from "./actions.js";
 import { recordsCard } from "./records.js";
 import { resetDialog } from "./reset.js";
 import { findings, headline, lagOf, settings, totals } from "./summary.js";
 import { membersTable, partitionsTable } from "./tables.js";
+import { outcomes, recentFigures, recentPart } from "./trouble.js";
 import { command, isQueue, modeOf, needs, stateOf, topicsOf } from "./words.js";
 
 const REFRESH_MS = 3000;
@@ -38,7 +38,10 @@ export function groupPage(view, name) {
   let parts;
   const live = follow(view.signal, async (signal, alive) => {
     while (!signal.aborted) {
-      const state = await call("GroupService/DescribeGroup", { group: name }, { signal });
+      const [state, figures] = await Promise.all([
+        call("GroupService/DescribeGroup", { group: name }, { signal }),
+        recentFigures(name, signal),
+      ]);
       const { group = {}, partitions = [] } = state;
       // Someone may have deleted it, and created it again in another mode.
       if (parts?.queue !== isQueue(group)) {
@@ -48,13 +51,13 @@ export function groupPage(view, name) {
       const reads = h("span", "Topics: ", topicsOf(group, 8));
       patch(
         subtitle,
-        stateOf(group),
+        stateOf({ ...group, stalls: state.stalls, failing: figures.failing }),
         badge(`mode: ${modeOf(group)}`),
         group.filter && badge("filtered", "info"),
         reads,
       );
       patch(actions, buttons(name, state, live.refresh));
-      parts.show(state);
+      parts.show(state, figures);
       alive();
       // A description asks the leader of each partition, so a large one waits longer.
       await sleep(REFRESH_MS + 5 * partitions.length, signal);
@@ -68,18 +71,7 @@ export function groupPage(view, name) {
 function sections(view, group, nodeName) {
   const [queue, name] = [isQueue(group), group.name ?? ""];
   const [top, bottom] = [h("div.stack"), h("div.grid")];
-  const lag = chart({
-    title: "Lag",
-    series: ["Records"],
-    format: format.compact,
-    key: `lag/${name}`,
-  });
-  const age = chart({
-    title: "Longest wait",
-    series: ["Oldest record"],
-    format: format.duration,
-    key: `age/${name}`,
-  });
+  const recent = recentPart(name, queue);
   let hasHiddenTopics = false;
   const members = membersTable(queue, nodeName, () => hasHiddenTopics);
   const partitions = partitionsTable(queue);
@@ -88,20 +80,24 @@ function sections(view, group, nodeName) {
     queue,
     elements: [
       top,
-      h("div.grid", lag.element, age.element),
+      recent.elements,
       card({ title: "Members", flush: true }, members.element),
       card({ title: "Partitions", flush: true }, partitions.element),
       records.element,
       bottom,
     ],
-    /** @param {v1.DescribeGroupResponseJson} state */
-    show(state) {
+    /** @param {v1.DescribeGroupResponseJson} state @param {v1.GroupStatsJson} figures */
+    show(state, figures) {
       hasHiddenTopics = Boolean(state.hasHiddenTopics);
       const now = lagOf(state);
       const isKnown = now.isExact && !hasHiddenTopics;
-      lag.add([isKnown ? Number(now.records) : undefined]);
-      age.add([isKnown ? now.ms : undefined]);
-      patch(top, h("div.status.stack", findings(state)), headline(state));
+      recent.show(figures, isKnown ? Number(now.records) : undefined);
+      patch(
+        top,
+        h("div.status.stack", findings(state)),
+        queue && outcomes(name, figures, hasHiddenTopics),
+        headline(state, figures),
+      );
       patch(bottom, totals(state), settings(state, nodeName));
       members.set(state.members ?? []);
       partitions.set(state.partitions ?? []);
@@ -122,7 +118,9 @@ function buttons(name, state, refresh) {
         ? button("Resume", toggle, { icon: "play", kind: "primary", ...right })
         : button("Pause", toggle, { icon: "pause", ...right }),
     ],
+    button("Edit", () => editGroup(name).then(refresh), { icon: "edit", ...right }),
     button("Reset", () => resetDialog(name, state).then(refresh), { icon: "refresh", ...right }),
+    button("Delete", () => deleteGroup(name), { kind: "danger", icon: "trash", ...right }),
   ];
 }
 

@@ -94,7 +94,7 @@ export function recordsCard(view, group, queue) {
     button("Look up", () => lookUpDialog(group, partitions), { icon: "search" }),
   ];
   const hint = queue
-    ? "Those that the queue has come to. The rest of the lag is still in the log."
+    ? "The records that the queue has read so far. The rest of the lag waits in the topic."
     : "The latest that were not processed.";
   return {
     element: card({ title: "Records", hint, actions, flush: true }, live.status, grid.element),
@@ -117,21 +117,28 @@ function range(record) {
 }
 
 /** @param {v1.DescribeRecordResponseJson} record */
-function stateBadge({ state } = {}) {
+export function stateBadge({ state } = {}) {
   const name = format.label(state, "RECORD_STATE_");
   return badge(name, STATES[name]?.[0]);
 }
 
 /** @param {v1.DescribeRecordResponseJson} record */
-function why({ state, memberId, untilTimeMs, lastCause, isolated } = {}) {
+export function why({ state, memberId, untilTimeMs, lastCause, isolated } = {}) {
   const name = format.label(state, "RECORD_STATE_");
+  const cause = format.label(lastCause, "REDELIVERY_CAUSE_");
   const parts = [
     name === "leased" && memberId ? `${memberId} has it` : STATES[name]?.[1],
     untilTimeMs && `${name === "leased" ? "lease ends" : "due"} ${format.ago(untilTimeMs)}`,
-    lastCause && `came back: ${format.label(lastCause, "REDELIVERY_CAUSE_")}`,
+    cause && `came back: ${cause === "redriven" ? "its dead letter was retried" : cause}`,
     isolated && "delivered alone",
   ];
   return parts.filter(Boolean).join(" · ");
+}
+
+/** @param {string} group @param {v1.DeadLetterJson} letter */
+export function letterLink(group, { detail, reason, offset = "0" }) {
+  const text = visible(detail ?? format.label(reason, "DEAD_LETTER_REASON_"));
+  return link(h("bdi", text), ["dead-letters", group], { offset });
 }
 
 /** @param {string} group @param {v1.GroupPartitionJson[]} partitions */
@@ -175,17 +182,13 @@ async function lookUp(group, [topic, ...typed]) {
   const place = { topic, partition: Number(partition), offset };
   const record = await call("GroupService/DescribeRecord", { group, ...place });
   const letter = record.deadLetter;
-  const reason = visible(letter?.detail ?? format.label(letter?.reason, "DEAD_LETTER_REASON_"));
   return [
     facts([
       ["Record", recordLink(place)],
       ["State", stateBadge(record)],
       ["Why", why(record)],
       record.attempts !== undefined && ["Attempts", record.attempts],
-      letter && [
-        "Dead letter",
-        link(reason, ["dead-letters", group], { offset: letter.offset ?? "0" }),
-      ],
+      letter && ["Dead letter", letterLink(group, letter)],
     ]),
     codeBlock(command("group record", [group, topic, offset], { partition })),
   ];

@@ -21,10 +21,12 @@ export function membersTable(queue, nodeName, hasHiddenTopics) {
     columns: [
       {
         title: "Member",
+        sort: (it) => it.memberId,
         cell: (it) => [h("span.mono.wrap", it.memberId), " ", it.isStatic && badge("static")],
       },
       {
         title: "State",
+        sort: (it) => it.state,
         cell: ({ state }) =>
           badge(
             format.label(state, "MEMBER_STATE_"),

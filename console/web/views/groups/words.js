@@ -8,9 +8,11 @@ export const isQueue = (group) => group.mode !== "GROUP_MODE_LOG";
 /** @param {v1.ConsumerGroupJson} group */
 export const modeOf = (group) => format.label(group.mode, "GROUP_MODE_");
 
-/** @param {{paused?: boolean, memberCount?: number}} group */
-export function stateOf({ paused, memberCount }) {
+/** @param {Pick<v1.GroupStatsJson, "paused" | "memberCount" | "stalls" | "failing">} group */
+export function stateOf({ paused, memberCount, stalls, failing }) {
+  if (stalls) return badge("stalled", "bad");
   if (paused) return badge("paused", "warn");
+  if (failing) return badge("failing", "warn");
   return memberCount ? badge(format.plural(memberCount, "member"), "ok") : badge("no members");
 }
 
@@ -29,6 +31,13 @@ export function topicsOf({ topics = {}, addedPrefixes = [] }, max) {
 export function known(value, show = format.count) {
   return value === undefined ? h("span.muted", { title: "Not known" }, "–") : show(value);
 }
+
+/** Sorts a list of consumer groups by one of their figures. @param {"lagRecords" | "deadLetters"} figure */
+export const byFigure = (figure) => ({
+  isMeasured: true,
+  sort: (/** @type {{stats?: v1.GroupStatsJson}} */ { stats }) =>
+    stats?.[figure] && big(stats[figure]),
+});
 
 /** Stands for a count that would tell of a topic which the user may not describe. */
 export const hidden = () => h("span.muted", "hidden");

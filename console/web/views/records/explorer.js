@@ -22,7 +22,8 @@ import { liveResults, pagedResults } from "./results.js";
  * @typedef {object} Options
  * @property {string} label
  * @property {string[]} modes Some of Newest, Oldest, Offset, Time and Live.
- * @property {Column<Row>[]} columns
+ * @property {TableOptions<Row>["columns"]} columns
+ * @property {(changed: () => void) => void} [chooseColumns]
  * @property {(HTMLInputElement | HTMLSelectElement)[]} filters Each sets the parameter of its name.
  * @property {HTMLInputElement} [expression] A filter with a line of its own.
  * @property {() => import("./read.js").Source} source
@@ -40,7 +41,7 @@ export const choice = (name, label, options) =>
 
 /** @param {View} view @param {Options} options */
 export function explorer(view, options) {
-  const { label, columns, filters, expression } = options;
+  const { label, columns, filters, expression, chooseColumns } = options;
   const [body, command] = [h("div"), h("div.command")];
   let current = new AbortController();
   /** @type {() => Row[]} */
@@ -97,6 +98,7 @@ export function explorer(view, options) {
     positionControls(view.query, options.modes, show),
     searchBox("Search", view.query.get("q") ?? "", (q) => show({ q })),
     filters,
+    chooseColumns && button("Columns", () => chooseColumns(show)),
     button("", () => show(), { icon: "refresh", label: "Refresh" }),
     button("", save, { icon: "download", label: "Download these rows" }),
     expression,

@@ -11,6 +11,7 @@ import {
   fill,
   follow,
   format,
+  fromBase64,
   h,
   href,
   kelda,
@@ -19,12 +20,15 @@ import {
   page,
 } from "../../kit.js";
 import { jsonLine } from "../../values/bytes.js";
+import { namesOf } from "../../values/descriptors.js";
 import { decoder } from "../../values/typed.js";
 import { brief, recordViewer } from "../../values/viewer.js";
 import { topicTabs } from "../topics/detail.js";
 import { flag, operand, parsePartitions } from "../topics/input.js";
 import { GROUPS_TOPIC, topicList } from "../topics/list.js";
+import { FieldColumns } from "./columns.js";
 import { choice, explorer } from "./explorer.js";
+import { fates } from "./fates.js";
 import { matcher, SCOPES } from "./match.js";
 import { produceRecord } from "./produce.js";
 import { wholeRecord } from "./read.js";
@@ -49,7 +53,8 @@ export default function (view) {
     const { topic = {} } = await call("TopicService/GetTopic", { name }, { signal });
     const decode = topic.schema || name.endsWith(".dlq") ? decoder(name) : undefined;
     const whole = { topic: name, topicId: topic.id, partitions: [], decode };
-    const { element, refresh } = topicExplorer(view, whole);
+    const jsonNames = topic.schema ? await jsonNamesOf(name, signal) : new Map();
+    const { element, refresh } = topicExplorer(view, whole, jsonNames);
     const produce = async () => (await produceRecord(topic)) && refresh();
     fill(body, element);
     fill(
@@ -72,11 +77,18 @@ export default function (view) {
   );
 }
 
-/** @param {View} view @param {Source} whole */
-function topicExplorer(view, whole) {
+/** @param {string} topic @param {AbortSignal} signal */
+async function jsonNamesOf(topic, signal) {
+  const { version } = await call("SchemaService/GetSchema", { topic }, { signal });
+  return namesOf(fromBase64(version?.schema?.descriptorSet)).jsonNames;
+}
+
+/** @param {View} view @param {Source} whole @param {Map<string, string>} jsonNames */
+function topicExplorer(view, whole, jsonNames) {
   const { topic } = whole;
   const get = (name = "") => view.query.get(name) ?? "";
   const partitions = () => parsePartitions(get("partition"));
+  const fields = new FieldColumns(topic, jsonNames, () => get("filter"));
   return explorer(view, {
     label: "Records",
     modes: ["Newest", "Oldest", "Offset", "Time", "Live"],
@@ -95,22 +107,14 @@ function topicExplorer(view, whole) {
       placeholder: "CEL filter, such as value.total > 100",
       spellcheck: "false",
     }),
-    columns: [
-      { title: "Partition", numeric: true, wide: true, cell: (it) => it.partition },
-      { title: "Offset", numeric: true, cell: (it) => opener(whole, it, String(it.offset)) },
-      { title: "Time", wide: true, cell: (it) => format.time(it.record.timestampMs) },
-      {
-        title: "Key",
-        cell: (it) => h("div.mono.truncate.record-key", brief(it.record.key, "none", 60)),
-      },
-      { title: "Value", cell: valueCell },
-      { title: "Size", numeric: true, wide: true, cell: (it) => format.bytes(it.size) },
-    ],
+    columns: (rows) => columns(whole, fields.columns(rows)),
+    chooseColumns: (changed) => fields.choose(changed),
     source: () => ({
       ...whole,
       partitions: partitions(),
       match: matcher(get("q"), get("in")),
       filter: get("filter"),
+      pick: fields.picker(),
     }),
     command: ({ word, isLive }) =>
       kelda(
@@ -125,6 +129,25 @@ function topicExplorer(view, whole) {
       ),
     line: (record, row) => jsonLine(record, { topic, ...row }),
   });
+}
+
+/** @param {Source} whole @param {Column<Row>[]} fields @returns {Column<Row>[]} */
+function columns(whole, fields) {
+  // A narrow screen has no room for both the fields and what they stand for.
+  const wide = fields.some((it) => !it.wide);
+  return [
+    { title: "Partition", numeric: true, wide: true, cell: (it) => it.partition },
+    { title: "Offset", numeric: true, cell: (it) => opener(whole, it, String(it.offset)) },
+    { title: "Time", wide: true, cell: (it) => format.time(it.record.timestampMs) },
+    {
+      title: "Key",
+      wide,
+      cell: (it) => h("div.mono.truncate.record-key", brief(it.record.key, "none", 60)),
+    },
+    ...fields,
+    { title: "Value", wide, cell: valueCell },
+    { title: "Size", numeric: true, wide: true, cell: (it) => format.bytes(it.size) },
+  ];
 }
 
 /** @param {Row} row */
@@ -145,7 +168,7 @@ export function opener(source, row, text) {
 
 /** @param {Source} source @param {Parameters<typeof wholeRecord>[1]} row */
 function openRecord(source, row) {
-  const { topic } = source;
+  const { topic, topicId } = source;
   const { partition, offset } = row;
   const closed = new AbortController();
   const body = h("div.stack", loading());
@@ -155,6 +178,8 @@ function openRecord(source, row) {
     fill(
       body,
       recordViewer(record, `${topic}-${partition}-${offset}`),
+      may("describe", "group") &&
+        fates({ topic, topicId, partition, offset: String(offset) }, closed.signal),
       codeBlock(
         kelda(
           "consume",
@@ -162,7 +187,7 @@ function openRecord(source, row) {
         ),
       ),
       h(
-        "div.row",
+        "footer.row",
         button("Copy record", () => copy(jsonLine(record, { topic, ...row })), {
           icon: "copy",
           small: true,

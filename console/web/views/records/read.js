@@ -16,6 +16,7 @@ import { clamp, PAGE_RECORDS } from "./merge.js";
  * @property {import("./match.js").Match} [match]
  * @property {string} [filter] CEL, for the broker.
  * @property {import("../../values/typed.js").Decoder} [decode]
+ * @property {(record: Decoded) => Map<string, string>} [pick] The fields for the columns.
  * @property {number} [rowLengthMax] A row keeps only the start of a record with more base64.
  */
 
@@ -31,7 +32,7 @@ export function lengthOf({ key = "", value = "", json = "", headers = [] }) {
 }
 
 /** @param {Source} source @param {number} partition @param {{offset?: string, record?: Decoded}} consumed */
-export function toRow({ rowLengthMax = 4096 }, partition, { offset, record = {} }) {
+export function toRow({ rowLengthMax = 4096, pick }, partition, { offset, record = {} }) {
   const isCut = lengthOf(record) > rowLengthMax;
   /** A mere slice would keep the whole string in memory. @param {string} [base64] */
   const start = (base64) => base64 && btoa(atob(base64.slice(0, 400)));
@@ -47,6 +48,8 @@ export function toRow({ rowLengthMax = 4096 }, partition, { offset, record = {} 
     size: sizeOf(value),
     isCut,
     record: kept,
+    // Those of a whole record can wait until it is shown.
+    fields: isCut ? pick?.(record) : undefined,
   };
 }
 

@@ -22,7 +22,7 @@ import { TAIL_ROWS, Tail } from "./tail.js";
  * @typedef {import("./read.js").Row} Row
  * @typedef {import("./read.js").Range} Range
  * @typedef {import("./read.js").Gap} Gap
- * @typedef {{source: import("./read.js").Source, label: string, columns: Column<Row>[], signal: AbortSignal}} Options
+ * @typedef {{source: import("./read.js").Source, label: string, columns: TableOptions<Row>["columns"], signal: AbortSignal}} Options
  */
 
 /** A search asks before it reads more records than this. */

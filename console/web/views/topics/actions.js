@@ -3,7 +3,7 @@
 import { call, formDialog, h, kelda, navigate, notice } from "../../kit.js";
 import { operand } from "./input.js";
 import { changes, keepsLess, SETTINGS, valuesOf } from "./settings.js";
-import { losses } from "./trim.js";
+import { readersAndLosses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
 const PATIENT = { timeoutMs: 120_000 };
@@ -93,7 +93,7 @@ export async function deleteTopic({ name = "", id: topicId, partitions = [] }) {
     preview: (_, signal) =>
       Promise.all([
         silentReplicas(partitions, signal),
-        losses({ topic: name, topicId, partitions: all }, signal),
+        readersAndLosses({ topic: name, topicId, partitions: all }, signal),
       ]),
     command: () => kelda("topic", "delete", operand(name)),
     async run() {

@@ -25,6 +25,10 @@ import {
 import { visible } from "../../values/bytes.js";
 import { topicTabs } from "./detail.js";
 import { operand } from "./input.js";
+import { revertDialog, uploadDialog } from "./upload.js";
+
+/** @param {string} topic */
+const takesSchema = (topic) => !/^__(audit|groups)$|^__idempotency~|\.dlq$/.test(topic);
 
 /** @param {View} view @param {string} topic */
 export function schemaPage(view, topic) {
@@ -37,15 +41,26 @@ export function schemaPage(view, topic) {
       current && (await call("SchemaService/GetSchema", { topic, withStats: true }, { signal }));
     const change = () => validationDialog(topic, list).then(live.refresh);
     patch(top, current ? figures(current, counts?.stats) : noSchema(topic));
+    const [target, manages] = [{ topic, topicId, current }, may("manage", "topic", topic)];
+    const upload = () => uploadDialog(target, changed);
+    const revert = async (version = 0) => (await revertDialog(target, version)) && changed();
     patch(
       actions,
-      current && may("manage", "topic", topic) && button("Validation", change, { icon: "edit" }),
+      manages && current && button("Validation", change, { icon: "edit" }),
+      manages && takesSchema(topic) && button("Upload", upload, { kind: "primary", icon: "plus" }),
     );
     const newest = `${topicId}/${current?.version}`;
     if (shown !== newest)
-      fill(body, current && [sourceCard(view, topic), versionsCard(topic, versions)]);
+      fill(
+        body,
+        current && [sourceCard(view, topic), versionsCard(topic, versions, manages && revert)],
+      );
     shown = newest;
   });
+  function changed() {
+    view.setQuery({ version: "" });
+    live.refresh();
+  }
   const head = { title: topic, subtitle: "The protobuf type of its values.", actions };
   const crumbs = [["Topics", href(["topics"])]];
   return page({ ...head, crumbs }, topicTabs(topic, "Schema"), live.status, top, body);
@@ -54,11 +69,10 @@ export function schemaPage(view, topic) {
 /** @param {string} topic */
 function noSchema(topic) {
   const command = kelda("schema", "update", operand(topic, "--proto", "FILE", "--message", "NAME"));
-  const takesOne = !/^__(audit|groups)$|\.dlq$/.test(topic);
   return card(
     {},
     empty("No schema", "Its values are not checked."),
-    takesOne && codeBlock(command),
+    takesSchema(topic) && codeBlock(command),
   );
 }
 
@@ -93,20 +107,37 @@ function sourceCard(view, topic) {
   const { status } = follow(view.signal, async (signal) => {
     const { version, text = "" } = await call("SchemaService/GetSchema", request, { signal });
     const title = `${version?.schema?.messageName}, version ${version?.version}`;
-    fill(body, card({ title }, codeBlock(visible(text), "schema")));
+    fill(
+      body,
+      card(
+        { title, hint: "The broker stores no comments, so changing one makes no new version." },
+        codeBlock(visible(text), "schema"),
+      ),
+    );
   });
   return [status, body];
 }
 
-/** @param {string} topic @param {v1.SchemaVersionJson[]} versions */
-function versionsCard(topic, versions) {
+/** @param {string} topic @param {v1.SchemaVersionJson[]} versions @param {false | ((version?: number) => unknown)} revert */
+function versionsCard(topic, versions, revert) {
   const path = ["topics", topic, "schema"];
   /** @type {Column<v1.SchemaVersionJson>[]} */
   const columns = [
     { title: "Version", cell: ({ version }) => link(`Version ${version}`, path, { version }) },
     { title: "Added", cell: (it) => format.time(it.createTimeMs) },
     { title: "SHA-256", wide: true, cell: (it) => h("code", it.sha256?.slice(0, 12)) },
-    { title: "Size", numeric: true, cell: (it) => format.bytes(it.sizeBytes) },
+    { title: "Size", numeric: true, cell: (it) => format.bytes(it.sizeBytes), wide: true },
+    {
+      title: "",
+      numeric: true,
+      cell: ({ version, sha256 }) =>
+        revert &&
+        sha256 !== versions.at(-1)?.sha256 &&
+        button("Revert", () => revert(version), {
+          small: true,
+          label: `Revert to version ${version}`,
+        }),
+    },
   ];
   const list = table({ label: "Versions", columns });
   list.set(versions.toReversed());

@@ -1,9 +1,11 @@
 // The dialog that deletes a topic's oldest records: exactly those that its preview has counted.
 
 import { big, call, format, formDialog, h, kelda, notice } from "../../kit.js";
+import { readersOf } from "../groups/readers.js";
 import { flag, operand, parsePartitions, parseTime, parseWhole } from "./input.js";
 
-const LOSSES_SHOWN = 10;
+/** Stands for all consumer groups that the user may not describe. */
+const HIDDEN = "(hidden)";
 
 /** @param {v1.TopicJson} topic */
 export function trimTopic({ name = "", id: topicId }) {
@@ -92,31 +94,55 @@ async function plan(target, values, signal) {
 }
 
 /** @param {v1.PreviewTrimRequestJson} request @param {AbortSignal} signal */
-export async function losses(request, signal) {
+async function losses(request, signal) {
   try {
     const { losses = [] } = await call("GroupService/PreviewTrim", request, { signal });
-    if (!losses.length) return notice("ok", "No consumer group loses a record");
-    const lines = losses
-      .slice(0, LOSSES_SHOWN)
-      .map(({ group, records, waitingRecords }) =>
-        h(
-          "p",
-          `${group} loses ${format.plural(records, "unprocessed record")}`,
-          waitingRecords && `, ${format.count(waitingRecords)} of them scheduled or delayed`,
-        ),
-      );
-    return notice(
-      "warn",
-      `This affects ${format.plural(losses.length, "consumer group")}`,
-      lines,
-      losses.length > lines.length && "…",
-    );
+    return affected(losses, []) ?? notice("ok", "No consumer group loses a record");
   } catch (error) {
-    // A trim is the way out of a full disk, where coordinators may not answer.
-    return notice(
-      "warn",
-      "The losses of consumer groups are not known",
-      h("p", /** @type {Error} */ (error).message),
-    );
+    return unknown("The losses of consumer groups are not known", error);
   }
+}
+
+/** Names all consumer groups of a topic that is to be deleted. @param {v1.PreviewTrimRequestJson} request @param {AbortSignal} signal */
+export async function readersAndLosses(request, signal) {
+  const [lost, readers] = await Promise.allSettled([
+    call("GroupService/PreviewTrim", request, { signal }),
+    readersOf(request.topic ?? "", signal),
+  ]);
+  const known = lost.status === "fulfilled" ? (lost.value.losses ?? []) : undefined;
+  const found = readers.status === "fulfilled" ? readers.value : undefined;
+  return [
+    affected(known ?? [], found?.groups ?? []) ??
+      (known && found && notice("ok", "No consumer group is known to read this topic")),
+    found?.notes,
+    lost.status === "rejected" &&
+      unknown("The losses of consumer groups are not known", lost.reason),
+    readers.status === "rejected" &&
+      unknown("Further consumer groups may read this topic", readers.reason),
+  ];
+}
+
+/** Deleting is the way out of a full disk, where coordinators may not answer. @param {string} title @param {unknown} error */
+const unknown = (title, error) =>
+  notice("warn", title, h("p", /** @type {Error} */ (error).message));
+
+/** @param {v1.GroupLossJson[]} losses @param {v1.ConsumerGroupJson[]} readers */
+function affected(losses, readers) {
+  const lost = new Map(losses.map((it) => [it.group, it]));
+  const members = new Map(readers.map((it) => [it.name, it.memberCount]));
+  const names = new Set([...lost.keys(), ...members.keys()]);
+  if (!names.size) return undefined;
+  const lines = [...names].map((name) => {
+    const { records, waitingRecords } = lost.get(name) ?? {};
+    return h(
+      "p",
+      name === HIDDEN ? "Consumer groups that you may not describe" : name,
+      records &&
+        ` ${name === HIDDEN ? "lose" : "loses"} ${format.plural(records, "unprocessed record")}`,
+      waitingRecords && `, ${format.count(waitingRecords)} of them scheduled or delayed`,
+      members.get(name) && ` · ${format.plural(members.get(name), "member")}`,
+    );
+  });
+  const title = `This affects ${names.has(HIDDEN) ? "at least " : ""}${format.plural(names.size, "consumer group")}`;
+  return notice("warn", title, h("div.losses", { tabindex: 0 }, lines));
 }
