@@ -4,11 +4,15 @@ use std::{
     io::{BufRead as _, BufReader, Write as _},
     net::TcpListener,
     process::Child,
+    sync::atomic::Ordering,
     thread,
     time::{Duration, Instant},
 };
 
-use crate::support::{Broker, eventually, wait};
+use crate::{
+    proxy,
+    support::{Broker, command, eventually, wait},
+};
 
 /// More than the default of `--timeout`.
 const OUTAGE: Duration = Duration::from_secs(11);
@@ -92,6 +96,39 @@ fn followers_and_an_idle_producer_outlast_an_outage_unless_a_timeout_is_given() 
     assert_eq!(produced.code, 0, "{produced:?}");
     for (follower, second) in &mut followers {
         follower.warns();
+        follower.prints(second);
+    }
+}
+
+#[test]
+fn followers_leave_a_frozen_address_for_the_next() {
+    let broker = Broker::ephemeral();
+    broker.ok(&["topic", "create", "orders"]);
+    broker.produce(&["orders"], "before\n");
+    broker.ok(&["consume", "orders", "--group", "g"]);
+    let (first, is_frozen) = proxy::freezing(&broker.address);
+    let servers = format!("{first},{}", broker.address);
+    let follow = |line: &str| {
+        let child = command(&servers, &Vec::from_iter(line.split(' '))).spawn();
+        Running(child.expect("the binary starts"))
+    };
+    let mut followers = [
+        ("consume orders -f", "before", "after"),
+        ("consume orders -f --group h", "before", "after"),
+        ("group watch g", "lag 0", "lag 1"),
+        ("cluster watch", "orders", "later"),
+    ]
+    .map(|(line, first, second)| {
+        let mut follower = follow(line);
+        follower.prints(first);
+        (follower, second)
+    });
+
+    is_frozen.store(true, Ordering::Relaxed);
+    broker.produce(&["orders"], "after\n");
+    broker.ok(&["topic", "create", "later"]);
+    follow("consume orders -f").prints("after");
+    for (follower, second) in &mut followers {
         follower.prints(second);
     }
 }
