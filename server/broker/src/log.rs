@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use kelda_consensus::{PartitionGroup, PartitionView, ProposeError};
+use kelda_consensus::{Group, PartitionGroup, PartitionView, ProposeError};
 use kelda_proto::internal::v1::{PartitionCommand, partition_command};
 use kelda_storage::{self as storage, Damage};
-use kelda_types::{Offset, PartitionNumber, lock::Locked as _};
+use kelda_types::{Offset, PartitionNumber, TopicId, lock::Locked as _};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -27,6 +27,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The records of a partition that runs on this node.
 pub(super) struct Log {
     pub(super) topic: String,
+    pub(super) topic_id: TopicId,
     pub(super) number: PartitionNumber,
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
@@ -70,6 +71,7 @@ impl Log {
     ) -> Arc<Self> {
         Arc::new(Self {
             topic: key.topic.clone(),
+            topic_id: key.topic_id,
             number: key.number,
             backlog: Mutex::default(),
             holding: Mutex::default(),
@@ -163,7 +165,12 @@ impl Log {
         let trim = partition_command::Trim {
             log_start_offset: before.into(),
         };
-        self.carry_out(partition_command::Command::Trim(trim)).await
+        let start = || i64::from(self.bounds().log_start);
+        let (old_start, command) = (start(), partition_command::Command::Trim(trim));
+        self.carry_out(command).await?;
+        let deleted = start() - old_start;
+        note_history(self.raft_group.group(), self.topic_id, [0, 0, deleted]);
+        Ok(())
     }
 
     /// Forgets the producer sessions that are idle longest, until the others take so much memory, on all replicas.
@@ -216,6 +223,14 @@ pub(super) fn bounds(view: &PartitionView) -> Bounds {
         log_start: view.log_start,
         end: view.end,
         end_bytes: view.end_bytes,
+    }
+}
+
+/// The leader of a partition has appended records and bytes, or deleted records.
+pub(super) fn note_history(raft_group: &Group, topic: TopicId, counts: [i64; 3]) {
+    if counts != [0; 3] {
+        let histories = raft_group.metrics().topic_histories();
+        histories.add(&topic.0, raft_group.now_ms(), counts, |()| {});
     }
 }
 

@@ -125,17 +125,18 @@ impl Broker {
             catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
             changes.clone(),
         ));
-        let consumer_groups = ConsumerGroups::new(
+        let consumer_groups = Arc::new(ConsumerGroups::new(
             catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
             readiness(), metrics(), quotas(), changes,
             resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode()),
-        );
+        ));
         let status = shared(NodeStatus::new(
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
             resources.start_time_ms, config.tells_cluster_id,
         ));
-        let stats = shared(Stats::new(resources, lookup(), status()));
-        let schemas = SchemaAdmin::new(lookup(), topics(), stats(), readiness());
+        let stats = shared(Stats::new(resources, lookup(), status(), Arc::clone(&consumer_groups)));
+        let groups = Arc::clone(&consumer_groups);
+        let schemas = SchemaAdmin::new(lookup(), topics(), groups, stats(), readiness());
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -149,7 +150,7 @@ impl Broker {
             restorer: Arc::new(Restorer::new(producer(), router())),
             placement: placement(),
             topics: topics(),
-            consumer_groups: Arc::new(consumer_groups),
+            consumer_groups,
             registrar: Arc::new(Registrar::new(catalog(), raft_groups())),
             status: status(),
             stats: stats(),
@@ -209,6 +210,7 @@ impl Broker {
         tasks.spawn_on(keeping, background);
         self.consumer_groups.spawn_tasks(tasks, background);
         tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
+        tasks.spawn_on(Arc::clone(&self.stats).expire_histories(), background);
         #[cfg(feature = "tomorrow")]
         tasks.spawn(super::tomorrow::leave_notes(
             self.catalog.clone(),

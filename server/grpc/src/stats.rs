@@ -23,6 +23,9 @@ const GROUPS_MAX: usize = 1000;
 /// List elements that a topic with its consumer groups counts for, and all nodes together.
 const TOPIC_ELEMENTS: usize = 10;
 const CLUSTER_ELEMENTS: usize = 100;
+/// Consumer groups in a request for their histories, and the list elements that a history adds.
+const HISTORIES_MAX: usize = 100;
+const HISTORY_ELEMENTS: usize = 20;
 
 /// Figures for dashboards.
 pub(super) struct StatsApi(Arc<Stats>);
@@ -40,8 +43,9 @@ impl kelda_proto::handlers::StatsService for StatsApi {
         request: Request<v1::GetClusterStatsRequest>,
     ) -> Answered<v1::GetClusterStatsResponse> {
         let proof = on_cluster(&request).await?;
-        let list = List::of(&request, CLUSTER_ELEMENTS).await;
-        list.made(Ok(self.0.cluster(&proof).await))
+        let with_history = request.get_ref().with_history;
+        let list = List::of(&request, elements(CLUSTER_ELEMENTS, with_history)).await;
+        list.made(Ok(self.0.cluster(&proof, with_history).await))
     }
 
     async fn get_topic_stats(
@@ -51,20 +55,32 @@ impl kelda_proto::handlers::StatsService for StatsApi {
         let names = distinct("topics", &request.get_ref().topics, TOPICS_MAX)?;
         let asked = Vec::from_iter(names.iter().map(|it| Resource::Topic(it)));
         let visible = visibility(&request, &asked).await?;
-        let list = List::of(&request, names.len() * TOPIC_ELEMENTS).await;
-        list.made(Ok(self.0.topics(&visible, names).await))
+        let with_history = request.get_ref().with_history;
+        let each = elements(TOPIC_ELEMENTS, with_history);
+        let list = List::of(&request, names.len() * each).await;
+        list.made(Ok(self.0.topics(&visible, names, with_history).await))
     }
 
     async fn get_group_stats(
         &self,
         request: Request<v1::GetGroupStatsRequest>,
     ) -> Answered<v1::GetGroupStatsResponse> {
-        let names = distinct("groups", &request.get_ref().groups, GROUPS_MAX)?;
+        let with_history = request.get_ref().with_history;
+        let max = if with_history {
+            HISTORIES_MAX
+        } else {
+            GROUPS_MAX
+        };
+        let names = distinct("groups", &request.get_ref().groups, max)?;
         let asked = Vec::from_iter(names.iter().map(|it| Resource::ConsumerGroup(it)));
         let visible = visibility(&request, &asked).await?;
-        let list = List::of(&request, names.len()).await;
-        list.made(Ok(self.0.groups(&visible, names).await))
+        let list = List::of(&request, names.len() * elements(1, with_history)).await;
+        list.made(Ok(self.0.groups(&visible, names, with_history).await))
     }
+}
+
+fn elements(without_history: usize, with_history: bool) -> usize {
+    without_history + usize::from(with_history) * HISTORY_ELEMENTS
 }
 
 fn distinct(field: &str, names: &[String], max: usize) -> Result<BTreeSet<String>, Status> {

@@ -9,6 +9,7 @@ mod cpu_budget;
 mod gossip_metrics;
 mod group_metrics;
 mod heap;
+pub mod history;
 mod instruments;
 mod limit_metrics;
 mod line_limit;

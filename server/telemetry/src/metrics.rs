@@ -21,7 +21,8 @@ use prometheus::{Registry, TextEncoder};
 
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
-    TopicMetrics, Trace, Traffic,
+    TopicMetrics, Trace, Traffic, clock,
+    history::{Histories, NODE_COUNTS, NodeHistory, Past},
     instruments::DURATION_BOUNDS,
     logging, network,
     otlp::{self, Export},
@@ -32,6 +33,8 @@ use super::{
 /// only those by method, status code or peer have many.
 const FEW_SERIES: usize = 24;
 const MANY_SERIES: usize = 512;
+/// Topics that have a history at a time.
+const TOPIC_HISTORIES_MAX: usize = 4096;
 
 /// The metrics of one node, and the root of its traces. Made once, passed to whoever counts something; recording never
 /// blocks and never fails.
@@ -45,6 +48,8 @@ pub struct Metrics {
     produce_bytes: Arc<AtomicU64>,
     produce_duration: Histogram<f64>,
     clients: ClientProduces,
+    history: NodeHistory,
+    topic_histories: Histories<u64, 3>,
     fetch_records: Arc<AtomicU64>,
     fetch_bytes: Arc<AtomicU64>,
     fetch_damaged: Arc<AtomicU64>,
@@ -107,6 +112,8 @@ impl Metrics {
                 "Time from receiving records to acknowledging them.",
             ),
             clients: ClientProduces::default(),
+            history: NodeHistory::new(),
+            topic_histories: Histories::new(TOPIC_HISTORIES_MAX),
             fetch_records: tally(
                 "kelda.fetch.records",
                 "Number of records sent to consumers.",
@@ -154,6 +161,7 @@ impl Metrics {
 
     /// Call it beside [`Metrics::produced`], unless another node has forwarded the request.
     pub fn produced_for_client(&self, records: u64, bytes: u64, elapsed: Duration) {
+        self.history.advance(clock::now_ms(), || self.counters());
         self.clients.records.fetch_add(records, Relaxed);
         self.clients.bytes.fetch_add(bytes, Relaxed);
         let seconds = elapsed.as_secs_f64();
@@ -185,8 +193,19 @@ impl Metrics {
         }
     }
 
+    /// The growth of [`Metrics::counters`] in the last minutes, up to a time of this node's clock.
+    pub fn past(&self, now_ms: i64) -> Past<NODE_COUNTS> {
+        self.history.past(now_ms, || self.counters())
+    }
+
+    /// By topic id: the records and bytes that this node has appended as a leader, and the records that it has deleted.
+    pub fn topic_histories(&self) -> &Histories<u64, 3> {
+        &self.topic_histories
+    }
+
     /// Records were handed to a reader, by a fetch or a stream.
     pub fn fetched(&self, records: u64, bytes: u64) {
+        self.history.advance(clock::now_ms(), || self.counters());
         self.fetch_records.fetch_add(records, Relaxed);
         self.fetch_bytes.fetch_add(bytes, Relaxed);
     }
@@ -271,6 +290,9 @@ fn provider(registry: &Registry, named_max: NamedMax, export: Option<&Export>) -
             "kelda.topic.records" | "kelda.topic.bytes" => 2 * named_max.topics + FEW_SERIES,
             // By an operator, and by the breaker.
             "kelda.group.paused" => 2 * named_max.groups + FEW_SERIES,
+            "kelda.group.stalled" => {
+                super::group_metrics::STALLS.len() * (named_max.groups + 1) + FEW_SERIES
+            }
             name if name.starts_with("kelda.group.") => named_max.groups + FEW_SERIES,
             "kelda.rpc.duration"
             | "kelda.clock_skew"

@@ -95,13 +95,13 @@ async fn lists_need_describe_on_all_that_they_ask_about_and_the_cluster_needs_it
             refusal(
                 &stranger,
                 "Stats/GetTopicStats",
-                v1::GetTopicStatsRequest { topics },
+                message!(GetTopicStatsRequest, topics: topics),
             )
             .await,
             refusal(
                 &stranger,
                 "Stats/GetGroupStats",
-                v1::GetGroupStatsRequest { groups },
+                message!(GetGroupStatsRequest, groups: groups),
             )
             .await,
         ];

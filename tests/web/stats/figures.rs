@@ -64,16 +64,26 @@ async fn counters_and_sizes_agree_with_the_other_calls() {
     };
     assert_eq!(found[0].topic, "empty");
     assert_eq!(found[1..], [expected]);
+}
 
+#[tokio::test]
+async fn a_request_names_at_most_100_topics_or_1000_consumer_groups() {
+    let node = TestNode::ephemeral().await;
     topic_stats(&node.channel, &["a"; 100]).await;
     group_stats(&node.channel, &vec!["a"; 1000]).await;
     let (topics, groups) = (vec![String::new(); 101], vec![String::new(); 1001]);
     let refused = service(&node.channel)
-        .get_topic_stats(v1::GetTopicStatsRequest { topics })
+        .get_topic_stats(v1::GetTopicStatsRequest {
+            topics,
+            with_history: false,
+        })
         .await;
     assert_invalid_fields(&refused.unwrap_err(), &["topics"]);
     let refused = service(&node.channel)
-        .get_group_stats(v1::GetGroupStatsRequest { groups })
+        .get_group_stats(v1::GetGroupStatsRequest {
+            groups,
+            with_history: false,
+        })
         .await;
     assert_invalid_fields(&refused.unwrap_err(), &["groups"]);
 }

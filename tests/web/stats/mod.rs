@@ -3,6 +3,7 @@
 mod cluster;
 mod figures;
 mod groups;
+mod history;
 mod ranges;
 
 use kelda_proto::v1::{self, stats_service_client::StatsServiceClient};
@@ -24,7 +25,7 @@ async fn cluster_when(
 ) -> v1::GetClusterStatsResponse {
     eventually("the cluster has these figures", async || {
         let stats = service(channel)
-            .get_cluster_stats(v1::GetClusterStatsRequest {})
+            .get_cluster_stats(v1::GetClusterStatsRequest::default())
             .await;
         Some(stats.expect("figures").into_inner()).filter(&holds)
     })
@@ -34,6 +35,7 @@ async fn cluster_when(
 async fn topic_stats(channel: &Channel, names: &[&str]) -> v1::GetTopicStatsResponse {
     let request = v1::GetTopicStatsRequest {
         topics: owned(names),
+        with_history: false,
     };
     service(channel)
         .get_topic_stats(request)
@@ -45,6 +47,7 @@ async fn topic_stats(channel: &Channel, names: &[&str]) -> v1::GetTopicStatsResp
 async fn group_stats(channel: &Channel, names: &[&str]) -> v1::GetGroupStatsResponse {
     let request = v1::GetGroupStatsRequest {
         groups: owned(names),
+        with_history: false,
     };
     service(channel)
         .get_group_stats(request)

@@ -117,7 +117,7 @@ async fn ask(client: &Client, options: &ClientOptions) -> Result<Vec<(String, Lo
     // A node without a cluster port has no use for keys.
     nodes.retain(|it| it.peer_address.is_some());
     let mut service = client.stats_service();
-    let asking = service.get_cluster_stats(GetClusterStatsRequest {});
+    let asking = service.get_cluster_stats(GetClusterStatsRequest::default());
     let stats = timeout(options.timeout, Box::pin(asking)).await;
     let stats = stats.map_err(|_| Failure::failed("the node does not answer in time"))?;
     let stats = &stats.map_err(refused)?.into_inner().nodes;

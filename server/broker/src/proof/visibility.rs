@@ -2,7 +2,7 @@
 
 use kelda_admission::{auth::Authorizer, reply::Reply};
 use kelda_proto::{
-    GROUPS_TOPIC,
+    DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
     v1::{self, ErrorReason, QuotaScope},
 };
 use kelda_types::{
@@ -43,6 +43,12 @@ impl Visibility {
     /// Whether it sees a consumer group.
     pub fn has_group(&self, name: &str) -> bool {
         self.has(Resource::ConsumerGroup(name))
+    }
+
+    /// Whether it may read the dead letters of a consumer group that it sees.
+    pub(crate) fn has_dead_letters(&self, group: &str) -> bool {
+        let topic = format!("{group}{DEAD_LETTER_SUFFIX}");
+        self.0.allows(Operation::Consume, Resource::Topic(&topic))
     }
 
     /// Whether it sees every topic, also the internal ones.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::future::join_all;
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
-    internal::v1::{MeasureRequest, MeasureResponse, MeasuredLog, MeasuredTable},
+    internal::v1::{MeasureRequest, MeasureResponse, MeasuredHistory, MeasuredLog, MeasuredTable},
     v1,
 };
 use kelda_types::NodeId;
@@ -27,12 +27,16 @@ pub(super) struct Gathered {
     pub(super) logs: Logs,
     pub(super) validation: Vec<v1::ValidationStats>,
     pub(super) tables: BTreeMap<i32, MeasuredTable>,
+    /// By node.
+    pub(super) histories: BTreeMap<u64, MeasuredHistory>,
 }
 
 impl Gathered {
     fn add(&mut self, response: MeasureResponse) {
         self.nodes.extend(response.node);
         self.validation.extend(response.validation);
+        self.histories
+            .extend(response.history.map(|it| (it.node_id, it)));
         for log in response.logs {
             let id = PartitionId::new(log.topic_id, log.partition);
             let is_newer = self
@@ -96,6 +100,7 @@ impl Stats {
             response.tables = snapshot.select(request, &self.catalog.view());
         }
         response.logs = self.led_logs(&request.topics).await;
+        response.history = self.history_here(request);
         response.node = request.node.then(|| v1::NodeStats {
             node_id: self.raft_groups.node().0,
             start_time_ms: self.start_time_ms,

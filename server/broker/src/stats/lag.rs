@@ -25,7 +25,9 @@ use tokio::{
 use super::{
     Stats, add,
     gather::{Logs, NODE_TIMEOUT},
+    history::TableHistory,
     sees_all,
+    stalls::{self, Stalled},
 };
 use crate::{Visibility, consumer_groups::coordinated_tables};
 
@@ -46,6 +48,7 @@ const _: () = assert!(WAIT_MAX.as_millis() < NODE_TIMEOUT.as_millis());
 pub(super) struct Snapshot {
     expires: Instant,
     tables: Vec<TableLag>,
+    stalled: Stalled,
 }
 
 #[derive(Default)]
@@ -56,6 +59,8 @@ struct TableLag {
     groups: Vec<v1::GroupStats>,
     /// One for each of `groups`.
     topics: Vec<TopicsOfGroup>,
+    /// In the order of `groups`.
+    history: TableHistory,
     /// The lag of each reader of a topic, with its index in `groups`.
     readers: BTreeMap<TopicId, Vec<(usize, Option<i64>)>>,
 }
@@ -142,7 +147,7 @@ impl Stats {
                     outline,
                 });
                 if items >= BATCH_ITEMS {
-                    self.measure(std::mem::take(&mut batch), &catalog, &mut tables)
+                    self.measure(std::mem::take(&mut batch), &catalog, wall_ms, &mut tables)
                         .await;
                     items = 0;
                 }
@@ -150,15 +155,24 @@ impl Stats {
             yield_now().await;
         }
         if !batch.is_empty() {
-            self.measure(batch, &catalog, &mut tables).await;
+            self.measure(batch, &catalog, wall_ms, &mut tables).await;
         }
         Snapshot {
+            stalled: Box::pin(self.consumer_groups.stalled_here()).await,
             expires: Instant::now() + valid.clamp(VALID_MIN, VALID_MAX),
             tables,
         }
     }
 
-    async fn measure(&self, batch: Vec<Decoded>, catalog: &Catalog, tables: &mut [TableLag]) {
+    async fn measure(
+        &self,
+        batch: Vec<Decoded>,
+        catalog: &Catalog,
+        wall_ms: i64,
+        tables: &mut [TableLag],
+    ) {
+        let number = |it: &Decoded| tables[it.table].totals.partition;
+        let pasts = self.group_pasts(batch.iter().map(|it| (number(it), &it.name)), wall_ms);
         let mut topics = BTreeSet::new();
         for group in &batch {
             topics.extend(group.outline.iter().flat_map(Outline::topics));
@@ -166,10 +180,17 @@ impl Stats {
         }
         let request = MeasureRequest {
             topics: topics.into_iter().map(str::to_owned).collect(),
+            history_time_ms: Some(wall_ms),
             ..MeasureRequest::default()
         };
-        let logs = self.gather(&request).await.logs;
-        for group in &batch {
+        let found = self.gather(&request).await;
+        let named = request.topics.iter().filter_map(|it| catalog.topic(it));
+        let topics = named.map(|it| (it.id, self.topic_past(it, &found, wall_ms)));
+        let topics: BTreeMap<_, _> = topics.collect();
+        let logs = found.logs;
+        for (group, past) in batch.iter().zip(pasts) {
+            let history = &mut tables[group.table].history;
+            history.add(wall_ms, (group.outline.as_ref(), past), &logs, &topics);
             tables[group.table].add(group, catalog, &logs);
         }
     }
@@ -187,7 +208,7 @@ impl Snapshot {
             let asked = request.groups.iter().filter_map(|it| table.index_of(it));
             let asked: Vec<usize> = asked.collect();
             let with_topics = asked.iter().filter(|_| request.topics_of_groups);
-            MeasuredTable {
+            let mut selected = MeasuredTable {
                 groups: asked.iter().map(|at| table.groups[*at].clone()).collect(),
                 topics_of_groups: with_topics.map(|at| table.topics[*at].clone()).collect(),
                 readers: topics
@@ -195,7 +216,11 @@ impl Snapshot {
                     .filter_map(|id| table.readers_of(*id))
                     .collect(),
                 ..table.totals.clone()
-            }
+            };
+            let all = (table.groups.as_slice(), table.topics.as_slice());
+            stalls::complete(&mut selected, request, &table.groups, &self.stalled);
+            table.history.complete(&mut selected, request, &asked, all);
+            selected
         };
         self.tables.iter().map(select).collect()
     }

@@ -4,7 +4,9 @@
 //! may answer for one partition, or none. Start reading at [`Stats::cluster`]; `lag.rs` measures the consumer groups.
 
 mod gather;
+mod history;
 mod lag;
+mod stalls;
 mod validation;
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
@@ -26,7 +28,7 @@ use tokio::{
 };
 
 use super::{
-    NodeStatus, Proof, Resources, Visibility, contract::count, directory::lookup::TopicLookup, may,
+    ConsumerGroups, NodeStatus, Proof, Resources, Visibility, contract::count, directory::lookup::TopicLookup, may,
 };
 
 /// Consumer groups that are named for one topic.
@@ -38,6 +40,7 @@ pub struct Stats {
     raft_groups: Groups,
     lookup: Arc<TopicLookup>,
     status: Arc<NodeStatus>,
+    consumer_groups: Arc<ConsumerGroups>,
     metrics: Arc<Metrics>,
     start_time_ms: i64,
     started: Instant,
@@ -51,12 +54,14 @@ impl Stats {
         resources: &Resources,
         lookup: Arc<TopicLookup>,
         status: Arc<NodeStatus>,
+        consumer_groups: Arc<ConsumerGroups>,
     ) -> Self {
         Self {
             catalog: resources.catalog.clone(),
             raft_groups: resources.raft_groups.clone(),
             lookup,
             status,
+            consumer_groups,
             metrics: Arc::clone(&resources.metrics),
             start_time_ms: resources.start_time_ms,
             started: Instant::now(),
@@ -66,8 +71,15 @@ impl Stats {
     }
 
     /// The counters of all nodes, and the totals of all consumer groups.
-    pub async fn cluster(&self, _: &Proof<may::DescribeCluster>) -> v1::GetClusterStatsResponse {
+    pub async fn cluster(
+        &self,
+        proof: &Proof<may::DescribeCluster>,
+        with_history: bool,
+    ) -> v1::GetClusterStatsResponse {
         let request = MeasureRequest {
+            history_time_ms: with_history.then(|| self.now_ms()),
+            failing: true,
+            stalled: true,
             node: true,
             tables: true,
             ..MeasureRequest::default()
@@ -76,12 +88,15 @@ impl Stats {
         let catalog = self.catalog.view();
         let mut sum = v1::GetClusterStatsResponse {
             groups_incomplete: self.lacks_tables(&found),
+            failing_groups: history::failing_groups(&found, &proof.visibility()),
+            history: self.cluster_history(&found, request.history_time_ms),
             nodes: found.nodes,
             missing_node_ids: found.missing_node_ids,
             topic_count: count(catalog.topic_count()),
             partition_count: count(catalog.partition_count()),
             ..v1::GetClusterStatsResponse::default()
         };
+        stalls::add_up(&mut sum, &found.tables, &proof.visibility());
         for table in found.tables.values() {
             sum.group_count = sum.group_count.saturating_add(table.group_count);
             add(&mut sum.lag_records, table.lag_records);
@@ -96,6 +111,7 @@ impl Stats {
         &self,
         visible: &Visibility,
         names: BTreeSet<String>,
+        with_history: bool,
     ) -> v1::GetTopicStatsResponse {
         let catalog = self.catalog.view();
         let topics: Vec<&Topic> = names
@@ -105,6 +121,7 @@ impl Stats {
             .collect();
         let request = MeasureRequest {
             topics: topics.iter().map(|it| it.name.clone()).collect(),
+            history_time_ms: with_history.then(|| self.now_ms()),
             tables: true,
             ..MeasureRequest::default()
         };
@@ -112,7 +129,10 @@ impl Stats {
         v1::GetTopicStatsResponse {
             topics: topics
                 .iter()
-                .map(|it| topic_stats(it, &found, visible))
+                .map(|it| v1::TopicStats {
+                    history: self.topic_history(it, &found, request.history_time_ms),
+                    ..topic_stats(it, &found, visible)
+                })
                 .collect(),
             groups_incomplete: self.lacks_tables(&found),
         }
@@ -123,8 +143,10 @@ impl Stats {
         &self,
         visible: &Visibility,
         names: BTreeSet<String>,
+        with_history: bool,
     ) -> v1::GetGroupStatsResponse {
         let request = MeasureRequest {
+            history_time_ms: with_history.then(|| self.now_ms()),
             groups: names
                 .into_iter()
                 .filter(|it| visible.has_group(it))
@@ -142,7 +164,10 @@ impl Stats {
                 let topics = table.topics_of_groups.get(index);
                 if request.topics_of_groups && !topics.is_some_and(|it| sees_all(visible, it)) {
                     (group.lag_records, group.dead_letters) = (None, None);
+                    history::hide_counts(&mut group);
                 }
+                history::hide_details(&mut group, visible);
+                stalls::redact(&mut group, visible);
                 groups.push(group);
             }
         }

@@ -215,6 +215,8 @@ impl Driver<'_> {
         self.lazy_write = None;
         let counts = [self.counts, state.group.counts()];
         self.counts = state.group.counts();
+        let (activity, exists) = (state.group.take_activity(), state.group.exists());
+        let now_ms = state.group.wall_ms();
         let writing = async move {
             let Ok(written) = tenure.table.write(tenure.term, &write).await else {
                 tenure.ended.cancel();
@@ -226,6 +228,8 @@ impl Driver<'_> {
             })?;
             let metrics = running.context.metrics.consumer_groups();
             metrics.count(&running.name, &counts);
+            let histories = &tenure.histories;
+            histories.note(&running.name, now_ms, &counts, &activity, exists);
             Ok(number)
         };
         self.writing.push(writing.boxed());

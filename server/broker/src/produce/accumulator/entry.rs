@@ -11,8 +11,12 @@ use kelda_proto::{
 };
 use kelda_storage::Part;
 use kelda_telemetry::Span;
+use kelda_types::TopicId;
 
-use crate::produce::pending::{Failure, Pending, placed};
+use crate::{
+    log::note_history,
+    produce::pending::{Failure, Pending, placed},
+};
 
 /// Uncompressed batches up to this size may be joined.
 const JOIN_BYTES_MAX: usize = 16 << 10;
@@ -175,7 +179,11 @@ impl Open {
 }
 
 /// Waits for what becomes of an entry, and answers its batches unless it is refused.
-pub(super) async fn respond(raft_group: &Group, proposal: Proposal, batches: Vec<Proposed>) -> End {
+pub(super) async fn respond(
+    (raft_group, topic): (&Group, TopicId),
+    proposal: Proposal,
+    batches: Vec<Proposed>,
+) -> End {
     let outcome = tokio::select! {
         biased;
         outcome = proposal.wait() => outcome,
@@ -187,6 +195,14 @@ pub(super) async fn respond(raft_group: &Group, proposal: Proposal, batches: Vec
         Ok(_) => return fail(batches, &ProposeError::Indefinite),
         Err(error) => return fail(batches, &error),
     };
+    let (mut records, mut bytes) = (0, 0);
+    for batch in &batches {
+        if let Some(Outcome::Appended { .. }) = outcomes.get(batch.part) {
+            records += i64::from(batch.pending.batch.summary.record_count);
+            bytes += batch.pending.bytes() as i64;
+        }
+    }
+    note_history(raft_group, topic, [records, bytes, 0]);
     let mut gaps = Vec::new();
     for batch in batches {
         let result = match outcomes.get(batch.part) {

@@ -120,7 +120,7 @@ impl Inner {
     async fn propose_all(self: Arc<Self>, fallback: Arc<impl Fallback>) {
         let mut in_flight = FuturesUnordered::new();
         let mut refusals = Refusals::default();
-        let raft_group = self.raft_group.group();
+        let partition = (self.raft_group.group(), self.key.topic_id);
         loop {
             // What waits behind a refused entry must not overtake it.
             while refusals.is_empty()
@@ -139,7 +139,7 @@ impl Inner {
                 match span.trace().within(proposing).await {
                     Ok(proposal) => in_flight.push(async move {
                         let _span = span;
-                        (number, entry::respond(raft_group, proposal, batches).await)
+                        (number, entry::respond(partition, proposal, batches).await)
                     }),
                     Err(error) => refusals.note(&self.queue, number, entry::fail(batches, &error)),
                 }

@@ -24,7 +24,7 @@ use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use super::{PERMIT_BYTES_MIN, Producer, pending::Origin};
 use crate::{
     Cost, Error, Proof, Throttle,
-    log::{Log, unavailable},
+    log::{Log, note_history, unavailable},
     may,
     partition::Partition,
     read::remote::offset,
@@ -228,7 +228,11 @@ async fn commit(
 ) -> Result<(), Error> {
     let committing = async {
         let mut proposals = Vec::with_capacity(entries.len());
+        let (mut records, mut bytes) = (0, 0);
         for (append, parts) in entries {
+            let counts = append.batches.iter().map(|it| i64::from(it.record_count));
+            records += counts.sum::<i64>();
+            bytes += parts.iter().map(|it| it.bytes.len() as i64).sum::<i64>();
             let command = Some(Command::Append(append));
             proposals.push(
                 log.raft_group
@@ -239,6 +243,7 @@ async fn commit(
         for proposal in proposals {
             proposal.wait().await?;
         }
+        note_history(log.raft_group.group(), log.topic_id, [records, bytes, 0]);
         Ok(())
     };
     let committed = timeout(ROUTE_TIMEOUT, committing)
