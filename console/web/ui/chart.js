@@ -1,4 +1,4 @@
-// Line charts of the last minutes. Nodes keep no history, so a chart begins when the tab opens.
+// Line charts of the last minutes. A chart begins with the history that the nodes have kept.
 
 import { h, patch, svg } from "../core/dom.js";
 import { byteRate, bytes, time } from "../core/format.js";
@@ -11,6 +11,15 @@ const SPAN_MS_MAX = 600_000;
 /** A longer silence, as of a hidden tab, breaks the line. */
 const GAP_MS = 20_000;
 const HISTORIES_MAX = 50;
+/** Between two samples of the nodes. */
+const STEP_MS = 5000;
+
+/** Whether a view needs the nodes' history: it has just opened, or was hidden. @param {number} [readAt] */
+export const needsHistory = (readAt = -Infinity) => performance.now() - readAt > GAP_MS;
+
+/** A count of a sample as a rate. @param {Numeric | undefined} count @param {{durationMs?: number}} sample */
+export const perSecond = (count, { durationMs = STEP_MS }) =>
+  (1000 * Number(count ?? 0)) / durationMs;
 
 /** @type {Map<string, Sample[]>} */
 const histories = new Map();
@@ -72,6 +81,12 @@ export function chart({ title, series, format, key }) {
     );
   }
 
+  /** @param {number} at @param {Sample["values"]} values */
+  function push(at, values) {
+    samples.push({ at, values: values.map((it) => (Number.isFinite(it) ? it : undefined)) });
+    while (samples[0].at < at - SPAN_MS_MAX) samples.shift();
+  }
+
   plot.onpointermove = plot.onpointerleave = (event) => {
     pointer = event.type === "pointermove" ? (100 * event.offsetX) / plot.clientWidth : undefined;
     render();
@@ -84,9 +99,24 @@ export function chart({ title, series, format, key }) {
     ),
     /** @param {Sample["values"]} values */
     add(values) {
-      const at = Date.now();
-      samples.push({ at, values: values.map((it) => (Number.isFinite(it) ? it : undefined)) });
-      while (samples[0].at < at - SPAN_MS_MAX) samples.shift();
+      push(Date.now(), values);
+      render();
+    },
+    /**
+     * Replaces the samples of the time that a history covers.
+     * @template {{timeMs?: string}} T
+     * @param {T[]} history @param {(sample: T) => Sample["values"]} valuesOf
+     */
+    setHistory(history, valuesOf) {
+      // The clock of the browser may differ from that of the nodes.
+      const ahead = Date.now() - Number(history.at(-1)?.timeMs);
+      const timeOf = (/** @type {T} */ it) => Number(it.timeMs) + ahead;
+      const start = history.length ? timeOf(history[0]) : Infinity;
+      while ((samples.at(-1)?.at ?? -Infinity) > start - STEP_MS / 2) samples.pop();
+      const last = samples.at(-1)?.at ?? start;
+      // The nodes have lost the time in between.
+      if (history.length && start - last > 1.5 * STEP_MS) push(last, []);
+      for (const sample of history) push(timeOf(sample), valuesOf(sample));
       render();
     },
   };

@@ -6,18 +6,19 @@ import {
   call,
   card,
   empty,
+  Finder,
   h,
   link,
+  needsHistory,
   notice,
   patch,
   poll,
-  searchBox,
   segmented,
   table,
 } from "../../kit.js";
 
 /**
- * @typedef {{name: string, group: v1.ConsumerGroupJson, stats?: v1.GroupStatsJson, lags: number[]}} Row
+ * @typedef {{name: string, group: v1.ConsumerGroupJson, stats?: v1.GroupStatsJson, lags: number[], at?: number}} Row
  * @typedef {"lagRecords" | "deadLetters"} Figure
  */
 
@@ -33,39 +34,55 @@ const TREND_SAMPLES = 40;
  *   rank: () => Figure | undefined, choices?: string[][]}} options
  */
 export function groupList(view, { label, columns, rank, choices, empty: nothing }) {
-  const prefix = () => view.query.get("prefix") ?? "";
   const warnings = h("div.status");
   const grid = table({
     label,
+    view,
     columns,
     pageSize: PAGE_SIZE,
     empty: () =>
-      prefix()
-        ? empty("No match", `No name in this list starts with “${prefix()}”.`)
+      finder.text
+        ? empty("No match", `No name in this list contains “${finder.text}”.`)
         : nothing(Boolean(rank())),
     onPage: () => live.refresh(),
   });
-  /** @type {Awaited<ReturnType<typeof list>>} */
-  let listing = { rows: [], damaged: [], next: "" };
-  let listed = { key: "", at: 0 };
+  /** @type {Row[]} */
+  let rows = [];
+  /** @type {number[]} */
+  let damaged = [];
+  /** The listing whose rows were all measured. */
+  let measured = "";
+  /** @type {Finder<v1.ConsumerGroupJson>} */
+  const finder = new Finder(view, {
+    by: "prefix",
+    grid,
+    nameOf: (it) => it.name,
+    changed: () => live.refresh(),
+    async list(page, prefix, signal) {
+      const answer = await call("GroupService/ListGroups", { ...page, prefix }, { signal });
+      damaged = answer.damagedPartitions ?? [];
+      return [answer.groups, answer.nextPageToken];
+    },
+  });
 
   const live = poll(view.signal, async (signal) => {
     const figure = rank();
-    const pageToken = figure ? undefined : grid.token;
-    const key = JSON.stringify([prefix(), pageToken]);
     // A newcomer waits for the first consumer group, and before it there is no coordinator.
-    const isEmpty = !listing.rows.length && !prefix();
-    const isDue = isEmpty || key !== listed.key || performance.now() - listed.at > LISTING_MS;
-    if (isDue) {
-      listing = await list({ prefix: prefix(), pageToken }, listing.rows, signal);
-      if (!figure) grid.set(listing.rows, listing.next);
-    }
-    const { rows, damaged, next } = listing;
+    const found = await finder.find(signal, finder.size ? LISTING_MS : 0, Boolean(figure));
+    const { next, version } = found;
+    const old = new Map(rows.map((it) => [it.name, it]));
+    rows = found.rows.map((group) => {
+      const { name = "" } = group;
+      return { lags: [], ...old.get(name), name, group };
+    });
+    const isAll = Boolean(figure || grid.sortedBy?.isMeasured) && measured !== version;
+    if (!figure) grid.set(rows, next);
+    else if (!isAll) grid.set(ranked(rows, figure));
     const isComplete = await measure(
-      isDue || rows.length <= PAGE_SIZE ? rows : grid.visible(),
+      isAll || rows.length <= PAGE_SIZE ? rows : grid.visible(),
       signal,
     );
-    if (isDue) listed = { key, at: performance.now() };
+    if (isAll) measured = version;
     if (figure) grid.set(ranked(rows, figure));
     else grid.set(rows, next);
     patch(warnings, warning(damaged, isComplete));
@@ -79,37 +96,11 @@ export function groupList(view, { label, columns, rank, choices, empty: nothing 
   }
   const toolbar = h(
     "div.toolbar",
-    searchBox("Name starts with", prefix(), (text) => narrow({ prefix: text.trim() })),
+    finder.box,
     choices &&
       segmented("Order", choices, view.query.get("order") ?? "", (order) => narrow({ order })),
   );
-  return [live.status, warnings, card({ flush: true }, toolbar, grid.element)];
-}
-
-/**
- * The page of a token, or without one all pages.
- * @param {v1.ListGroupsRequestJson} request @param {Row[]} before @param {AbortSignal} signal
- */
-async function list(request, before, signal) {
-  const isAll = request.pageToken === undefined;
-  const pageSize = isAll ? CALL_GROUPS_MAX : PAGE_SIZE;
-  const old = new Map(before.map((it) => [it.name, it]));
-  /** @type {Row[]} */
-  const rows = [];
-  for (let { pageToken } = request; ; ) {
-    const page = await call(
-      "GroupService/ListGroups",
-      { ...request, pageSize, pageToken },
-      { signal },
-    );
-    for (const group of page.groups ?? []) {
-      const { name = "" } = group;
-      rows.push({ lags: [], ...old.get(name), name, group });
-    }
-    pageToken = page.nextPageToken ?? "";
-    if (!isAll || !pageToken)
-      return { rows, damaged: page.damagedPartitions ?? [], next: pageToken };
-  }
+  return [live.status, warnings, finder.note, card({ flush: true }, toolbar, grid.element)];
 }
 
 /** Returns whether all coordinators have answered. @param {Row[]} rows @param {AbortSignal} signal */
@@ -118,12 +109,16 @@ async function measure(rows, signal) {
   for (let start = 0; start < rows.length; start += CALL_GROUPS_MAX) {
     const some = rows.slice(start, start + CALL_GROUPS_MAX);
     const groups = some.map((it) => it.name);
-    const answer = await call("StatsService/GetGroupStats", { groups }, { signal });
+    const withHistory = rows.length <= PAGE_SIZE && rows.some((it) => needsHistory(it.at));
+    const answer = await call("StatsService/GetGroupStats", { groups, withHistory }, { signal });
     const byName = new Map(answer.groups?.map((it) => [it.group, it]));
     for (const row of some) {
       row.stats = byName.get(row.name);
-      const lag = row.stats?.lagRecords;
-      if (lag !== undefined) row.lags = [...row.lags, Number(lag)].slice(-TREND_SAMPLES);
+      const { history, lagRecords } = row.stats ?? {};
+      const lags = history?.map((it) => it.lagRecords) ?? [...row.lags, lagRecords];
+      row.lags = lags.map(Number).filter(Number.isFinite).slice(-TREND_SAMPLES);
+      // A pass over all rows brings no history, so they still need one when they become visible.
+      if (rows.length <= PAGE_SIZE) row.at = performance.now();
     }
     isComplete &&= !answer.groupsIncomplete;
   }

@@ -2,6 +2,8 @@
 
 import { card, facts, format, h, link, notice, stats } from "../../kit.js";
 import { visible } from "../../values/bytes.js";
+import { markDeclared } from "./actions.js";
+import { rateOf, shown, stallOf } from "./trouble.js";
 import { hidden, isQueue, sum } from "./words.js";
 
 /** @typedef {v1.DescribeGroupResponseJson} State */
@@ -18,11 +20,17 @@ export function lagOf({ partitions = [] }) {
 /** @param {State} state */
 export function findings(state) {
   const { group = {}, members = [], partitions = [], throttles = [], counts = {} } = state;
+  const { stalls = [] } = state;
+  // A coordinator of an older release names no stalls, and has only throttles and members to tell.
+  const isTold = (/** @type {string | undefined} */ reason) =>
+    stalls.some((it) => it.reason === reason);
+  const heldBack = throttles.filter((it) => !isTold(it.stall));
   const stalled = members.filter((it) => it.state === "MEMBER_STATE_STALLED").length;
   const topics = new Set(partitions.map((it) => it.position?.topic));
   const missing = group.topics?.names?.filter((it) => !topics.has(it)) ?? [];
   return [
-    throttles.map(({ reason, message = "" }) =>
+    stalls.map((it) => notice("bad", `Stalled: ${stallOf(it)}`, h("p", visible(it.message ?? "")))),
+    heldBack.map(({ reason, message = "" }) =>
       notice(
         "warn",
         `Records are held back: ${format.label(reason, "THROTTLE_REASON_")}`,
@@ -41,6 +49,7 @@ export function findings(state) {
         ),
       ),
     stalled > 0 &&
+      !isTold("STALL_REASON_MEMBER") &&
       notice(
         "warn",
         `${format.plural(stalled, "member makes", "members make")} no progress`,
@@ -74,8 +83,8 @@ export function findings(state) {
   ];
 }
 
-/** @param {State} state */
-export function headline(state) {
+/** @param {State} state @param {v1.GroupStatsJson} figures */
+export function headline(state, figures) {
   const { group = {}, partitions = [], hasHiddenTopics } = state;
   /** @param {Numeric} value */
   const count = (value) => `${hasHiddenTopics ? "≥ " : ""}${format.count(value)}`;
@@ -89,6 +98,11 @@ export function headline(state) {
     const unowned = partitions.filter((it) => !it.memberId).length;
     return stats([
       first,
+      {
+        label: "Commits",
+        value: hasHiddenTopics ? hidden() : shown(rateOf(figures, "commits"), format.rate),
+        hint: "in the last minute",
+      },
       { label: "Members", value: format.count(group.memberCount) },
       {
         label: "Partitions",
@@ -122,7 +136,7 @@ export function totals({ group = {}, counts = {}, hasHiddenTopics }) {
           "Retried after an expired lease": counts.redeliveriesLeaseExpired,
           "Retried after a lost member": counts.redeliveriesMemberLost,
           "Retried after a release": counts.redeliveriesReleased,
-          "Retried after a redrive": counts.redeliveriesRedriven,
+          "Retried from the dead letters": counts.redeliveriesRedriven,
           "Became dead letters": counts.deadLetters,
           Expired: counts.expired,
         }
@@ -157,5 +171,5 @@ export function settings({ group = {}, coordinatorId, epoch = "0" }, nodeName) {
     Coordinator: nodeName(coordinatorId),
     Epoch: epoch,
   };
-  return card({ title: "Settings" }, facts(Object.entries(rows)));
+  return card({ title: "Settings" }, facts(markDeclared(group, rows)));
 }

@@ -13,15 +13,17 @@ import {
   kelda,
   link,
   may,
+  needsHistory,
   page,
   patch,
   poll,
   session,
   stats,
 } from "../../kit.js";
+import { troubledGroups } from "../groups/trouble.js";
 import { firstSteps } from "../start/index.js";
 import { watchNodes } from "./nodes.js";
-import { rates } from "./rates.js";
+import { rates, sampleRates } from "./rates.js";
 
 /** @param {View} view */
 export default function overview(view) {
@@ -61,20 +63,29 @@ function liveFigures(signal, report) {
     { title: "Consumer lag", series: ["Records"], format: format.compact },
   ].map((it) => chart({ ...it, key: `overview/${it.title}` }));
   const [records, bytes, latency, lag] = charts;
-  const summary = h("div");
+  const summary = h("div.stack");
+  /** @type {[typeof lag, (of: ReturnType<typeof rates>) => (number | undefined)[]][]} */
+  const traffic = [
+    [records, (of) => [of.perSecond("producedRecords"), of.perSecond("consumedRecords")]],
+    [bytes, (of) => [of.perSecond("producedBytes"), of.perSecond("consumedBytes")]],
+    [latency, (of) => [of.latencyMs(0.5), of.latencyMs(0.99)]],
+  ];
+  /** @type {number | undefined} */
+  let readAt;
   /** @type {v1.NodeStatsJson[]} */
   let before = [];
   const { status } = poll(signal, async (signal) => {
-    const figures = await call("StatsService/GetClusterStats", {}, { signal });
-    const { perSecond, latencyMs } = rates(before, figures.nodes ?? []);
-    if (before.length) {
-      records.add([perSecond("producedRecords"), perSecond("consumedRecords")]);
-      bytes.add([perSecond("producedBytes"), perSecond("consumedBytes")]);
-      latency.add([latencyMs(0.5), latencyMs(0.99)]);
+    const withHistory = needsHistory(readAt);
+    const figures = await call("StatsService/GetClusterStats", { withHistory }, { signal });
+    const { nodes = [], history } = figures;
+    for (const [it, valuesOf] of traffic) {
+      if (history) it.setHistory(history, (sample) => valuesOf(sampleRates(sample, nodes)));
+      else if (before.length) it.add(valuesOf(rates(before, nodes)));
     }
-    before = figures.nodes ?? [];
+    [before, readAt] = [nodes, performance.now()];
+    if (history) lag.setHistory(history, (sample) => [Number(sample.lagRecords)]);
     lag.add([figures.groupsIncomplete ? undefined : Number(figures.lagRecords ?? 0)]);
-    patch(summary, totals(figures));
+    patch(summary, troubledGroups(figures), totals(figures));
     report(figures);
   });
   return {
@@ -115,7 +126,7 @@ function totals(figures) {
     {
       label: "Dead letters",
       value: total(figures.deadLetters, "dead-letters"),
-      hint: "to redrive or purge",
+      hint: "to retry or purge",
       tone: figures.deadLetters ? "warn" : undefined,
     },
   ]);

@@ -1,4 +1,4 @@
-// Rates and latencies from two readings of the nodes' counters.
+// Rates and latencies from two readings of the nodes' counters, or from a sample of their history.
 
 import { big } from "../../core/parse.js";
 
@@ -30,19 +30,40 @@ export function rates(before, after) {
         0,
       );
     },
-    /** Interpolates within a bucket, as Prometheus does. @param {number} quantile */
-    latencyMs(quantile) {
-      let rank = quantile * [...buckets.values()].reduce((sum, count) => sum + count, 0);
-      let low = 0;
-      for (const [high, count] of [...buckets].sort(([a], [b]) => a - b)) {
-        if (count && rank <= count)
-          return high === Infinity ? low : low + ((high - low) * rank) / count;
-        rank -= count;
-        low = high;
-      }
-      return undefined;
-    },
+    /** @param {number} quantile */
+    latencyMs: (quantile) => quantileOf([...buckets], quantile),
   };
+}
+
+/** The same for a sample of the history. @param {v1.ClusterSampleJson} sample @param {v1.NodeStatsJson[]} nodes */
+export function sampleRates(sample, nodes) {
+  const counts = sample.produceLatencyCounts ?? [];
+  const buckets = (nodes[0]?.produceLatency ?? []).map(({ upperBoundUs }, index) => [
+    Number(upperBoundUs ?? Infinity) / 1000,
+    Number(counts[index] ?? 0),
+  ]);
+  /** @type {ReturnType<typeof rates>} */
+  const found = {
+    perSecond: (name) => (1000 * Number(sample[name] ?? 0)) / Number(sample.durationMs),
+    latencyMs: (quantile) => quantileOf(buckets, quantile),
+  };
+  return found;
+}
+
+/**
+ * Interpolates within a bucket, as Prometheus does.
+ * @param {number[][]} buckets Each has its upper bound and its count. @param {number} quantile
+ */
+function quantileOf(buckets, quantile) {
+  let rank = quantile * buckets.reduce((sum, [, count]) => sum + count, 0);
+  let low = 0;
+  for (const [high, count] of buckets.toSorted(([a], [b]) => a - b)) {
+    if (count && rank <= count)
+      return high === Infinity ? low : low + ((high - low) * rank) / count;
+    rank -= count;
+    low = high;
+  }
+  return undefined;
 }
 
 /** @param {string} [old] @param {string} [now] */

@@ -12,6 +12,7 @@ import {
   href,
   link,
   may,
+  needsHistory,
   notice,
   page,
   patch,
@@ -22,7 +23,7 @@ import {
 } from "../../kit.js";
 import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
-import { measure } from "./rates.js";
+import { measure, ratesOf } from "./rates.js";
 import { WINDOW_MS_DEFAULT } from "./settings.js";
 import { trimTopic } from "./trim.js";
 
@@ -81,17 +82,20 @@ export function topicDetail(view, name) {
 
   const live = poll(view.signal, async (signal) => {
     const at = performance.now();
-    const answer = await call("StatsService/GetTopicStats", { topics: [name] }, { signal });
+    const request = { topics: [name], withHistory: needsHistory(measured?.at) };
+    const answer = await call("StatsService/GetTopicStats", request, { signal });
     const [before, now] = [measured, answer.topics?.[0]];
     measured = now && measure(before, now, at);
+    for (const [index, it] of [records, bytes].entries()) {
+      if (now?.history) it.setHistory(now.history, (sample) => [ratesOf(sample)[index]]);
+      else it.add([[measured?.recordRate, measured?.byteRate][index]]);
+    }
     if (at - describedAt > IDLE_MS || signature(before) !== signature(now)) {
       describedAt = -Infinity;
       topic =
         (await call("TopicService/GetTopic", { name, topicId: topic.id }, { signal })).topic ?? {};
       describedAt = at;
     }
-    records.add([measured?.recordRate]);
-    bytes.add([measured?.byteRate]);
     patch(
       subtitle,
       `${format.plural(topic.partitionCount, "partition")} · ${format.plural(topic.replicationFactor, "replica")} each`,
