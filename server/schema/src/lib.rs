@@ -9,6 +9,7 @@ pub mod json;
 pub mod limits;
 mod load;
 mod reach;
+pub mod revert;
 mod text;
 pub mod wire;
 

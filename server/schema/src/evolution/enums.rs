@@ -37,7 +37,9 @@ impl Comparison {
                 );
             }
         }
-        if let Some(message) = reserved.lost_since(&Reserved::of_enum(old)) {
+        if self.compared.insert(old.full_name().to_owned())
+            && let Some(message) = reserved.lost_since(&Reserved::of_enum(old))
+        {
             self.report(old.full_name(), "RESERVED_ENUM_NO_DELETE", &message);
         }
         self.json_format(

@@ -30,7 +30,9 @@ impl Comparison {
                 "a required field was added; make it optional",
             );
         }
-        if let Some(message) = reserved.lost_since(&Reserved::of_message(old)) {
+        if self.compared.insert(old.full_name().to_owned())
+            && let Some(message) = reserved.lost_since(&Reserved::of_message(old))
+        {
             self.report(old.full_name(), "RESERVED_MESSAGE_NO_DELETE", &message);
         }
         self.json_format(

@@ -5,9 +5,9 @@
 
 mod enums;
 mod messages;
-mod reserved;
+pub(crate) mod reserved;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use prost_reflect::{FileDescriptor, Syntax};
@@ -34,20 +34,26 @@ pub struct Breach {
 #[derive(Default)]
 struct Comparison {
     breaches: Vec<Breach>,
+    /// The types that a newer version has had. Only its reservations count, since a revert may have withdrawn earlier ones.
+    compared: HashSet<String>,
     /// Whether an enum may replace another, by their full names. Thousands of fields can ask about one large enum.
     replacements: HashMap<(String, String), bool>,
 }
 
 /// The reasons why `new` cannot follow `earlier`; none if it can.
 pub fn check(earlier: &Schema, new: &Schema) -> Vec<Breach> {
-    let mut comparison = Comparison::default();
+    compare(&mut Comparison::default(), earlier, new)
+}
+
+fn compare(comparison: &mut Comparison, earlier: &Schema, new: &Schema) -> Vec<Breach> {
+    comparison.replacements.clear();
     if earlier.message_name() != new.message_name() {
         let message = format!(
             "the topic's message changed to {}; keep its name and package",
             new.message_name()
         );
         comparison.report(earlier.message_name(), "MESSAGE_NO_DELETE", &message);
-        return comparison.breaches;
+        return std::mem::take(&mut comparison.breaches);
     }
     let (before, after) = (Reach::of(earlier.message()), Reach::of(new.message()));
     let pool = new.message().parent_pool();
@@ -65,17 +71,18 @@ pub fn check(earlier: &Schema, new: &Schema) -> Vec<Breach> {
             comparison.enums(old, &new);
         }
     }
-    comparison.breaches
+    std::mem::take(&mut comparison.breaches)
 }
 
-/// Checks `new` against each earlier version. Each field and rule is reported once, with the first version that shows it.
+/// Checks `new` against each earlier version, newest first. Each field and rule is reported once, with the first version that shows it.
 pub fn check_all<V: Copy>(
     earlier: impl IntoIterator<Item = (V, Schema)>,
     new: &Schema,
 ) -> Vec<(V, Breach)> {
     let mut all: Vec<(V, Breach)> = Vec::new();
+    let mut comparison = Comparison::default();
     for (version, schema) in earlier {
-        for breach in check(&schema, new) {
+        for breach in compare(&mut comparison, &schema, new) {
             if !all
                 .iter()
                 .any(|(_, known)| known.field == breach.field && known.rule == breach.rule)

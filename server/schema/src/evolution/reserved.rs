@@ -7,21 +7,21 @@ use prost_reflect::{EnumDescriptor, MessageDescriptor};
 
 use crate::text;
 
-pub(super) struct Reserved<'a> {
+pub(crate) struct Reserved<'a> {
     /// Sorted, with neighbours joined: `1, 2` and `1 to 2` reserve the same.
-    ranges: Vec<Range<i64>>,
-    pub(super) names: BTreeSet<&'a str>,
+    pub(crate) ranges: Vec<Range<i64>>,
+    pub(crate) names: BTreeSet<&'a str>,
 }
 
 impl<'a> Reserved<'a> {
-    pub(super) fn of_message(message: &'a MessageDescriptor) -> Self {
+    pub(crate) fn of_message(message: &'a MessageDescriptor) -> Self {
         let ranges = message
             .reserved_ranges()
             .map(|range| range.start.into()..range.end.into());
         Self::new(ranges.collect(), message.reserved_names().collect())
     }
 
-    pub(super) fn of_enum(declared: &'a EnumDescriptor) -> Self {
+    pub(crate) fn of_enum(declared: &'a EnumDescriptor) -> Self {
         let ranges = declared
             .reserved_ranges()
             .map(|range| i64::from(*range.start())..i64::from(*range.end()) + 1);
@@ -40,7 +40,7 @@ impl<'a> Reserved<'a> {
         Self { ranges, names }
     }
 
-    pub(super) fn has_number(&self, number: i64) -> bool {
+    pub(crate) fn has_number(&self, number: i64) -> bool {
         self.covers(&(number..number + 1))
     }
 
