@@ -173,7 +173,11 @@ fn about_schemas(call: &str, next: u64) -> Vec<u8> {
             ..Default::default()
         }),
         "ListSchemaVersions" => framed(&v1::ListSchemaVersionsRequest { topic, topic_id }),
-        "DeleteSchema" => framed(&v1::DeleteSchemaRequest { topic, topic_id }),
+        "DeleteSchema" => framed(&v1::DeleteSchemaRequest {
+            topic,
+            topic_id,
+            force: false,
+        }),
         "DecodeValues" => framed(&v1::DecodeValuesRequest {
             topic,
             topic_id,

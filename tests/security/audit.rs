@@ -88,7 +88,7 @@ async fn an_event_names_the_caller_its_address_its_call_and_the_cause() {
     schemas.update_schema(update).await.unwrap_err();
     let deletion = v1::DeleteSchemaRequest {
         topic: topic(),
-        topic_id: None,
+        ..Default::default()
     };
     schemas.delete_schema(deletion).await.unwrap();
 

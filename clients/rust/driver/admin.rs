@@ -59,9 +59,10 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
                 schema: request.schema.as_deref().map(schema),
                 partition_count: request.partitions.cast_signed(),
                 replication_factor: request.replication_factor,
+                if_not_exists: request.if_not_exists == Some(true),
                 ..Default::default()
             };
-            topics.create(create).await?;
+            return Ok(json!({"partitions": topics.create(create).await?.partition_count}));
         }
         "get_topic" => {
             return Ok(json!({"partitions": topics.get(&request.topic).await?.partition_count}));
@@ -78,6 +79,8 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
             let lag: i64 = positions.map(|it| it.lag_records).sum();
             return Ok(json!({"members": group.members.len(), "lag": lag}));
         }
+        "create_group" => return create_group(client, request).await,
+        "update_group" => return update_group(client, request).await,
         "set_quota" => {
             let (key, per_second) = (Some(quota_key(&request)), request.per_second);
             cluster.set_quota(Quota { key, per_second }).await?;
@@ -92,17 +95,49 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
     Ok(json!({}))
 }
 
+async fn create_group(client: &Client, request: Request) -> Answer {
+    let create = v1::CreateGroupRequest {
+        topics: request.group_topics(),
+        mode: request.group_mode()?,
+        config: request.queue_config(),
+        if_not_exists: request.if_not_exists == Some(true),
+        filter: request.filter,
+        group: request.group,
+        ..Default::default()
+    };
+    let response = client.groups().create(create).await?;
+    let declared = response.group.unwrap_or_default().declared;
+    Ok(json!({"created": response.created, "declared": declared}))
+}
+
+async fn update_group(client: &Client, request: Request) -> Answer {
+    let update = v1::UpdateGroupRequest {
+        config: request.queue_config(),
+        validate_only: request.validate_only == Some(true),
+        undeclare: request.undeclare.unwrap_or_default(),
+        filter: request.filter,
+        group: request.group,
+        ..Default::default()
+    };
+    Ok(json!({"declared": client.groups().update(update).await?.declared}))
+}
+
 async fn schema_call(client: &Client, request: Request) -> Answer {
     let (schemas, topic, topic_id) = (client.schemas(), request.topic, None);
+    let force = request.force == Some(true);
     Ok(match request.op.as_str() {
         "update_schema" => {
             let update = v1::UpdateSchemaRequest {
                 topic,
                 schema: request.schema.as_deref().map(schema),
+                force,
+                revert_to_version: request.revert_to_version.unwrap_or_default(),
                 ..Default::default()
             };
-            let current = schemas.update(update).await?.current;
-            json!({"version": current.map(|it| it.version)})
+            let updated = schemas.update(update).await?;
+            let dependents = updated.dependents.unwrap_or_default().groups;
+            let dependents = Vec::from_iter(dependents.into_iter().map(|it| it.group));
+            json!({"version": updated.current.map(|it| it.version), "dependents": dependents})
         }
         "get_schema" => {
             let get = v1::GetSchemaRequest {
@@ -118,9 +153,12 @@ async fn schema_call(client: &Client, request: Request) -> Answer {
             json!({"versions": versions.len()})
         }
         "delete_schema" => {
-            schemas
-                .delete(v1::DeleteSchemaRequest { topic, topic_id })
-                .await?;
+            let delete = v1::DeleteSchemaRequest {
+                topic,
+                topic_id,
+                force,
+            };
+            schemas.delete(delete).await?;
             json!({})
         }
         op => panic!("`{op}` is no operation"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{CompileError, Fuel, Pattern, PatternError, Rule, This};
+use crate::{CompileError, Fuel, Pattern, PatternError, Rule, This, fit::Use};
 
 /// The budget of a schema, in bytes. Steps that take time and leave little behind are charged as if they took memory.
 const SCHEMA_BUDGET: u64 = 32 << 20;
@@ -18,6 +18,8 @@ pub struct Compiler {
     /// Both budgets at the start.
     granted: u64,
     patterns: BTreeMap<String, Pattern>,
+    /// If it is set, it collects the parts of the schema that expressions rely on, in the order of their text.
+    pub(crate) uses: Option<Vec<Use>>,
 }
 
 /// A further method of strings. Entries with the same name are overloads.
@@ -55,6 +57,7 @@ impl Compiler {
             table_budget: Fuel::new(budget / 4),
             granted: budget + budget / 4,
             patterns: BTreeMap::new(),
+            uses: None,
         }
     }
 

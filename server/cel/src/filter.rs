@@ -34,22 +34,7 @@ pub struct Record<'a> {
 impl Filter {
     /// Parses and checks a filter. Without a schema, values are read as JSON. This can take milliseconds.
     pub fn compile(text: &str, schema: Option<&Schema>) -> Result<Self, CompileError> {
-        let message = schema.map(Schema::message);
-        let environment = Environment {
-            variables: &[
-                ("key", Type::Raw),
-                ("headers", Type::map(Type::String, Type::Raw)),
-                ("timestamp", Type::Timestamp),
-                ("partition", Type::Int),
-                ("offset", Type::Int),
-            ],
-            subject_name: "value",
-            subject: message.map_or((Reader::Json, Type::Dyn), check::message),
-            container: message,
-            is_filter: true,
-            result: BOOL,
-        };
-        let root = check::compile(&mut Compiler::for_filter(), text, &environment)?;
+        let root = tree(&mut Compiler::for_filter(), text, schema)?;
         Ok(Self {
             text: text.into(),
             root: Arc::new(root),
@@ -104,4 +89,28 @@ impl Filter {
         }
         .test(&self.root)
     }
+}
+
+/// The checked tree of a filter.
+pub(crate) fn tree(
+    compiler: &mut Compiler,
+    text: &str,
+    schema: Option<&Schema>,
+) -> Result<Node, CompileError> {
+    let message = schema.map(Schema::message);
+    let environment = Environment {
+        variables: &[
+            ("key", Type::Raw),
+            ("headers", Type::map(Type::String, Type::Raw)),
+            ("timestamp", Type::Timestamp),
+            ("partition", Type::Int),
+            ("offset", Type::Int),
+        ],
+        subject_name: "value",
+        subject: message.map_or((Reader::Json, Type::Dyn), check::message),
+        container: message,
+        is_filter: true,
+        result: BOOL,
+    };
+    check::compile(compiler, text, &environment)
 }

@@ -73,8 +73,8 @@ impl kelda_proto::handlers::SchemaService for Schemas {
     ) -> Answered<v1::DeleteSchemaResponse> {
         audit(&request);
         let proof = on_name(&request, &request.get_ref().topic).await?;
-        let deleted = self.0.delete(&proof, request.get_ref().topic_id).await;
-        respond(deleted.map(|deleted| v1::DeleteSchemaResponse { deleted }))
+        let client = Client::of(request.extensions());
+        respond(self.0.delete(&proof, request.get_ref(), &client).await)
     }
 
     async fn decode_values(

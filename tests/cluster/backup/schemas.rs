@@ -56,6 +56,29 @@ async fn all_versions_settings_and_filters_are_restored() {
     assert_works(&operator);
 }
 
+#[tokio::test]
+async fn a_restored_topic_keeps_its_revert_and_takes_the_next_update() {
+    let operator = Operator::of(Cluster::single().await);
+    operator.script(
+        r#"
+        proto() { echo "syntax = 'proto3'; message Order { $1 }" >order.proto; }
+        proto 'int32 total = 1;'
+        kelda topic create orders --proto order.proto --message Order
+        proto 'reserved 1; reserved "total"; string note = 2;'
+        kelda schema update orders --proto order.proto
+        kelda schema revert orders
+        kelda backup create b
+        proto 'int32 total = 1; string note = 2; bool gift = 3;'"#,
+    );
+    operator.ok("backup restore b --topic orders --as copy");
+    assert_eq!(schema(&operator, "copy"), schema(&operator, "orders"));
+    assert_eq!(operator.json("schema revert copy")["created"], false);
+    assert_eq!(
+        operator.json("schema update copy --proto order.proto")["version"],
+        4
+    );
+}
+
 /// The first version with schemas wrote the folder by [`SETUP`], and it never changes.
 #[tokio::test]
 async fn a_backup_of_format_3_is_verified_and_restored() {

@@ -152,7 +152,8 @@ async fn no_failure_of_a_hidden_filter_quotes_it() {
         (first_failure(&team).await, "no such key"),
     ];
 
-    let schema = message!(UpdateSchemaRequest, topic: "shop.own", schema: schema_of("M", &[]));
+    let schema =
+        message!(UpdateSchemaRequest, topic: "shop.own", schema: schema_of("M", &[]), force: true);
     succeed(&team, "Schema/UpdateSchema", schema).await;
     succeed(
         &team,
@@ -213,6 +214,39 @@ async fn retention_makes_no_dead_letters_for_a_team_that_has_lost_its_grant() {
     })
     .await;
     assert_eq!(hold, message!(RetentionHold, group: "(hidden)"));
+    eventually_after(Duration::from_secs(9), "the record is lost", || async {
+        describe(&admin).await.counts.filter(|it| it.skipped == 1)
+    })
+    .await;
+    assert_eq!(sources(&team).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_creator_of_a_queue_does_not_answer_for_a_manager_that_has_lost_its_grant() {
+    let node =
+        SecureNode::start_with(|it| it.retention_interval = Duration::from_millis(100)).await;
+    node.create_topic("secret", 1).await;
+    let grants = [
+        "manage group shop.*",
+        "consume topic shop.*",
+        "consume topic secret",
+    ];
+    let token = node.token("shop", grants.map(permission).into()).await;
+    let (team, admin) = (node.bearer(&token), node.admin());
+    let create = message!(CreateGroupRequest, group: "shop.jobs", topics: topics("shop.own"), mode: v1::GroupMode::Queue);
+    succeed(&admin, "Group/CreateGroup", create).await;
+    let update = message!(UpdateGroupRequest, group: "shop.jobs", topics: topics("secret"));
+    succeed(&team, "Group/UpdateGroup", update).await;
+    let remove = message!(RemoveGrantsRequest, grants: grant("shop", "consume topic secret"));
+    succeed(&admin, "Auth/RemoveGrants", remove).await;
+
+    let scheduled =
+        message!(LogRecord, value: Bytes::from("later"), deliver_at_ms: now_ms() + 3_600_000);
+    succeed(&admin, "Produce/Produce", produce_one("secret", scheduled)).await;
+    succeed(&admin, "Produce/Produce", produce("secret")).await;
+    let config = message!(TopicConfig, retention_bytes: 100_i64);
+    let limit = message!(UpdateTopicRequest, name: "secret", config: config);
+    succeed(&admin, "Topic/UpdateTopic", limit).await;
     eventually_after(Duration::from_secs(9), "the record is lost", || async {
         describe(&admin).await.counts.filter(|it| it.skipped == 1)
     })

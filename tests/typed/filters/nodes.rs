@@ -8,7 +8,7 @@ use support::{
 
 use super::*;
 
-async fn coordinate(cluster: &Cluster, at: usize, group: &Group) {
+pub(super) async fn coordinate(cluster: &Cluster, at: usize, group: &Group) {
     let node_id = cluster.ids().await[at];
     eventually("it coordinates", async || {
         let described = group.try_describe().await.ok()?;

@@ -299,9 +299,7 @@ async fn retention_of_an_unread_backlog_loses_only_matches_and_passes_a_filter_t
     produce(&node.channel, TOPIC, 0, orders("++--+-")).await;
     log_starts_at(&node, 6).await;
     assert_eq!(finishes(&group, 6).await, 3);
-    update_schema(&node.channel, TOPIC, order_schema_with("total", "sum"))
-        .await
-        .unwrap();
+    force_schema(&node.channel, TOPIC, order_schema_with("total", "sum")).await;
     produce(&node.channel, TOPIC, 0, vec![order("a", 1)]).await;
     log_starts_at(&node, 7).await;
     assert_eq!(counts(&group.describe().await).skipped, 4);

@@ -74,7 +74,7 @@ async fn each_topic_is_filtered_by_its_own_schema_and_waits_while_that_does_not_
         produce(channel, "orders.eu", 0, vec![order("a", 0)]).await;
         while !member.throttled().await.message.contains("total") {}
         for (topic, offset, version) in [(TOPIC, 3, 1), ("orders.eu", 2, 2)] {
-            update_schema(channel, topic, order_schema()).await.unwrap();
+            force_schema(channel, topic, order_schema()).await;
             produce(channel, topic, 0, vec![order("b", 5), order("c", 500)]).await;
             let message = member.records().await;
             assert_eq!(

@@ -131,7 +131,7 @@ async fn a_wrong_schema_is_replaced_or_deleted_and_no_number_comes_twice() {
     for had_one in [true, false] {
         let request = v1::DeleteSchemaRequest {
             topic: TOPIC.to_owned(),
-            topic_id: None,
+            ..Default::default()
         };
         let response = schemas(channel).delete_schema(request).await.unwrap();
         assert_eq!(response.get_ref().deleted, had_one);

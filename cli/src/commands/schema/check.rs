@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use kelda_proto::v1::UpdateSchemaRequest;
+use kelda_proto::v1::{SchemaDependents, UpdateSchemaRequest};
 use kelda_schema::evolution;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::{
-    Source,
+    Source, dependents,
     source::{Descriptors, compile, is_proto},
     update_request,
 };
@@ -18,10 +18,12 @@ use crate::{
     output::{OutputOption, counted},
 };
 
-/// Check that a schema is valid, and reads all earlier versions; changes nothing
+/// Check that a schema is valid, reads all earlier versions, and breaks no filter; changes nothing
 ///
-/// Without a topic it needs no broker. Exits with 7 after breaking changes, and with 1 if the schema is invalid. JSON: compatible,
-/// changed (null with nothing to compare), incompatibilities [{version, file, path, rule, cause}], where either version or file is null.
+/// Without a topic it needs no broker. Exits with 7 after breaking changes or if filters of consumer groups would fail, with 3 if not
+/// all filters could be checked, and with 1 if the schema is invalid. JSON: compatible, changed (null with nothing to compare),
+/// incompatibilities [{version, file, path, rule, cause}], where either version or file is null, dependents {groups [{group, filter,
+/// cause}], other_count, incomplete}.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("checked").args(["proto", "descriptor_set"]).required(true))]
 pub(crate) struct Check {
@@ -40,6 +42,9 @@ pub(crate) struct Check {
         conflicts_with = "topic"
     )]
     against_include: Vec<PathBuf>,
+    /// List the filters that would fail, but pass all the same
+    #[arg(long, requires = "topic")]
+    force: bool,
     #[command(flatten)]
     output: OutputOption,
 }
@@ -49,9 +54,14 @@ struct Verdict {
     compatible: bool,
     changed: Option<bool>,
     incompatibilities: Vec<Incompatibility>,
+    #[serde(serialize_with = "serialize_dependents")]
+    dependents: SchemaDependents,
     /// The text if it is compatible.
     #[serde(skip)]
     success: String,
+    /// The command that goes back to the earlier version that it equals.
+    #[serde(skip)]
+    way_back: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -79,11 +89,7 @@ impl Check {
         if verdict.compatible {
             return Ok(());
         }
-        let changes = counted(verdict.incompatibilities.len(), "breaking change");
-        Err(Failure::new(
-            Exit::Incompatible,
-            format!("the schema has {changes}"),
-        ))
+        Err(verdict.failure())
     }
 
     async fn against_topic(
@@ -95,10 +101,14 @@ impl Check {
         let request = UpdateSchemaRequest {
             validate_only: true,
             list_incompatibilities: true,
+            force: true,
             ..update_request(&client, topic, &self.source).await?
         };
         let checked = client.schemas().update(request).await?;
-        let compatible = checked.incompatibilities.is_empty();
+        let reads_earlier = checked.incompatibilities.is_empty();
+        let dependents = checked.dependents.unwrap_or_default();
+        let keeps_filters = dependents::count(&dependents) == 0 && !dependents.incomplete;
+        let earlier = checked.earlier_version;
         let found = checked
             .incompatibilities
             .into_iter()
@@ -111,9 +121,11 @@ impl Check {
             });
         let version = checked.current.unwrap_or_default().version;
         Ok(Verdict {
-            compatible,
-            changed: Some(checked.created || !compatible),
+            compatible: reads_earlier && (keeps_filters || self.force),
+            changed: Some(checked.created || !reads_earlier),
             incompatibilities: found.collect(),
+            dependents,
+            way_back: (earlier != 0).then(|| format!("kelda schema revert {topic} --to {earlier}")),
             success: match checked.created {
                 true => format!("compatible: it would be version {version} of topic {topic}"),
                 false => format!("unchanged: it is version {version} of topic {topic}"),
@@ -149,6 +161,8 @@ impl Check {
             compatible: incompatibilities.is_empty(),
             changed,
             incompatibilities,
+            dependents: SchemaDependents::default(),
+            way_back: None,
             success: match self.against.len() {
                 0 => "valid, but not compared: for that, name a topic or --against".to_owned(),
                 count => format!("compatible with {}", counted(count, "earlier version")),
@@ -159,14 +173,36 @@ impl Check {
 
 impl Verdict {
     fn text(&self) -> String {
-        if self.compatible {
-            return self.success.clone();
-        }
         let lines = self.incompatibilities.iter().map(|it| {
             let version = it.version.map(|it| format!("version {it}"));
             let earlier = version.or_else(|| it.file.clone()).unwrap_or_default();
             format!("{}: {} [{}, against {earlier}]", it.path, it.cause, it.rule)
         });
-        Vec::from_iter(lines).join("\n")
+        let mut lines = Vec::from_iter(lines);
+        lines.extend(dependents::lines(&self.dependents, "would fail"));
+        lines.extend(self.compatible.then(|| self.success.clone()));
+        lines.join("\n")
     }
+
+    fn failure(&self) -> Failure {
+        let changes = counted(self.incompatibilities.len(), "breaking change");
+        let message = match (&self.way_back, dependents::count(&self.dependents)) {
+            (Some(command), _) => {
+                format!(
+                    "the schema has {changes}, but is an earlier version: go back with {command}"
+                )
+            }
+            _ if !self.incompatibilities.is_empty() => format!("the schema has {changes}"),
+            (_, 0) => {
+                let message = "not all filters could be checked: try again, or give --force";
+                return Failure::new(Exit::Unreachable, message);
+            }
+            _ => return dependents::refusal(&self.dependents),
+        };
+        Failure::new(Exit::Incompatible, message)
+    }
+}
+
+fn serialize_dependents<S: Serializer>(found: &SchemaDependents, to: S) -> Result<S::Ok, S::Error> {
+    dependents::to_json(found).serialize(to)
 }

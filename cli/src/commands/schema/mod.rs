@@ -3,8 +3,10 @@
 mod check;
 mod config;
 mod delete;
+mod dependents;
 mod diff;
 mod list;
+mod revert;
 mod show;
 mod source;
 mod update;
@@ -32,6 +34,7 @@ pub(crate) enum Schemas {
     Diff(diff::Diff),
     Check(check::Check),
     Update(update::Update),
+    Revert(revert::Revert),
     Delete(delete::Delete),
 }
 
@@ -44,6 +47,7 @@ impl Schemas {
             Self::Diff(command) => command.run(options).await,
             Self::Check(command) => command.run(options).await,
             Self::Update(command) => command.run(options).await,
+            Self::Revert(command) => command.run(options).await,
             Self::Delete(command) => command.run(options).await,
         }
     }

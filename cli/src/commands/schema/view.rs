@@ -1,8 +1,9 @@
 //! How schemas are shown.
 
-use kelda_proto::v1::{SchemaSummary, SchemaVersion, ValidationStats};
+use kelda_proto::v1::{SchemaSummary, SchemaVersion, UpdateSchemaResponse, ValidationStats};
 use serde_json::{Value, json};
 
+use super::dependents;
 use crate::commands::dlq::view::time;
 
 /// Such as `shop.v1.Order, version 2`.
@@ -79,6 +80,14 @@ pub(crate) fn stats_json(stats: &ValidationStats) -> Value {
 pub(super) fn current_json(topic: &str, schema: &SchemaSummary) -> Value {
     let mut json = json!(schema);
     json["topic"] = topic.into();
+    json
+}
+
+/// The outcome of an update or a revert.
+pub(super) fn updated_json(topic: &str, updated: &UpdateSchemaResponse) -> Value {
+    let mut json = current_json(topic, &updated.current.clone().unwrap_or_default());
+    json["created"] = updated.created.into();
+    json["dependents"] = dependents::to_json(&updated.dependents.clone().unwrap_or_default());
     json
 }
 

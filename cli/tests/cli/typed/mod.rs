@@ -1,8 +1,10 @@
 //! Typed topics and filters: `schema`, and JSON in `produce`, `consume` and `dlq`.
 
+mod changes;
 mod filters;
 mod records;
 mod schemas;
+mod stalls;
 
 use serde_json::Value;
 

@@ -20,7 +20,12 @@ fn versions_are_checked_added_shown_and_compared() {
     declare(&site, &format!("{FIELDS} string note = 3;"));
     assert_eq!(
         asked(&site, check),
-        json!({ "compatible": true, "changed": true, "incompatibilities": [] })
+        json!({
+            "compatible": true,
+            "changed": true,
+            "incompatibilities": [],
+            "dependents": { "groups": [], "other_count": 0, "incomplete": false },
+        })
     );
     shows(
         &site,

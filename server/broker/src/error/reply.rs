@@ -284,8 +284,13 @@ impl Error {
 
 fn of_schema(reply: Reply, error: &SchemaError) -> Reply {
     match error {
-        SchemaError::Invalid(_) | SchemaError::Changed => reply,
-        SchemaError::Incompatible { topic, reasons } => {
+        SchemaError::Invalid(_) | SchemaError::Changed | SchemaError::Unchecked { .. } => reply,
+        SchemaError::InUse { topic, dependents } => {
+            let (count, names) = SchemaError::name_some(dependents);
+            let reply = reply.with("topic", topic).with("count", &count);
+            reply.with("groups", &names.join(","))
+        }
+        SchemaError::Incompatible { topic, reasons, .. } => {
             let reply = reply.with("topic", topic).with("count", &reasons.len());
             reasons.iter().fold(reply, |reply, it| {
                 reply.with_violation(&*it.path, format!("{}: {}", it.rule, it.cause))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kelda_admission::Client;
+use kelda_cel::SchemaChange;
 use kelda_machine::{catalog::Topic, protocol::SECOND};
 use kelda_proto::{
     batch::framed_len,
@@ -19,9 +20,14 @@ use kelda_types::{
     access::{Operation, Resource},
 };
 
-use super::{SchemaError, checker::cut, versions};
+use super::{
+    SchemaError,
+    checker::cut,
+    dependents::Search,
+    versions::{self, Plan},
+};
 use crate::{
-    Error, Proof, Stats, TopicAdmin,
+    ConsumerGroups, Error, Proof, Stats, TopicAdmin,
     blocking::{Abandoned, Decompression},
     contract::count,
     directory::lookup::TopicLookup,
@@ -43,6 +49,7 @@ const ATTEMPTS_MAX: usize = 16;
 pub struct SchemaAdmin {
     lookup: Arc<TopicLookup>,
     topics: Arc<TopicAdmin>,
+    groups: Arc<ConsumerGroups>,
     stats: Arc<Stats>,
     readiness: Arc<Readiness>,
     /// Bounds the work on schemas. Nothing else shares it, since a comparison of many versions can take seconds.
@@ -55,12 +62,14 @@ impl SchemaAdmin {
     pub(crate) fn new(
         lookup: Arc<TopicLookup>,
         topics: Arc<TopicAdmin>,
+        groups: Arc<ConsumerGroups>,
         stats: Arc<Stats>,
         readiness: Arc<Readiness>,
     ) -> Self {
         Self {
             lookup,
             topics,
+            groups,
             stats,
             readiness,
             work: Decompression::for_schemas(),
@@ -125,7 +134,15 @@ impl SchemaAdmin {
         client: &Client,
     ) -> Result<v1::UpdateSchemaResponse, Error> {
         let topic = self.find_current(proof.name(), request.topic_id).await?;
-        Ok(self.plan(&topic, request, client).await?.1)
+        let (plan, mut response) = self.plan(&topic, request, client).await?;
+        if let Some(search) = self.search(proof, client, plan.change.as_ref(), request.replace) {
+            if request.force {
+                response.dependents = Some(search.list(true).await);
+            } else if response.incompatibilities.is_empty() {
+                search.require_none().await?;
+            }
+        }
+        Ok(response)
     }
 
     /// Adds a version to a topic's schema, or changes its configuration.
@@ -143,25 +160,40 @@ impl SchemaAdmin {
         }
         for _ in 0..ATTEMPTS_MAX {
             let topic = self.find_current(proof.name(), request.topic_id).await?;
-            let (next, response) = self.plan(&topic, request, client).await?;
-            if self.commit(&topic, next).await? {
+            let (plan, mut response) = self.plan(&topic, request, client).await?;
+            let search = self.search(proof, client, plan.change.as_ref(), request.replace);
+            let committed = self.commit_checked(&topic, plan.next, search, request.force);
+            if let Some(dependents) = committed.await? {
+                response.dependents = unless_empty(dependents);
                 return Ok(response);
             }
         }
         Err(SchemaError::Changed.into())
     }
 
-    /// Deletes a topic's schema. Returns whether it had one.
+    /// Deletes a topic's schema.
     pub async fn delete(
         &self,
         proof: &Proof<may::Manage>,
-        topic_id: Option<u64>,
-    ) -> Result<bool, Error> {
+        request: &v1::DeleteSchemaRequest,
+        client: &Client,
+    ) -> Result<v1::DeleteSchemaResponse, Error> {
         for _ in 0..ATTEMPTS_MAX {
-            let topic = self.find_current(proof.name(), topic_id).await?;
-            let has_schema = topic.current_schema().is_some();
-            if !has_schema || self.commit(&topic, versions::deleted(&topic)).await? {
-                return Ok(has_schema);
+            let topic = self.find_current(proof.name(), request.topic_id).await?;
+            if topic.current_schema().is_none() {
+                return Ok(v1::DeleteSchemaResponse::default());
+            }
+            let old = Arc::clone(&topic);
+            let change = move || versions::change_to(&old, None);
+            let change = self.work.run(client, change).await?;
+            let search = self.search(proof, client, change.as_ref(), true);
+            let next = versions::deleted(&topic);
+            let committed = self.commit_checked(&topic, next, search, request.force);
+            if let Some(dependents) = committed.await? {
+                return Ok(v1::DeleteSchemaResponse {
+                    deleted: true,
+                    dependents: unless_empty(dependents),
+                });
             }
         }
         Err(SchemaError::Changed.into())
@@ -257,26 +289,79 @@ impl SchemaAdmin {
         topic: &Arc<Topic>,
         request: &v1::UpdateSchemaRequest,
         client: &Client,
-    ) -> Result<(CatalogSchema, v1::UpdateSchemaResponse), Error> {
-        if request.schema.is_none() && (request.replace || request.config.is_none()) {
+    ) -> Result<(Plan, v1::UpdateSchemaResponse), Error> {
+        if request.revert_to_version != 0 {
+            if request.revert_to_version < 0 || request.schema.is_some() || request.replace {
+                let rule = "must be the number of a version, and excludes schema and replace";
+                return Err(Error::invalid("revert_to_version", rule));
+            }
+        } else if request.schema.is_none() && (request.replace || request.config.is_none()) {
             return Err(Error::invalid("schema", "must be given"));
         }
         self.check_upgraded().await?;
         let (old, update) = (Arc::clone(topic), request.clone());
         let updated = move |it: &Abandoned| versions::updated(&old, &update, it);
-        let (next, reasons) = self.work.run_in_steps(client, updated).await?;
+        let mut plan = self.work.run_in_steps(client, updated).await?;
+        let (reasons, earlier_version) = (std::mem::take(&mut plan.reasons), plan.earlier_version);
         if !reasons.is_empty() && !request.list_incompatibilities {
-            let topic = topic.name.clone();
-            return Err(SchemaError::Incompatible { topic, reasons }.into());
+            return Err(Error::Schema(SchemaError::Incompatible {
+                topic: topic.name.clone(),
+                reasons,
+                earlier_version,
+            }));
         }
-        let version = next.versions.last().map(|it| it.version);
+        let version = plan.next.versions.last().map(|it| it.version);
         let response = v1::UpdateSchemaResponse {
-            current: next.current.clone(),
+            current: plan.next.current.clone(),
             created: version != Some(topic.schema_version()),
             topic_id: topic.id.0,
             incompatibilities: reasons,
+            dependents: None,
+            earlier_version,
         };
-        Ok((next, response))
+        Ok((plan, response))
+    }
+
+    fn search<'a, P: may::OnName>(
+        &'a self,
+        proof: &'a Proof<P>,
+        client: &'a Client,
+        change: Option<&'a SchemaChange>,
+        drops_versions: bool,
+    ) -> Option<Search<'a>> {
+        Some(Search {
+            groups: &self.groups,
+            work: &self.work,
+            client,
+            visible: proof.visibility(),
+            topic: proof.name(),
+            change: change?,
+            drops_versions,
+        })
+    }
+
+    /// Returns `None` if another change came first, and otherwise the filters that now fail.
+    ///
+    /// No log orders a change of a schema and a change of a filter. So it looks again after the commit, from which on the
+    /// coordinators refuse such filters. A forced change looks only then: no consumer group can delay it.
+    async fn commit_checked(
+        &self,
+        topic: &Topic,
+        next: CatalogSchema,
+        search: Option<Search<'_>>,
+        force: bool,
+    ) -> Result<Option<v1::SchemaDependents>, Error> {
+        if let Some(search) = search.as_ref().filter(|_| !force) {
+            search.require_none().await?;
+        }
+        if !self.commit(topic, next).await? {
+            return Ok(None);
+        }
+        Ok(Some(match search {
+            // After a check that found no backlog, any lag is of new records.
+            Some(search) => search.list(force).await,
+            None => v1::SchemaDependents::default(),
+        }))
     }
 
     /// Returns false if another change came first.
@@ -326,6 +411,10 @@ impl SchemaAdmin {
         let found = self.lookup.find(name, id.map(TopicId)).await?;
         Ok(Arc::clone(&found.topic))
     }
+}
+
+fn unless_empty(dependents: v1::SchemaDependents) -> Option<v1::SchemaDependents> {
+    Some(dependents).filter(|it| *it != v1::SchemaDependents::default())
 }
 
 fn describe(

@@ -1,13 +1,14 @@
 //! Works out the schema that a request gives a topic. It compiles schemas, so it belongs on the blocking pool.
 
 use bytes::Bytes;
+use kelda_cel::SchemaChange;
 use kelda_machine::catalog::Topic;
 use kelda_proto::{
     CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
     internal::v1::{CatalogSchema, CatalogSchemaVersion},
     v1::{self, SchemaIncompatibility, ValidationMode},
 };
-use kelda_schema::{Schema, evolution};
+use kelda_schema::{Schema, diff, evolution, revert};
 use kelda_telemetry::clock;
 use kelda_types::access::AUDIT_TOPIC;
 use sha2::{Digest as _, Sha256};
@@ -17,6 +18,19 @@ use crate::{Error, blocking::Abandoned};
 
 /// Highest number of a restored version, so that counting on from it cannot overflow.
 const RESTORED_VERSION_MAX: i32 = 1 << 30;
+
+/// What a request would do.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// Still with its old revision.
+    pub(super) next: CatalogSchema,
+    /// Those that speak against it.
+    pub(super) reasons: Vec<SchemaIncompatibility>,
+    /// With `reasons`: the stored version that the given schema equals, or 0.
+    pub(super) earlier_version: i32,
+    /// Only if it may harm filters.
+    pub(super) change: Option<SchemaChange>,
+}
 
 /// The schema of a new topic.
 pub(super) fn first(
@@ -74,45 +88,91 @@ pub(super) fn restored(
     Ok(next)
 }
 
-/// The schema of `topic` after an update, still with its old revision, and the reasons that speak against it.
+/// The schema of `topic` after an update.
 pub(super) fn updated(
     topic: &Topic,
     update: &v1::UpdateSchemaRequest,
     abandoned: &Abandoned,
-) -> Result<(CatalogSchema, Vec<SchemaIncompatibility>), Error> {
+) -> Result<Plan, Error> {
     check_takes_schema(&topic.name)?;
-    let mut next = topic.schema_state().unwrap_or_default();
-    let old = next.current.clone().unwrap_or_default();
-    configure(&mut next, update.config.unwrap_or_default(), "config")?;
-    let Some(given) = &update.schema else {
-        if next.versions.is_empty() {
-            return Err(SchemaError::not_found(&topic.name, 0).into());
+    let mut plan = Plan {
+        next: topic.schema_state().unwrap_or_default(),
+        ..Plan::default()
+    };
+    let old = plan.next.current.clone().unwrap_or_default();
+    configure(&mut plan.next, update.config.unwrap_or_default(), "config")?;
+    let earlier = topic.schema_versions();
+    let schema = match &update.schema {
+        Some(given) => {
+            let message_name = match given.message_name.as_str() {
+                "" => old.message_name.as_str(),
+                given => given,
+            };
+            Compiled::new(&given.descriptor_set, message_name)?.schema
         }
-        return Ok((next, Vec::new()));
+        None if earlier.is_empty() => return Err(SchemaError::not_found(&topic.name, 0).into()),
+        None if update.revert_to_version == 0 => return Ok(plan),
+        None => reverted(
+            topic,
+            update.revert_to_version,
+            &old.message_name,
+            abandoned,
+        )?,
     };
-    let message_name = match given.message_name.as_str() {
-        "" => old.message_name.as_str(),
-        given => given,
+    let is_given = |it: &&CatalogSchemaVersion| {
+        it.descriptor_set == schema.descriptor_set() && schema.message_name() == old.message_name
     };
-    let schema = Compiled::new(&given.descriptor_set, message_name)?.schema;
-    let newest = topic.schema_versions().last().map(|it| &it.descriptor_set);
-    let mut reasons = Vec::new();
-    if newest != Some(schema.descriptor_set()) || schema.message_name() != old.message_name {
+    if !earlier.last().as_ref().is_some_and(is_given) {
         if !update.replace {
-            let earlier = topic.schema_versions();
-            reasons = compare(earlier, &old.message_name, &schema, abandoned)?;
+            let is_revert = update.schema.is_none();
+            plan.reasons = compare(earlier, &old.message_name, &schema, is_revert, abandoned)?;
         }
-        push(
-            &mut next,
-            &schema,
-            old.version.saturating_add(1),
-            clock::now_ms(),
-        );
+        if !plan.reasons.is_empty() && update.schema.is_some() {
+            plan.earlier_version = earlier.iter().rfind(is_given).map_or(0, |it| it.version);
+        }
+        let version = old.version.saturating_add(1);
+        push(&mut plan.next, &schema, version, clock::now_ms());
+        plan.change = change_to(topic, Some(schema));
     }
     if update.replace {
-        next.versions = Vec::from_iter(next.versions.pop());
+        plan.next.versions = Vec::from_iter(plan.next.versions.pop());
     }
-    Ok((next, reasons))
+    Ok(plan)
+}
+
+/// An earlier version with the additions of all later ones; the newest version if that declares the same.
+fn reverted(
+    topic: &Topic,
+    version: i32,
+    message_name: &str,
+    abandoned: &Abandoned,
+) -> Result<Schema, Error> {
+    let mut stored = topic.schema_versions().iter();
+    let target = stored.find(|it| it.version == version);
+    let target = target.ok_or_else(|| SchemaError::not_found(&topic.name, version))?;
+    let (mut schema, mut newest) = (load(target, message_name)?, None);
+    for later in stored.rev() {
+        abandoned.check()?;
+        let loaded = load(later, message_name)?;
+        schema = revert::with_additions(&schema, &loaded).map_err(|error| {
+            SchemaError::Invalid(format!(
+                "version {version} cannot take the additions of version {}: {error}",
+                later.version
+            ))
+        })?;
+        newest.get_or_insert(loaded);
+    }
+    match newest.filter(|it| diff::between(it, &schema).is_empty()) {
+        Some(newest) => Ok(newest),
+        None => Ok(Compiled::new(schema.descriptor_set(), message_name)?.schema),
+    }
+}
+
+/// The change that filters would see. With a stored schema that does not load, none of them works now.
+pub(super) fn change_to(topic: &Topic, new: Option<Schema>) -> Option<SchemaChange> {
+    let stored = topic.schema_versions().last().zip(topic.current_schema());
+    let old = stored.map(|(newest, current)| load(newest, &current.message_name));
+    SchemaChange::between(old.transpose().ok()?, new)
 }
 
 /// Only the last number stays, so that it is not used again.
@@ -132,6 +192,7 @@ fn compare(
     earlier: &[CatalogSchemaVersion],
     message_name: &str,
     new: &Schema,
+    is_revert: bool,
     abandoned: &Abandoned,
 ) -> Result<Vec<SchemaIncompatibility>, Error> {
     let mut failure = None;
@@ -140,7 +201,9 @@ fn compare(
         let schema = schema.map_err(|error| failure = Some(error));
         Some((it.version, schema.ok()?))
     });
-    let breaches = evolution::check_all(loaded, new).into_iter();
+    // Only the reservations of the first one count, and a revert withdraws those of the fields that it brings back.
+    let itself = is_revert.then(|| (0, new.clone()));
+    let breaches = evolution::check_all(itself.into_iter().chain(loaded), new).into_iter();
     let reasons = breaches.map(|(version, breach)| SchemaIncompatibility {
         version,
         path: breach.field,

@@ -7,6 +7,7 @@ use super::{Checked, Checker, Type, Typed, descriptors};
 use crate::data::{Constant, Value};
 use crate::error::{CompileError, Place};
 use crate::evaluate::Operation;
+use crate::fit::Use;
 use crate::functions::operators;
 use crate::hints;
 
@@ -134,6 +135,12 @@ impl Checker<'_> {
         };
         let (field, ty) = descriptors::field(&descriptor);
         self.spend(place, field.size())?;
+        if let Some(uses) = &mut self.compiler.uses {
+            uses.push(match select.test {
+                true => Use::Presence(descriptor),
+                false => Use::Value(descriptor),
+            });
+        }
         let (operation, ty) = if select.test {
             (Operation::Has(field.into()), Type::Bool)
         } else {

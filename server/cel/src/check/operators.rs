@@ -10,6 +10,7 @@ use crate::data::protobuf::{Field, Kind};
 use crate::data::{Constant, Value};
 use crate::error::{CompileError, Place};
 use crate::evaluate::{Node, Operation, Reader};
+use crate::fit::Use;
 use crate::functions::operators::{self as run, ordered};
 use crate::functions::{
     BOOL, DOUBLE, DURATION, INT, LIST, NUMBER, ORDERED, Run, TEXT, TIMESTAMP, UINT, time,
@@ -28,7 +29,7 @@ const COMPARISONS: [&str; 7] = [
 
 impl Checker<'_> {
     pub(super) fn operator(
-        &self,
+        &mut self,
         place: Place,
         operator: &str,
         mut operands: Vec<Typed>,
@@ -66,6 +67,10 @@ impl Checker<'_> {
                     name_enum_values(left, &right.ty)?;
                     name_enum_values(right, &left.ty)?;
                     self.adapt_json(operator, left, right);
+                }
+                if let (name::EQUALS | name::IN, Some(uses)) = (operator, &mut self.compiler.uses) {
+                    uses.extend(enum_numbers(left, &right.ty));
+                    uses.extend(enum_numbers(right, &left.ty));
                 }
                 self.binary(operator, left, right)
                     .map(|(run, ty)| (Operation::Call(run), ty))
@@ -231,6 +236,26 @@ fn name_enum_values(operand: &mut Typed, other: &Type) -> Result<(), CompileErro
         operand.ty = ty;
     }
     Ok(())
+}
+
+/// The constants in an operand that is compared with an enum, or with a list of them.
+fn enum_numbers(operand: &Typed, other: &Type) -> Vec<Use> {
+    let Some(Type::Enum(descriptor)) = other.layers().last() else {
+        return Vec::new();
+    };
+    let nodes = match operand.node.operation {
+        Operation::List => &operand.node.operands[..],
+        _ => std::slice::from_ref(&operand.node),
+    };
+    let number = |node: &Node| match node.constant()? {
+        Value::Int(number) => i32::try_from(number).ok(),
+        Value::Uint(number) => i32::try_from(number).ok(),
+        _ => None,
+    };
+    let numbers = nodes.iter().filter_map(number);
+    numbers
+        .map(|it| Use::Number(descriptor.clone(), it))
+        .collect()
 }
 
 fn constants(list: &Node) -> Option<Vec<Constant>> {
