@@ -8,7 +8,7 @@ use serde::{Serialize as _, Serializer};
 
 use crate::v1::{
     AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, RestoreState,
-    ThrottleReason, TopicRestore, ValidationMode,
+    StallReason, ThrottleReason, TopicRestore, ValidationMode,
 };
 
 /// A time as in RFC 3339.
@@ -47,8 +47,17 @@ lower_case!(group_mode, GroupMode, "GROUP_MODE_");
 lower_case!(member_state, MemberState, "MEMBER_STATE_");
 lower_case!(replica_state, ReplicaState, "REPLICA_STATE_");
 lower_case!(restore_state, RestoreState, "RESTORE_STATE_");
+lower_case!(stall_reason, StallReason, "STALL_REASON_");
 lower_case!(throttle_reason, ThrottleReason, "THROTTLE_REASON_");
 lower_case!(validation_mode, ValidationMode, "VALIDATION_MODE_");
+
+/// Null if there is none.
+pub(crate) fn stall<S: Serializer>(reason: &i32, to: S) -> Result<S::Ok, S::Error> {
+    match reason {
+        0 => to.serialize_none(),
+        reason => stall_reason(reason, to),
+    }
+}
 
 /// Only its state: the id of a restore may exceed 2^53.
 pub(crate) fn restore<S: Serializer>(

@@ -340,8 +340,15 @@ async fn members_get_the_partitions_that_are_led_in_their_rack_and_wait_for_thos
         member.throttled().await.reason(),
         v1::ThrottleReason::Unavailable
     );
+    has_stall(&group, down, v1::StallReason::Unavailable).await;
     cluster[0].start();
     assert_eq!(member.records().await.partition, down as i32);
+    has_stall(&group, down, v1::StallReason::Unspecified).await;
+}
+
+async fn has_stall(group: &Group, partition: usize, stall: v1::StallReason) {
+    let has = |it: &v1::DescribeGroupResponse| it.partitions[partition].stall() == stall;
+    group.until("the partition has this stall", has).await;
 }
 
 /// A cluster in which `TOPIC` has one replica; the place of its node, and those of the other two.

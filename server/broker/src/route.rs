@@ -13,7 +13,7 @@ use kelda_consensus::{
     Groups,
     peers::{CallError, PeerClient},
 };
-use kelda_machine::catalog::Topic;
+use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _};
 use tokio::{
     task::coop::consume_budget,
@@ -325,6 +325,24 @@ impl Router {
         lacks_quorum(topic, number, |node| {
             raft_groups.is_lost(node) && raft_groups.silence(node) >= GONE_AFTER
         })
+    }
+
+    /// The partitions of a topic that can have no leader: most of their replicas have been silent for so long, or are damaged here.
+    pub(super) fn leaderless_partitions(&self, topic: &str, silence: Duration) -> Vec<PartitionId> {
+        let (directory, raft_groups) = (self.lookup.directory(), &self.raft_groups);
+        let Ok(handle) = directory.topic(topic) else {
+            return Vec::new();
+        };
+        let slots = (0..).map(PartitionNumber).zip(handle.slots());
+        let leaderless = slots.filter(|(number, slot)| {
+            lacks_quorum(handle, *number, |node| match node == raft_groups.node() {
+                true => matches!(slot, Err(NotOpen::Corrupt(_))),
+                false => raft_groups.silence(node) >= silence,
+            })
+        });
+        leaderless
+            .map(|(number, _)| PartitionId::new(handle.topic.id.0, number.0))
+            .collect()
     }
 
     /// How long ago the leader of a partition was heard of, as far as this node knows who that is.

@@ -3,12 +3,12 @@
 //! Lag cannot be read without asking other nodes. So a scrape shows what was measured last, and wakes the task that measures.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kelda_proto::v1::{GroupCounts, ThrottleReason};
+use kelda_proto::v1::{GroupCounts, GroupStall, StallReason, ThrottleReason};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use opentelemetry::metrics::Histogram;
 use tokio::sync::Notify;
@@ -104,6 +104,17 @@ const PAUSES: [(&str, ThrottleReason); 2] = [
     ("operator", ThrottleReason::Paused),
     ("breaker", ThrottleReason::Breaker),
 ];
+pub(super) const STALLS: [StallReason; 9] = [
+    StallReason::Filter,
+    StallReason::Damaged,
+    StallReason::DeadLetters,
+    StallReason::Breaker,
+    StallReason::Unavailable,
+    StallReason::Limit,
+    StallReason::Member,
+    StallReason::Crashes,
+    StallReason::Permission,
+];
 
 /// See the module.
 pub struct GroupMetrics {
@@ -150,6 +161,8 @@ struct Group {
     counts: [i64; COUNTERS.len()],
     causes: [i64; CAUSES.len()],
     state: Option<GroupState>,
+    /// How many of the consumer groups that it stands for are stalled for each reason.
+    stalls: [u32; STALLS.len()],
 }
 
 impl GroupMetrics {
@@ -173,6 +186,12 @@ impl GroupMetrics {
             "kelda.group.paused",
             "1 if a consumer group is paused for this reason, otherwise 0.",
             move |series| read.locked().show_pauses(series),
+        );
+        let read = Arc::clone(&values);
+        instruments.observe_gauges(
+            "kelda.group.stalled",
+            "1 while a consumer group is stalled for this reason. With (other): the number of further ones.",
+            move |series| read.locked().show_stalls(series),
         );
         let read = Arc::clone(&values);
         instruments.observe_counters(
@@ -269,6 +288,21 @@ impl GroupMetrics {
         }
     }
 
+    /// Shows that these consumer groups are stalled from now on, and no others.
+    pub fn set_stalls(&self, stalled: &BTreeMap<String, Vec<GroupStall>>) {
+        let Values { named, other, .. } = &mut *self.values.locked();
+        for group in named.values_mut().chain([&mut *other]) {
+            group.stalls = Default::default();
+        }
+        for (name, stalls) in stalled {
+            let reasons: BTreeSet<_> = stalls.iter().map(GroupStall::reason).collect();
+            let group = named.get_mut(name).unwrap_or(&mut *other);
+            for (count, reason) in group.stalls.iter_mut().zip(STALLS) {
+                *count += u32::from(reasons.contains(&reason));
+            }
+        }
+    }
+
     /// Shows these sizes of the partitions that store consumer groups from now on.
     pub fn set_table_bytes(&self, table_bytes: Vec<(PartitionNumber, usize)>) {
         self.values.locked().table_bytes = table_bytes;
@@ -296,6 +330,18 @@ impl Values {
         for (name, group) in self.all() {
             if let Some(value) = pick(group) {
                 series.show(value, &[("group", name)]);
+            }
+        }
+    }
+
+    /// Nine series of zeros for each consumer group would be most of the page.
+    fn show_stalls(&self, series: &Series<'_>) {
+        for (name, group) in self.all() {
+            for (reason, count) in STALLS.into_iter().zip(group.stalls) {
+                if count > 0 || name == OTHER {
+                    let reason = reason.to_string();
+                    series.show(count.into(), &[("group", name), ("reason", &reason)]);
+                }
             }
         }
     }

@@ -6,8 +6,8 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_machine::consumer_group::{PartitionId, Refusal};
 use kelda_proto::{
     internal::v1::{
-        DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, UnmatchedRecords,
-        read_request::Question,
+        DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, StallReport,
+        UnmatchedRecords, read_request::Question,
     },
     v1::{
         GroupOffset, GroupOutcome, GroupPosition, GroupTopics, SettleAction, SubscribeRequest,
@@ -82,7 +82,8 @@ impl ConsumerGroupCaller {
         if description.rack.is_empty() {
             description.rack = rack_of_node(&gateway.catalog.view(), node);
         }
-        match self.call(&join).await {
+        let caller = self.consumer();
+        match self.call_once(&join, Duration::ZERO, caller.as_ref()).await {
             Err(error) => Err(self.redact_misfit(error, join.terms.as_ref()).boxed().await),
             welcome => welcome,
         }
@@ -97,6 +98,17 @@ impl ConsumerGroupCaller {
         self.require_offered(offered_topics(&news)).await?;
         self.redact_throttles(&mut news.throttles).await;
         Ok(news)
+    }
+
+    /// Tells the coordinator where the member's stream gets no further. If that fails, the next stream finds the same.
+    pub async fn report_stalls(&self, stalls: Vec<StallReport>) {
+        let submit = GroupSubmit {
+            stalls,
+            ..GroupSubmit::default()
+        };
+        if let Err(error) = self.call(&submit).await {
+            tracing::debug!(consumer_group = self.group(), %error, "a stall was not reported");
+        }
     }
 
     /// Ends the member's stream.

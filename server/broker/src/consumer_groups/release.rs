@@ -102,11 +102,11 @@ impl Release {
         self.add(lease, 0, UNREAD_DELAY_MS);
         Some(GroupThrottle {
             reason: ThrottleReason::Unavailable.into(),
-            damage: None,
             message: format!(
                 "partition {} of topic {} cannot be read within the lease: {error}",
                 lease.partition, lease.topic
             ),
+            ..GroupThrottle::default()
         })
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct Times {
     pub(super) heartbeat: Duration,
     pub(super) silence: Duration,
     pub(super) session: Duration,
-    processing: Duration,
+    pub(super) processing: Duration,
 }
 
 /// See the module.

@@ -14,19 +14,23 @@ use futures::{
     stream::FuturesUnordered,
 };
 use kelda_broker::{ConsumerGroupCaller, Cost, Error, More, PartitionReader};
-use kelda_machine::consumer_group::{PartitionId, damage_throttle, most_lagging};
+use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
-    internal::v1::DamagedRange,
+    internal::v1::{DamagedRange, StallReport},
     v1::{
-        AssignedPartition, Credit, GroupGap, GroupOffset, GroupPosition, GroupRecords,
-        GroupThrottle, SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke, ThrottleReason,
-        subscribe_response::Event,
+        AssignedPartition, Credit, GroupGap, GroupOffset, GroupRecords, StallReason,
+        SubscribeAssign, SubscribeRevoke, subscribe_response::Event,
     },
 };
 use kelda_types::Offset;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{Context, Slot, filtering::Filtering, outbox::Outbox};
+use super::{
+    Context, Slot,
+    filtering::Filtering,
+    outbox::Outbox,
+    stalls::{Headway, report},
+};
 use crate::{
     consume_stream::{Read, Share},
     convert::{Format, READ_BYTES_DEFAULT},
@@ -38,8 +42,6 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(250);
 /// Pause before damaged records are tried again.
 const DAMAGE_RETRY: Duration = Duration::from_secs(1);
-/// How long a heartbeat waits to hear how old the unread records are.
-const LAG_PATIENCE: Duration = Duration::from_millis(200);
 /// A partition's turn may take so many records of any credit: smaller reads cost more per record.
 const TURN_RECORDS_MIN: u64 = 500;
 
@@ -52,33 +54,39 @@ enum Woken {
     Opened(Result<PartitionReader, Error>),
     /// The consumer group skips these damaged records.
     Skipped(Range<i64>),
+    /// The coordinator has heard that the filter fails.
+    Parked,
 }
 
 pub(super) struct LogFeed {
     context: Context,
-    caller: Arc<ConsumerGroupCaller>,
+    pub(super) caller: Arc<ConsumerGroupCaller>,
     format: Format,
     share: Share,
     pub(super) filtering: Filtering,
     /// `None` until the member is told its first assignment.
     topic_ids: Option<BTreeMap<String, u64>>,
-    partitions: BTreeMap<Key, Partition>,
-    /// A partition that is not revoked is in one of these three.
+    pub(super) partitions: BTreeMap<Key, Partition>,
+    /// Since when the member has records, and does nothing.
+    pub(super) owing_since: Option<Instant>,
+    has_parked: bool,
+    /// A partition that is neither revoked nor parked is in one of these three.
     waiting: FuturesUnordered<Abortable<Waiting>>,
     ready: VecDeque<(Key, PartitionReader)>,
     reading: Slot<(Key, Result<Vec<Outgoing>, Error>)>,
 }
 
-struct Partition {
-    topic: String,
+pub(super) struct Partition {
+    pub(super) topic: String,
     /// `None`: the oldest record.
     position: Option<Offset>,
     /// It stays after a failure, for what it has seen.
     reader: Option<PartitionReader>,
     is_open: bool,
     waiting: Option<AbortOnDrop>,
-    failure: Option<Error>,
-    is_revoked: bool,
+    pub(super) failure: Option<Error>,
+    pub(super) is_revoked: bool,
+    pub(super) headway: Headway,
 }
 
 struct AbortOnDrop(AbortHandle);
@@ -106,11 +114,12 @@ impl Partition {
             waiting: None,
             failure: None,
             is_revoked: false,
+            headway: Headway::default(),
         }
     }
 
     /// Log start, position and end, as far as the stream has seen.
-    fn offsets(&self) -> Option<[i64; 3]> {
+    pub(super) fn offsets(&self) -> Option<[i64; 3]> {
         let (bounds, position) = (self.reader.as_ref()?.bounds(), self.position?);
         Some([bounds.log_start, position, bounds.end.max(position)].map(i64::from))
     }
@@ -132,6 +141,8 @@ impl LogFeed {
             filtering,
             topic_ids: None,
             partitions: BTreeMap::new(),
+            owing_since: None,
+            has_parked: false,
             waiting: FuturesUnordered::new(),
             ready: VecDeque::new(),
             reading: Slot::default(),
@@ -300,6 +311,7 @@ impl LogFeed {
             Some(woken) = self.waiting.next() => match woken {
                 Ok((key, Woken::Opened(reader))) => (key, reader.map(|reader| self.opened(key, reader))),
                 Ok((key, Woken::Skipped(damaged))) => return self.skip(key, damaged, true, outbox),
+                Ok((key, Woken::Parked)) => return self.parked(key),
                 Err(_) => return,
             },
             (key, read) = self.reading.done() => (key, read.map(|read| self.send(key, read, outbox))),
@@ -307,8 +319,9 @@ impl LogFeed {
         };
         let done = done.map_err(|error| self.filtering.redact(error));
         if let (Err(error), Some(partition)) = (done, self.active(key)) {
-            if matches!(error, Error::FilterFailed { .. }) {
-                return self.filtering.fail(error);
+            if let Error::FilterFailed { offset, .. } = error {
+                partition.failure = Some(error);
+                return self.park(key, offset);
             }
             if let Some(deleted) = error.deleted() {
                 return self.skip(key, deleted, false, outbox);
@@ -360,6 +373,35 @@ impl LogFeed {
         self.wait_for(key, waiting.boxed());
     }
 
+    /// Reads no further in a partition, since the filter fails on this record.
+    fn park(&mut self, key: Key, offset: i64) {
+        let (caller, topic) = (Arc::clone(&self.caller), &self.partitions[&key].topic);
+        let stall = StallReport {
+            schema_version: self.context.reader.schema_version(topic),
+            ..report(key.0, StallReason::Filter, offset)
+        };
+        let reporting = async move { caller.report_stalls(vec![stall]).await };
+        self.wait_for(key, reporting.map(move |()| (key, Woken::Parked)).boxed());
+    }
+
+    fn parked(&mut self, key: Key) {
+        self.has_parked = true;
+        if let Some(partition) = self.active(key) {
+            partition.headway.is_parked = true;
+        }
+    }
+
+    /// Fails when it is time to end the stream for its filter.
+    pub(super) fn check_filter(&mut self) -> Result<(), Error> {
+        if self.has_parked
+            && let Some(error) = self.final_failure()
+        {
+            self.has_parked = false;
+            self.filtering.fail(error);
+        }
+        self.filtering.check()
+    }
+
     fn opened(&mut self, key: Key, reader: PartitionReader) {
         if let Some(partition) = self.active(key) {
             partition.position.get_or_insert(reader.bounds().log_start);
@@ -382,13 +424,16 @@ impl LogFeed {
             if message.amount.records == 0 {
                 continue;
             }
+            let first_offset = message.matches.first().copied().unwrap_or(from);
+            let end = message.matches.last().map_or(next_offset, |it| it + 1);
+            partition.headway.sent(first_offset, end);
             let event = GroupRecords {
                 topic: partition.topic.clone(),
                 partition: key.0.number.0,
                 topic_id: key.0.topic.0,
                 epoch: key.1,
                 batches: message.batches,
-                first_offset: message.matches.first().copied().unwrap_or(from),
+                first_offset,
                 next_offset,
                 schema_version: self.context.reader.schema_version(&partition.topic),
                 credit: Some(Credit {
@@ -412,64 +457,15 @@ impl LogFeed {
         if let Some(key) = key {
             self.filtering.unreported.committing(key, offset.offset);
         }
-        let offsets = key.and_then(|key| self.partitions.get(&key)?.offsets());
+        let offsets = key.and_then(|key| {
+            let partition = self.partitions.get_mut(&key)?;
+            partition.headway.committed(offset.offset);
+            partition.offsets()
+        });
         offsets.is_some_and(|[start, _, end]| (start..=end).contains(&offset.offset))
     }
 
     pub(super) fn has_lag(&self) -> bool {
         !self.ready.is_empty()
-    }
-
-    pub(super) fn failure(&self) -> Option<GroupThrottle> {
-        self.partitions.iter().find_map(|((id, _), it)| {
-            if let Some(damaged) = it.failure.as_ref()?.damaged() {
-                return Some(damage_throttle(&it.topic, id.number.0, damaged));
-            }
-            let message = format!(
-                "partition {} of topic {} cannot be read: {}",
-                id.number,
-                it.topic,
-                it.failure.as_ref()?
-            );
-            Some(GroupThrottle {
-                reason: ThrottleReason::Unavailable.into(),
-                message,
-                damage: None,
-            })
-        })
-    }
-
-    pub(super) fn heartbeat(&self) -> impl Future<Output = SubscribeHeartbeat> + use<> {
-        let positions = self.partitions.iter().filter_map(|((id, _), it)| {
-            let [_, offset, end_offset] = it.offsets()?;
-            let (topic, partition, lag_records) =
-                (it.topic.clone(), id.number.0, end_offset - offset);
-            Some((
-                *id,
-                GroupPosition {
-                    topic,
-                    partition,
-                    offset,
-                    end_offset,
-                    lag_records,
-                    lag_ms: (lag_records == 0).then_some(0),
-                },
-            ))
-        });
-        let (mut positions, caller) = (positions.collect(), Arc::clone(&self.caller));
-        most_lagging(&mut positions, |(_, it): &(_, GroupPosition)| {
-            it.lag_records
-        });
-        async move {
-            let lagging = positions.iter_mut().filter(|(_, it)| it.lag_records > 0);
-            let lagging: Vec<_> = lagging.map(|(id, it)| (*id, it)).collect();
-            if !lagging.is_empty() {
-                caller.measure_lag(lagging, LAG_PATIENCE).await;
-            }
-            SubscribeHeartbeat {
-                positions: positions.into_iter().map(|(_, it)| it).collect(),
-                lease_left_ms: None,
-            }
-        }
     }
 }

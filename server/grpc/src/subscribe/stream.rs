@@ -75,6 +75,8 @@ enum End {
     Denied,
     Silent,
     Stalled,
+    /// The member's side has failed, as when its process is killed.
+    Broken(Status),
     Failed(Status),
 }
 
@@ -102,7 +104,7 @@ impl Stream {
                 joined.caller.clone(),
                 joined.format,
                 share,
-                Filtering::new(&joined.filter, joined.filter != joined.welcome.filter),
+                Filtering::new(&joined.filter, joined.is_filter_hidden),
             ))),
             _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
         };
@@ -136,8 +138,10 @@ impl Stream {
                 Error::NotReady.into()
             }
         };
+        let mut in_vain = Vec::new();
         if let Feed::Log(log) = &mut self.feed {
             self.inbox.unmatched.extend(log.filtering.report(true));
+            in_vain = log.sent_in_vain();
         }
         // Nobody polls them from here on, so they must hold nothing that others wait for.
         drop((self.feed, self.heartbeat, self.watching));
@@ -148,6 +152,10 @@ impl Stream {
             (End::Left, Err(error)) => error.into(),
             (end, _) => end,
         };
+        // The other ends are not the member's doing.
+        if !in_vain.is_empty() && !matches!(end, End::Denied | End::Failed(_)) {
+            Box::pin(caller.report_stalls(in_vain)).await;
+        }
         let error = Box::pin(leave(&caller, end, self.liveness.times))
             .await
             .err();
@@ -211,7 +219,7 @@ impl Stream {
 
     fn start_work(&mut self) -> Result<(), Error> {
         if let Feed::Log(log) = &mut self.feed {
-            log.filtering.check()?;
+            log.check_filter()?;
             if self.inbox.call.is_free() {
                 let report = log.filtering.report(!self.inbox.is_empty());
                 self.inbox.unmatched.extend(report);
@@ -272,7 +280,7 @@ impl Stream {
     /// Takes what came from the member.
     fn take(&mut self, request: Result<Option<SubscribeRequest>, Status>) -> Result<(), End> {
         let request = request
-            .map_err(|error| End::Failed(received(error)))?
+            .map_err(|error| End::Broken(received(error)))?
             .ok_or(End::Left)?;
         self.liveness.hear();
         let message = request
@@ -318,8 +326,9 @@ impl Stream {
 
     fn see_work(&mut self) {
         self.liveness.see_work();
-        if let Feed::Queue(queue) = &mut self.feed {
-            queue.answer_due = None;
+        match &mut self.feed {
+            Feed::Log(log) => log.owing_since = None,
+            Feed::Queue(queue) => queue.answer_due = None,
         }
         self.set_stalled(false);
     }
@@ -353,6 +362,12 @@ impl Stream {
             Pace::TimedOut => return Err(End::Stalled),
             pace => self.set_stalled(pace == Pace::Stalled),
         }
+        if let Feed::Log(log) = &mut self.feed {
+            let stuck = log.stuck(self.liveness.times.processing / 2);
+            if std::mem::replace(&mut self.watch.stuck, stuck) != stuck {
+                self.watching = Slot::default();
+            }
+        }
         match &self.feed {
             _ if is_unread || self.outbox.is_full() => {}
             Feed::Log(log) => self.heartbeat.start(log.heartbeat()),
@@ -372,7 +387,7 @@ impl Stream {
             .map(|_| GroupThrottle {
                 reason: ThrottleReason::Quota.into(),
                 message: "the stream waits for a quota: read less, or raise the quota".to_owned(),
-                damage: None,
+                ..GroupThrottle::default()
             });
         for throttle in self.throttles.iter().cloned().chain(failure).chain(quota) {
             self.outbox.add(Event::Throttled(throttle));
@@ -408,7 +423,7 @@ async fn leave(caller: &ConsumerGroupCaller, end: End, times: Times) -> Result<(
                 .map_err(|error| status(&error));
         }
         End::Gone => return Ok(()),
-        End::Failed(status) => return Err(status),
+        End::Broken(status) | End::Failed(status) => return Err(status),
         End::Silent => (times.silence, false, "it sent no heartbeat"),
         End::Denied if times.session <= RENEWAL_TIMEOUT => return Ok(()),
         End::Denied => (times.session - RENEWAL_TIMEOUT, false, "it lost its right"),

@@ -47,7 +47,11 @@ impl ConsumerGroup {
     }
 
     fn budget(&self) -> usize {
-        let of_others = self.table_bytes.saturating_sub(self.usage.bytes);
+        self.budget_for(self.usage.bytes)
+    }
+
+    fn budget_for(&self, own_bytes: usize) -> usize {
+        let of_others = self.table_bytes.saturating_sub(own_bytes);
         (TABLE_FULL_BYTES.saturating_sub(of_others) / 2).clamp(BUDGET_MIN, BUDGET_MAX)
     }
 
@@ -57,6 +61,12 @@ impl ConsumerGroup {
         // Cancelled and unread records go only when the queue reads on, so they always leave it an eighth.
         self.usage.bytes + unwritten * RECORD_BYTES >= budget
             && self.queue.read_count() * RECORD_BYTES >= budget / 8
+    }
+
+    /// Whether the rows of unsettled records with these sizes would fill the budget of an outline.
+    pub(super) fn would_fill_budget(&self, value_bytes: impl Iterator<Item = usize>) -> bool {
+        let bytes: usize = value_bytes.map(|it| it + ROW_BYTES).sum();
+        bytes >= self.budget_for(bytes)
     }
 
     pub(super) fn check_budget(&self) -> Result<(), Refusal> {

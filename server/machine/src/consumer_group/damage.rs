@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use kelda_proto::{
     internal::v1::{DamagedRange, Redriven},
-    v1::{GroupGap, GroupThrottle, OffsetRange, RecordState, ThrottleReason},
+    v1::{GroupGap, GroupThrottle, OffsetRange, RecordState, StallReason, ThrottleReason},
 };
 
 use super::{
@@ -21,6 +21,7 @@ const RANGES_MAX: usize = 1024;
 pub fn damage_throttle(topic: &str, partition: i32, offsets: Range<i64>) -> GroupThrottle {
     GroupThrottle {
         reason: ThrottleReason::Damaged.into(),
+        stall: StallReason::Damaged.into(),
         message: format!(
             "offsets {} to {} in partition {partition} of topic {topic} are damaged, and no other replica has them: restore them, or drop them with kelda group alter --skip-damaged",
             offsets.start,
@@ -78,6 +79,7 @@ impl ConsumerGroup {
     }
 
     fn wait_for_damage(&mut self, id: PartitionId, offsets: Range<i64>) {
+        self.mark_damage(id, &offsets);
         if self.damage.get(&(id, offsets.start)) == Some(&offsets.end) {
             return;
         }
@@ -92,6 +94,11 @@ impl ConsumerGroup {
     pub(super) fn forget_damage(&mut self, id: PartitionId, read: Range<i64>) {
         self.damage
             .retain(|(of, start), end| *of != id || *end <= read.start || read.end <= *start);
+        self.unmark_if(id, |it| {
+            it.reason() == StallReason::Damaged
+                && it.offset < read.end
+                && read.start < it.end_offset
+        });
     }
 
     fn skip_in_queue(&mut self, id: PartitionId, offsets: Range<i64>) {
@@ -157,18 +164,26 @@ impl ConsumerGroup {
 
     /// Whether the queue waits for this unsettled record to become readable.
     pub(super) fn is_damaged(&self, at: At) -> bool {
+        self.is_in_damage(at) && self.queue.state(at).is_some_and(is_due_for_a_read)
+    }
+
+    pub(super) fn is_in_damage(&self, at: At) -> bool {
         let mut ranges = self.damage.range((at.0, 0)..=at);
-        ranges.any(|(_, end)| at.1 < *end) && self.queue.state(at).is_some_and(is_due_for_a_read)
+        ranges.any(|(_, end)| at.1 < *end)
+    }
+
+    /// The first damaged range of a partition that it has met since it was loaded, and still waits for.
+    pub(super) fn awaited_damage(&self, id: PartitionId) -> Option<Range<i64>> {
+        let ranges = self.damage.range((id, 0)..=(id, i64::MAX));
+        let mut ranges = ranges.map(|(&(_, start), &end)| start..end);
+        ranges.find(|it| self.waits_for(id, it.clone()))
     }
 
     /// The first damaged range that it still waits for.
     pub(super) fn first_damage(&self) -> Option<GroupThrottle> {
-        let mut ranges = self.damage.iter().filter(|_| !self.skips_damaged());
-        ranges.find_map(|(&(id, start), &end)| {
-            let partition = self.partitions.get(&id)?;
-            let mut unsettled = self.queue.range(id, start..end);
-            (partition.next() < Some(end) || unsettled.any(|(_, it)| it.state != State::Scheduled))
-                .then(|| damage_throttle(&partition.topic, id.number.0, start..end))
+        self.damage.iter().find_map(|(&(id, start), &end)| {
+            self.waits_for(id, start..end)
+                .then(|| damage_throttle(&self.partitions[&id].topic, id.number.0, start..end))
         })
     }
 }

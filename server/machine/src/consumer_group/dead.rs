@@ -65,6 +65,8 @@ impl ConsumerGroup {
 
     /// Gives up a record that may not be the one that holds its key. The breaker does not count it, since no member has failed.
     pub(super) fn withdraw(&mut self, at: At, death: Death) {
+        // Without its detail, which may quote the filter.
+        self.note_cause(death.reason, "");
         let record = Record {
             state: State::Dead(Box::new(death)),
             key: None,
@@ -74,6 +76,7 @@ impl ConsumerGroup {
     }
 
     pub(super) fn give_up(&mut self, at: At, death: &Death) {
+        self.note_failure(death);
         self.queue
             .set_state(at, State::Dead(Box::new(death.clone())));
         self.count_for_breaker(true);
@@ -128,6 +131,13 @@ impl ConsumerGroup {
             }
         }
         self.dead_letter_failure = written.err();
+        self.are_dead_letters_refused = false;
         self.revisions.progress += 1;
+    }
+
+    /// Dead letters cannot be written until somebody acts, for this reason.
+    pub fn dead_letters_refused(&mut self, cause: String) {
+        self.dead_letters_written(Err(cause));
+        self.are_dead_letters_refused = true;
     }
 }

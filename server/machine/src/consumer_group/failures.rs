@@ -86,6 +86,12 @@ impl ConsumerGroup {
 
     /// A delivery has failed. Without a delay, that of the consumer group counts.
     pub(super) fn fail(&mut self, at: At, delay_ms: Option<i64>, death: &Death, blame: Blame) {
+        if matches!(
+            death.reason,
+            DeadLetterReason::LeaseExpired | DeadLetterReason::MemberLost
+        ) {
+            self.mark_crash(at, self.queue.record(at).attempts);
+        }
         let (config, record) = (self.config(), self.queue.record(at));
         let attempts_left = config
             .attempts_max()
@@ -98,6 +104,7 @@ impl ConsumerGroup {
         let doubled =
             i64::from(config.retry_delay_ms()) << record.attempts.saturating_sub(1).min(31);
         let delay_ms = delay_ms.unwrap_or(doubled.min(config.retry_delay_ms_max().into()));
+        self.note_failure(death);
         let mut record = self.queue.take(at);
         if let State::Leased { lease, .. } = record.state {
             record.past_mut().failed_by = lease.holder;

@@ -5,10 +5,10 @@ use std::{
     ops::{Bound, Range},
 };
 
-use kelda_proto::v1::{GroupMode, RecordState};
+use kelda_proto::v1::{GroupMode, RecordState, StallReason};
 
 use super::{
-    ConsumerGroup, PartitionId, Refusal, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
+    ConsumerGroup, PartitionId, Refusal, STALL_PATIENCE_MS, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
     queue::{Record, State},
     runs::Runs,
 };
@@ -80,12 +80,31 @@ impl ConsumerGroup {
         }
     }
 
-    /// Says why a partition cannot be read, or that it can.
+    /// Says why a partition cannot be read, or that it can. A failure that lasts becomes a stall.
     pub fn set_failure(&mut self, id: PartitionId, failure: Option<String>) {
+        let failing = self.partitions.get(&id).filter(|it| it.failure.is_some());
+        let has_lasted =
+            failing.is_some_and(|it| self.now.steady_ms - it.failed_ms >= STALL_PATIENCE_MS);
+        let stall = match failure {
+            Some(_) if has_lasted => StallReason::Unavailable,
+            _ => StallReason::Unspecified,
+        };
+        self.store_failure(id, failure, stall);
+    }
+
+    /// As [`ConsumerGroup::set_failure`], where the filter does not fit the topic.
+    pub fn set_misfit(&mut self, id: PartitionId, cause: String) {
+        self.store_failure(id, Some(cause), StallReason::Filter);
+    }
+
+    fn store_failure(&mut self, id: PartitionId, failure: Option<String>, stall: StallReason) {
         if let Some(partition) = self.partitions.get_mut(&id)
-            && partition.failure != failure
+            && (partition.failure != failure || partition.stall != stall)
         {
-            partition.failure = failure;
+            if partition.failure.is_none() || partition.stall == StallReason::Filter {
+                partition.failed_ms = self.now.steady_ms;
+            }
+            (partition.failure, partition.stall) = (failure, stall);
             self.revisions.progress += 1;
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kelda_proto::{
-    internal::v1::{GroupLeave, MemberStream, StoredMember},
+    internal::v1::{GroupLeave, MemberStream, StallReport, StoredMember},
     limits::GROUP_MEMBERS_MAX,
     v1::{GroupTopics, MemberState, SubscribeWelcome},
 };
@@ -27,6 +27,8 @@ pub(super) struct Member {
     /// Calls of its stream that wait for news.
     pub(super) watches: usize,
     pub(super) is_stalled: bool,
+    /// See [`ConsumerGroup::set_stuck`].
+    pub(super) stuck: Option<StallReport>,
     /// Whether it has said that it processes nothing any more.
     pub(super) has_left: bool,
     pub(super) health: Health,
@@ -163,7 +165,7 @@ impl ConsumerGroup {
         Ok(self.member(stream)?.topics())
     }
 
-    fn member_mut(&mut self, stream: &MemberStream) -> Result<&mut Member, Refusal> {
+    pub(super) fn member_mut(&mut self, stream: &MemberStream) -> Result<&mut Member, Refusal> {
         self.member(stream)?;
         Ok(self
             .members

@@ -31,6 +31,8 @@ impl ConsumerGroup {
         }) else {
             return false;
         };
+        let moves = self.partitions[&id].stored.offset < Some(offset.offset);
+        self.activity.commits += i64::from(moves);
         // A call that was given up may still come after a later one.
         if self.partitions[&id].stored.offset <= Some(offset.offset) {
             self.store_offset(id, offset.offset, &offset.metadata);
@@ -70,6 +72,8 @@ impl ConsumerGroup {
         let ids =
             find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
         for (id, offset) in ids.into_iter().zip(offsets) {
+            let moves = self.partitions[&id].stored.offset != Some(offset.offset);
+            self.activity.commits += i64::from(moves);
             let before = self.partitions[&id].next();
             self.store_offset(id, offset.offset, &offset.metadata);
             if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
@@ -86,6 +90,7 @@ impl ConsumerGroup {
         if old.offset != Some(offset) || old.metadata != metadata {
             let position = self.position_mut(id);
             (position.offset, position.metadata) = (Some(offset), metadata.to_owned());
+            position.stall.take_if(|it| it.offset < offset);
         }
     }
 

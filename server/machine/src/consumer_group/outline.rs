@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use kelda_proto::v1::{GroupPosition, ThrottleReason};
+use kelda_proto::v1::{GroupPosition, GroupStall, ThrottleReason};
 use kelda_types::TopicId;
 
-use super::{ConsumerGroup, Key, Now, PartitionId, queue::At};
+use super::{ConsumerGroup, Key, Now, PartitionId, Surroundings, queue::At, stalls::Outlined};
 use crate::{Invalid, catalog::Catalog, table::Rows};
 
 /// See the module. It shows what is committed.
@@ -18,6 +18,16 @@ pub struct Outline {
 impl Outline {
     /// The outline of the consumer group with these rows, with the partitions that the catalog has now.
     pub fn of(rows: &Rows, wall_ms: i64, catalog: &Catalog) -> Result<Self, Invalid> {
+        Self::in_table(rows, 0, wall_ms, catalog)
+    }
+
+    /// As [`Outline::of`], with the limits that a table of this size sets. [`Outline::stalls`] needs these.
+    pub fn in_table(
+        rows: &Rows,
+        table_bytes: usize,
+        wall_ms: i64,
+        catalog: &Catalog,
+    ) -> Result<Self, Invalid> {
         let chunks = Key::Chunk(At::default()).encode()..Key::Redriven.encode();
         let others = rows
             .range(..chunks.start.clone())
@@ -31,7 +41,12 @@ impl Outline {
             0,
         )?;
         let (is_version_2, staged) = (group.settings.is_version_2, group.staged.partition_count());
+        group.table_bytes = table_bytes;
         group.follow(catalog);
+        let sizes = rows.range(chunks.clone()).map(|(_, value)| value.len());
+        let is_waiting = table_bytes > 0 && group.wake_ms > Some(wall_ms);
+        let fills_budget = is_waiting && group.would_fill_budget(sizes);
+        group.outlined = Some(Outlined { fills_budget });
         let has_summaries = is_version_2 && group.staged.partition_count() == staged;
         let is_whole = has_summaries || rows.range(chunks).next().is_none();
         Ok(Self { group, is_whole })
@@ -66,6 +81,21 @@ impl Outline {
             .wake_ms
             .is_some_and(|it| it <= self.group.now.wall_ms);
         !self.is_whole || is_due || !self.group.members.is_empty()
+    }
+
+    /// Whether it has members, leases, retries or unwritten dead letters. Then only the whole consumer group knows all its stalls.
+    pub fn is_busy(&self) -> bool {
+        self.group.wake_ms == Some(0) || !self.group.members.is_empty()
+    }
+
+    /// As [`ConsumerGroup::stalls`].
+    pub fn stalls(&self, name: &str, catalog: &Catalog, around: &Surroundings) -> Vec<GroupStall> {
+        self.group.stalls(name, catalog, around)
+    }
+
+    /// As [`ConsumerGroup::filter_and_topics`].
+    pub fn filter_and_topics(&self) -> (String, Vec<String>) {
+        self.group.filter_and_topics()
     }
 
     /// As [`ConsumerGroup::paused`].

@@ -156,6 +156,7 @@ impl ConsumerGroup {
         position.damaged_end_offset = position.damaged_end_offset.min(to_offset);
         position.filtered_end_offset = position.filtered_end_offset.min(to_offset);
         position.reset_offset = if has_kept { to_offset } else { 0 };
+        position.stall = None;
         self.note_unread(id);
     }
 }

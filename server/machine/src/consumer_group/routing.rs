@@ -350,9 +350,9 @@ impl ConsumerGroup {
             member.health.is_failing() && topics.any(|it| member.reads(it) && self.is_served(it));
         let id = &member.stored.stream.as_ref()?.member_id;
         is_slowed.then(|| GroupThrottle {
-            damage: None,
             reason: ThrottleReason::MemberFailing.into(),
             message: format!("member {id} keeps failing while others do not, so it gets few records until it acks one: check its log"),
+            ..GroupThrottle::default()
         })
     }
 

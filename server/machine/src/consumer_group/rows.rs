@@ -201,6 +201,7 @@ impl ConsumerGroup {
         let mut touched: Vec<_> = self.queue.changed.iter().map(|at| at.0).collect();
         touched.dedup();
         self.summarize(&touched);
+        self.note_progress();
         let chunks = std::mem::take(&mut self.queue.changed)
             .into_iter()
             .map(Key::Chunk);
@@ -227,6 +228,7 @@ impl ConsumerGroup {
 
     /// Writes the fields of protocol version 2 from now on, if the cluster speaks it.
     pub(super) fn follow_protocol(&mut self, spoken: u32) {
+        self.stores_stalls = spoken >= protocol::THIRD;
         if spoken < protocol::SECOND || self.settings.is_version_2 || !self.exists() {
             return;
         }
@@ -330,6 +332,7 @@ impl ConsumerGroup {
             ensure(own_key.encode() == key, "a row has the key of another")?;
         }
         ensure(is_new || group.exists(), "the mode is not known")?;
+        group.activity.goes_on = !is_new;
         group.queue.unblock_first();
         group.queue.changed.clear();
         group.usage.set_written_records(group.queue.len());
@@ -397,6 +400,7 @@ impl ConsumerGroup {
             id,
             Partition {
                 topic,
+                passed: Some(super::activity::passed(&stored)),
                 stored,
                 ..Partition::default()
             },

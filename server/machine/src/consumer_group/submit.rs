@@ -110,6 +110,9 @@ impl ConsumerGroup {
         for unpaid in &submit.unpaid {
             self.charge(&unpaid.topic, unpaid.size_bytes);
         }
+        for (id, report) in id.iter().cycle().zip(&submit.stalls) {
+            self.report_stall(id, report);
+        }
         for damaged in &submit.damaged {
             self.report_damage(damaged)?;
         }

@@ -6,8 +6,8 @@ use kelda_proto::{
     internal::v1::{GroupNews, GroupSettings, MemberStream, QueueSummary},
     v1::{
         self, AssignedPartition, DescribeGroupResponse, GroupCounts, GroupMember, GroupPartition,
-        GroupPosition, GroupThrottle, GroupTopics, SubscribeAssign, SubscribeHeartbeat,
-        SubscribeRevoke, ThrottleReason,
+        GroupPosition, GroupThrottle, GroupTopics, StallReason, SubscribeAssign,
+        SubscribeHeartbeat, SubscribeRevoke, ThrottleReason,
     },
 };
 
@@ -17,6 +17,8 @@ use super::{ConsumerGroup, Member, PartitionId, Refusal, queue::State, topics::i
 const POSITIONS_MAX: usize = 100;
 /// For so long, all members of a queue get the same progress: a queue may have many members and partitions.
 const PROGRESS_MS: i64 = 250;
+
+pub(super) const BREAKER_MESSAGE: &str = "the consumer group is paused, since too many records died: find the cause in its dead letters, then resume it";
 
 /// The part of the news of a queue that is the same for all members with the same topics.
 #[derive(Clone, Debug)]
@@ -44,6 +46,7 @@ pub(super) fn summary(settings: &GroupSettings, members: usize) -> v1::ConsumerG
         member_count: members as i32,
         skip_damaged: settings.skip_damaged,
         filter: settings.filter.clone(),
+        declared: settings.declared.clone(),
         paused: settings.paused() != ThrottleReason::Unspecified,
     }
 }
@@ -180,66 +183,72 @@ impl ConsumerGroup {
 
     /// Why records are held back: one for each cause.
     pub fn throttles(&self) -> Vec<GroupThrottle> {
-        let name = |id: &PartitionId| {
-            format!(
-                "partition {} of topic {}",
-                id.number, self.partitions[id].topic
-            )
-        };
+        let no_stall = StallReason::Unspecified;
+        let stall_if = |is_stall: bool, reason| if is_stall { reason } else { no_stall };
         let paused = self.paused().map(|reason| match reason {
-            ThrottleReason::Breaker => "the consumer group is paused, since too many records died: find the cause in its dead letters, then resume it".to_owned(),
-            _ => "an operator has paused the consumer group: resume it".to_owned(),
+            ThrottleReason::Breaker => (BREAKER_MESSAGE.to_owned(), StallReason::Breaker),
+            _ => (
+                "an operator has paused the consumer group: resume it".to_owned(),
+                no_stall,
+            ),
         });
-        let full = self
-            .queue
-            .unread
-            .iter()
-            .copied()
-            .find(|id| self.is_full(*id));
-        let held_back = || {
-            self.queue
-                .ready_after(PartitionId::default())
-                .find(|id| !self.is_window_open(*id))
-        };
-        let full = full.or_else(held_back).map(|id| {
-            format!(
-                "the window of {} is full: settle records, or raise window_records",
-                name(&id)
-            )
+        let full = self.full_window().map(|id| {
+            let advice = "settle records, or raise window_records";
+            let message = format!("the window of {} is full: {advice}", self.name_of(id));
+            (message, no_stall)
+        });
+        let budget = self.budget_throttle().map(|message| {
+            let stall = stall_if(self.is_stalled_by_budget(), StallReason::Limit);
+            (message, stall)
         });
         let mut partitions = self.partitions.iter().take_while(|_| self.is_queue());
         let failure = partitions.find_map(|(id, it)| {
-            it.failure
-                .as_ref()
-                .map(|why| format!("{} cannot be read: {why}", name(id)))
+            let why = it.failure.as_ref()?;
+            let message = format!("{} cannot be read: {why}", self.name_of(*id));
+            Some((message, it.stall))
         });
-        let unwritten = self
-            .queue
-            .dead()
-            .next()
-            .and(self.dead_letter_failure.as_ref());
-        let unwritten = unwritten.map(|why| format!("dead letters cannot be written: {why}"));
-        let over = self.left_out.as_ref();
-        let over =
-            over.map(|why| format!("some partitions are not read, as the consumer group {why}"));
+        let unwritten = self.dead_letter_failure.as_ref();
+        let unwritten = unwritten.filter(|_| self.has_dead()).map(|why| {
+            let stall = stall_if(self.are_dead_letters_refused, StallReason::DeadLetters);
+            (format!("dead letters cannot be written: {why}"), stall)
+        });
+        let over = self.left_out_message().map(|it| (it, StallReason::Limit));
         let all = [
             (self.settings.paused(), paused),
             (ThrottleReason::WindowFull, full),
-            (ThrottleReason::BudgetFull, self.budget_throttle()),
+            (ThrottleReason::BudgetFull, budget),
             (ThrottleReason::Unavailable, failure),
             (ThrottleReason::Unavailable, unwritten),
             (ThrottleReason::PartitionLimit, over),
         ];
         all.into_iter()
-            .filter_map(|(reason, message)| {
+            .filter_map(|(reason, held)| {
+                let (message, stall) = held?;
                 Some(GroupThrottle {
                     reason: reason.into(),
-                    message: message?,
+                    message,
                     damage: None,
+                    stall: stall.into(),
                 })
             })
             .chain(self.first_damage())
             .collect()
+    }
+
+    /// The first partition whose window keeps records from being read or leased.
+    fn full_window(&self) -> Option<PartitionId> {
+        let mut unread = self.queue.unread.iter().copied();
+        unread.find(|id| self.is_full(*id)).or_else(|| {
+            let mut ready = self.queue.ready_after(PartitionId::default());
+            ready.find(|id| !self.is_window_open(*id))
+        })
+    }
+
+    pub(super) fn left_out_message(&self) -> Option<String> {
+        let why = self.left_out.as_ref()?;
+        Some(format!(
+            "some partitions are not read, as the consumer group {why}"
+        ))
     }
 
     /// What has happened since it was created.
@@ -252,7 +261,7 @@ impl ConsumerGroup {
         summary(&self.settings, self.members.len())
     }
 
-    /// All that it knows itself: not its name, its coordinator, or where the logs end now.
+    /// All that it knows itself: not its name, its coordinator, its stalls, or where the logs end now.
     pub fn describe(&self) -> Result<DescribeGroupResponse, Refusal> {
         self.check_exists()?;
         let members = self.members.iter().map(|(id, member)| GroupMember {
@@ -276,6 +285,7 @@ impl ConsumerGroup {
                 lost_records: partition.stored.lost_records,
                 log_start_offset: None,
                 topic_id: id.topic.0,
+                stall: StallReason::Unspecified.into(),
             }
         });
         let mut throttles = self.throttles();

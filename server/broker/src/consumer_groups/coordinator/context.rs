@@ -8,6 +8,7 @@ use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
 use tokio::time::timeout;
 
+use super::misfits::Misfits;
 use crate::{
     Error, Quotas, Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router,
     timing::CATCH_UP_TIMEOUT,
@@ -25,6 +26,7 @@ pub(crate) struct CoordinatorContext {
     pub(super) auth: Mode,
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
+    pub(super) misfits: Misfits,
 }
 
 impl CoordinatorContext {
@@ -44,6 +46,7 @@ impl CoordinatorContext {
     ) -> Self {
         Self {
             partitions: AtomicUsize::new(0),
+            misfits: Misfits::default(),
             catalog,
             raft_groups,
             router,

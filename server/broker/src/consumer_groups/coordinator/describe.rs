@@ -12,7 +12,7 @@ use kelda_proto::{
     },
 };
 
-use super::running::Running;
+use super::{running::Running, stalls::Search};
 use crate::{
     Error,
     read::{
@@ -30,10 +30,17 @@ impl Running {
         coordinator_partition: i32,
     ) -> Result<DescribeGroupResponse, Error> {
         let logs = self.observe_logs(Source::Leader).await;
-        self.call(|group, _| {
+        let mut search = Search::new(&self.context);
+        let read = self.with_state(|state, _| state.group.filter_and_topics());
+        let around = search.surroundings(read).boxed().await;
+        self.call(|group, catalog| {
             let mut described = group.describe()?;
+            described.stalls = group.stalls(&self.name, catalog, &around);
             for (partition, (id, _)) in described.partitions.iter_mut().zip(group.partitions()) {
                 partition.position = Some(self.position(group, id, &logs));
+                if !described.stalls.is_empty() {
+                    partition.set_stall(group.stall_of(id, &around));
+                }
                 partition.log_start_offset = logs.get(&id).map(|it| it.log_start_offset);
             }
             described

@@ -297,6 +297,10 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
                 group.admit_judged(id, from, &filter, &found);
                 None
             }
+            Err(error) if error.reason() == ErrorReason::InvalidFilter => {
+                group.set_misfit(id, error.to_string());
+                return false;
+            }
             Err(error) => unless_deleted(group, id, &error),
         };
         group.set_failure(id, failure.clone());
@@ -357,7 +361,7 @@ async fn write_if_allowed(
     let failure = format!(
         "no worker may consume the records of topic {topic} any more: grant that again, or take it out of the consumer group"
     );
-    tell(running, |group| group.dead_letters_written(Err(failure)));
+    tell(running, |group| group.dead_letters_refused(failure));
     sleep(RETRY).await;
     PartitionId::new(source.topic.0, i32::MAX)
 }
@@ -419,7 +423,11 @@ fn note_unwritten(state: &mut State, error: &Error) {
         }
         _ => error.to_string(),
     };
-    state.group.dead_letters_written(Err(failure));
+    if state.dead_letters_refused_from <= Some(Instant::now()) {
+        state.group.dead_letters_refused(failure);
+    } else {
+        state.group.dead_letters_written(Err(failure));
+    }
 }
 
 /// Takes damaged records out of `dead`, so that they do not hold up the dead letters of the others.

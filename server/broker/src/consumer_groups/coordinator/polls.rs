@@ -20,6 +20,7 @@ impl Running {
     ) -> Result<GroupNews, Error> {
         let begun = self.change(|state, _| {
             state.is_consumed = true;
+            state.group.set_stuck(member, watch.stuck);
             state.group.begin_watch(member, watch.stalled)
         });
         let _watching = begun

@@ -14,7 +14,7 @@ use kelda_telemetry::{GroupState, Lag};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use tokio::time::{Instant, sleep};
 
-use super::{Coordinator, Tenure, context::CoordinatorContext, describe::LAG_TIMEOUT};
+use super::{Coordinator, Tenure, context::CoordinatorContext, describe::LAG_TIMEOUT, stalls};
 use crate::{
     consumer_groups::dead_letters::topic_name,
     directory::lookup::TopicLookup,
@@ -23,6 +23,9 @@ use crate::{
 
 /// Shortest pause between two surveys. After a long one, the pause is as long as that.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// A search for stalls covers all consumer groups, so it is followed by a pause of this for each.
+const STALLS_PAUSE_PER_GROUP: Duration = Duration::from_millis(5);
+const STALLS_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Consumer groups whose partitions are asked at a time.
 const GROUPS_AT_ONCE: usize = 8;
 
@@ -34,12 +37,27 @@ pub(crate) async fn run(context: Arc<CoordinatorContext>, lookup: Arc<TopicLooku
         "Largest size of the consumer groups in a partition of __groups, in bytes.",
         || Some(table::BYTES_MAX as i64),
     );
+    let mut next_search = Instant::now();
     loop {
         metrics.consumer_groups().scraped().await;
         let started = Instant::now();
         survey(&context, &lookup).boxed().await;
+        if started >= next_search {
+            let stalled = stalls::find(&context, &lookup).boxed().await;
+            metrics.consumer_groups().set_stalls(&stalled);
+            next_search = started + stalls_pause(&lookup);
+        }
         sleep(started.elapsed().max(PAUSE_MIN)).await;
     }
+}
+
+fn stalls_pause(lookup: &TopicLookup) -> Duration {
+    let tenures = tenures(lookup).into_iter();
+    let groups: usize = tenures
+        .map(|(_, it)| it.table.table().groups("", "").count())
+        .sum();
+    let pause = STALLS_PAUSE_PER_GROUP.saturating_mul(groups.try_into().unwrap_or(u32::MAX));
+    pause.min(STALLS_PAUSE_MAX)
 }
 
 async fn survey(context: &Arc<CoordinatorContext>, lookup: &TopicLookup) {
@@ -85,7 +103,7 @@ pub(crate) fn coordinated_tables(lookup: &TopicLookup) -> Vec<(PartitionNumber, 
 }
 
 /// Those that this node holds.
-fn tenures(lookup: &TopicLookup) -> Vec<(PartitionNumber, Arc<Tenure>)> {
+pub(super) fn tenures(lookup: &TopicLookup) -> Vec<(PartitionNumber, Arc<Tenure>)> {
     let directory = lookup.directory();
     let slots = directory
         .topic(GROUPS_TOPIC)

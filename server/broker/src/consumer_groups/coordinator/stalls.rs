@@ -1,0 +1,114 @@
+//! Finds the stalled consumer groups that this node coordinates, when somebody asks. It asks no other node and no log, so it wakes
+//! nothing, and it leaves idle consumer groups in their rows.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use kelda_admission::auth::Mode;
+use kelda_machine::consumer_group::{Outline, PartitionId, STALL_PATIENCE_MS, Surroundings};
+use kelda_proto::v1::{GroupStall, StallReason};
+use kelda_types::lock::Locked as _;
+use tokio::task::coop::consume_budget;
+
+use super::{Tenure, context::CoordinatorContext, survey::tenures};
+use crate::directory::lookup::TopicLookup;
+
+/// For so long, one search begins to compile filters.
+const COMPILING_MAX: Duration = Duration::from_millis(300);
+const UNREADABLE: &str =
+    "the stored state of the consumer group cannot be decoded: see the log of its coordinator";
+
+/// The stalled consumer groups of a node, by name.
+pub(crate) type Stalled = BTreeMap<String, Vec<GroupStall>>;
+
+/// One search. Many consumer groups may read one topic.
+pub(super) struct Search<'a> {
+    context: &'a Arc<CoordinatorContext>,
+    compiling_left: Duration,
+    leaderless: BTreeMap<String, Vec<PartitionId>>,
+}
+
+/// See the module.
+pub(in crate::consumer_groups) async fn find(
+    context: &Arc<CoordinatorContext>,
+    lookup: &TopicLookup,
+) -> Stalled {
+    let (mut search, mut stalled) = (Search::new(context), Stalled::new());
+    for (_, tenure) in tenures(lookup) {
+        let names: Vec<String> = tenure
+            .table
+            .table()
+            .groups("", "")
+            .map(|it| it.0.clone())
+            .collect();
+        for name in names {
+            consume_budget().await;
+            let stalls = search.stalls_of(&tenure, &name).await;
+            if !stalls.is_empty() {
+                stalled.insert(name, stalls);
+            }
+        }
+    }
+    stalled
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(context: &'a Arc<CoordinatorContext>) -> Self {
+        Self {
+            context,
+            compiling_left: COMPILING_MAX,
+            leaderless: BTreeMap::new(),
+        }
+    }
+
+    pub(super) async fn surroundings(
+        &mut self,
+        (filter, topics): (String, Vec<String>),
+    ) -> Surroundings {
+        let (context, compiling_left) = (self.context, &mut self.compiling_left);
+        let mut around = Surroundings {
+            misfits: context.misfits(&filter, &topics, compiling_left).await,
+            enforces_grants: context.auth == Mode::Enforce,
+            ..Surroundings::default()
+        };
+        let silence = Duration::from_millis(STALL_PATIENCE_MS.unsigned_abs());
+        for topic in topics {
+            let leaderless = self
+                .leaderless
+                .entry(topic)
+                .or_insert_with_key(|topic| context.router.leaderless_partitions(topic, silence));
+            around.leaderless.extend(leaderless.iter().copied());
+        }
+        around
+    }
+
+    async fn stalls_of(&mut self, tenure: &Arc<Tenure>, name: &str) -> Vec<GroupStall> {
+        let context = self.context;
+        // Writes wait for the table's lock, so it is held for one consumer group at a time.
+        let outline = {
+            let (table, catalog) = (tenure.table.table(), context.catalog.view());
+            let rows = table.rows(name);
+            rows.map(|it| Outline::in_table(it, table.bytes(), context.wall_ms(), &catalog))
+        };
+        let outline = match outline {
+            None => return Vec::new(),
+            Some(Ok(outline)) => outline,
+            Some(Err(_)) => {
+                return vec![GroupStall {
+                    reason: StallReason::Unavailable.into(),
+                    message: UNREADABLE.to_owned(),
+                    topic: String::new(),
+                }];
+            }
+        };
+        let around = self.surroundings(outline.filter_and_topics()).await;
+        let running = match outline.is_busy() {
+            // After a change of coordinator, nothing else may load it. The next search finds what it has met.
+            true => tenure.run(context, name, false).ok(),
+            false => tenure.running.locked().get(name).cloned(),
+        };
+        let loaded = running.filter(|it| it.is_loaded()).map(|running| {
+            running.with_state(|state, catalog| state.group.stalls(name, catalog, &around))
+        });
+        loaded.unwrap_or_else(|| outline.stalls(name, &context.catalog.view(), &around))
+    }
+}
