@@ -8,7 +8,7 @@ use kelda_proto::v1::{self, ClusterUpdate, watch_cluster_response::Event};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::AGAIN;
+use super::{AGAIN, stalls::Stalls};
 use crate::{
     client::{ClientOptions, is_refusal},
     commands::{node_names::NodeNames, replica::trouble},
@@ -27,11 +27,13 @@ const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 /// A partition has no leader if most of its replicas are silent or do not run. Otherwise its leader may only be unknown, as during
 /// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders, and for nodes to be ready.
 ///
-/// It also names the consumer groups for which retention waits. These holds end by themselves, and leave the cluster healthy.
+/// It also names the consumer groups that are stalled, and those for which retention waits. Neither makes the cluster unhealthy,
+/// so that no worker can stop a rolling restart.
 ///
 /// JSON: healthy, catalog_leader (its name, or null), silent_nodes, unready_nodes and full_nodes (their names), leaderless_partition_count,
 /// unknown_partition_count, unsettled_partition_count, unwell_replicas [{topic, partition, node_id, node_name, state (behind,
-/// closed or damaged), behind_bytes, behind_ms}], retention_holds [{topic, partition, group, waiting}].
+/// closed or damaged), behind_bytes, behind_ms}], retention_holds [{topic, partition, group, waiting}], stalled_group_count
+/// (null if it is unknown), stalled_groups [{group, stalls [{reason, message, topic}]}].
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Wait until the cluster is healthy, for at most --timeout
@@ -56,6 +58,8 @@ struct View {
     unsettled_partition_count: usize,
     unwell_replicas: Vec<Unwell>,
     retention_holds: Vec<Held>,
+    #[serde(flatten)]
+    stalls: Stalls,
 }
 
 /// A partition whose retention waits for a consumer group.
@@ -93,7 +97,7 @@ impl Health {
         }
         let deadline = Instant::now() + options.timeout;
         let mut last = None;
-        let view = loop {
+        let mut view = loop {
             let looked = timeout_at(deadline, self.look(options, &mut last)).await;
             match looked {
                 Ok(Ok(view)) => break view,
@@ -111,6 +115,7 @@ impl Health {
                 },
             }
         };
+        view.stalls = Box::pin(Stalls::ask(options)).await;
         self.output.output.print(&view, View::text)?;
         if view.healthy {
             return Ok(());
@@ -220,6 +225,7 @@ impl Known {
                 .flat_map(|it| unwell(it, &names))
                 .collect(),
             retention_holds: Vec::new(),
+            stalls: Stalls::default(),
         };
         view.healthy = view == View::default();
         // Otherwise any worker could stop a rolling restart that waits for the cluster to be healthy.
@@ -323,6 +329,7 @@ impl View {
             ),
             ("unhealthy replicas", first_of(replicas)),
             ("retention held", first_of(holds)),
+            ("stalled consumer groups", self.stalls.text(SHOWN_MAX)),
         ])
     }
 }

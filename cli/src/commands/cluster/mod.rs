@@ -9,6 +9,7 @@ mod rebalance;
 mod recover;
 mod recover_partitions;
 mod remove;
+mod stalls;
 mod status;
 mod transfer;
 mod watch;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use kelda_client::{Client, Notice};
-use kelda_proto::v1::{DescribeGroupResponse, ErrorReason, GroupPartition, GroupTopics};
+use kelda_proto::v1::{ErrorReason, StallReason};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::Notify,
@@ -17,18 +17,16 @@ use tokio::{
 };
 
 use super::{
-    Consume, Form, attempts::Attempts, decoder::Decoder, exec::Exec, handler::Handler, terms,
+    Consume, Form, attempts::Attempts, decoder::Decoder, ending::caught_up, exec::Exec,
+    handler::Handler, terms,
 };
 use crate::{
     client::nearest,
-    commands::group::selects,
     failure::{Exit, Failure},
     interrupt,
     output::{closed_stdout, write_stderr},
 };
 
-/// Pause between two looks at the lag of the consumer group.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// The same note is not repeated within this time.
 const NOTE_PAUSE: Duration = Duration::from_secs(60);
 /// Most notes that are remembered for that.
@@ -43,6 +41,7 @@ impl Consume {
         group: &str,
         form: Form,
         decoder: Decoder,
+        outlasts_refusals: bool,
     ) -> Result<(), Failure> {
         if let Some(topic) = &self.topic {
             Box::pin(check_topic(client, topic, self.follow)).await?;
@@ -58,12 +57,16 @@ impl Consume {
         let _deadline = prints.then(interrupt::listen).transpose()?;
         let (joined, signalled) = (Arc::new(Notify::new()), Notify::new());
         let (is_interrupted, outcome) = (Cell::new(false), Cell::new(Ok(())));
+        let finished = async {
+            joined.notified().await;
+            caught_up(client, group, topics.as_ref()).await
+        };
         let shutdown = async {
             tokio::select! {
                 // They only wait and look.
                 () = signalled.notified() => {}
                 () = closed_stdout() => {}
-                ended = caught_up(client, group, topics.as_ref(), &joined), if !self.follow => outcome.set(ended),
+                ended = finished, if !self.follow => outcome.set(ended),
             }
         };
         let attempts = Attempts::new(client.groups(), group);
@@ -80,7 +83,8 @@ impl Consume {
             .member(hello, self.member.member_options(self.max))
             // Commands have their own limit, and a reader may stand still for as long as it likes.
             .extension_limit(None)
-            .on_notice(notes(Arc::clone(&joined), at_join));
+            .outlast_refusals(outlasts_refusals)
+            .on_notice(notes(Arc::clone(&joined), at_join, self.follow));
         if !self.follow {
             member = member.reconnect_timeout(client.options().call_timeout);
         }
@@ -152,57 +156,12 @@ async fn two_signals(
     Ok(())
 }
 
-/// Waits until no record of `topics` is left for any member of the consumer group. None: all its topics. Fails if
-/// damaged records keep it from getting there.
-async fn caught_up(
-    client: &Client,
-    group: &str,
-    topics: Option<&GroupTopics>,
-    joined: &Notify,
-) -> Result<(), Failure> {
-    let is_done = |partition: &GroupPartition| {
-        // Without lag_ms, the lag may be too low.
-        let position = partition.position.as_ref();
-        position.is_some_and(|it| {
-            let is_foreign = topics.is_some_and(|topics| !selects(topics, &it.topic));
-            is_foreign || (it.lag_records == 0 && it.lag_ms.is_some())
-        })
-    };
-    joined.notified().await;
-    let mut last_lag = None;
-    loop {
-        // A lasting error ends the member, too.
-        if let Ok(mut described) = client.groups().describe(group).await {
-            described.partitions.retain(|it| !is_done(it));
-            if described.partitions.is_empty() {
-                return Ok(());
-            }
-            let positions = described.partitions.iter().flat_map(|it| &it.position);
-            let lag: i64 = positions.map(|it| it.lag_records).sum();
-            // Other partitions go on first.
-            if last_lag.replace(lag) == Some(lag)
-                && let Some(message) = reached_damage(&described)
-            {
-                return Err(Failure::new(Exit::Failed, message));
-            }
-        }
-        sleep(LOOK_AGAIN).await;
-    }
-}
-
-/// What the broker says of damaged records, once all before them in their partition are done.
-fn reached_damage(described: &DescribeGroupResponse) -> Option<String> {
-    described.throttles.iter().find_map(|throttle| {
-        let damage = throttle.damage.as_ref()?;
-        let mut positions = described.partitions.iter().flat_map(|it| &it.position);
-        let position =
-            positions.find(|it| it.topic == damage.topic && it.partition == damage.partition)?;
-        (position.offset >= damage.from_offset).then(|| throttle.message.clone())
-    })
-}
-
 /// Writes notices to standard error, and `at_join` after the first join.
-fn notes(joined: Arc<Notify>, mut at_join: Vec<String>) -> impl FnMut(Notice) + Send {
+fn notes(
+    joined: Arc<Notify>,
+    mut at_join: Vec<String>,
+    follows: bool,
+) -> impl FnMut(Notice) + Send {
     let mut written: HashMap<String, Instant> = HashMap::new();
     move |notice| {
         if matches!(notice, Notice::Joined { .. }) {
@@ -215,8 +174,20 @@ fn notes(joined: Arc<Notify>, mut at_join: Vec<String>) -> impl FnMut(Notice) + 
         if matches!(notice, Notice::Failed { .. } | Notice::Ended(_)) {
             return;
         }
-        let note = format!("note: {notice}");
         written.retain(|_, at| at.elapsed() < NOTE_PAUSE);
+        if let Notice::Throttled(throttle) = &notice
+            && throttle.stall != 0
+        {
+            // Without --follow, the final error says it.
+            let is_final = !follows && throttle.stall() != StallReason::Unavailable;
+            // It comes with each heartbeat, and its figures may change. So it is written again only after it was gone.
+            let key = format!("stall {}", throttle.stall);
+            if written.insert(key, Instant::now()).is_none() && !is_final {
+                write_stderr(&format!("warning: the consumer group is stalled: {notice}"));
+            }
+            return;
+        }
+        let note = format!("note: {notice}");
         if written.contains_key(&note) {
             return;
         }

@@ -11,10 +11,12 @@ use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOpt
 /// JSON: group (as in `kelda group list`), epoch, members [{member_id, is_static, state, client_address, client_version,
 /// rack, node_id, partition_count, leased_records, topics}], partitions [{position {topic, partition, offset, end_offset,
 /// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records,
-/// lost_records, log_start_offset, topic_id}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
+/// lost_records, log_start_offset, topic_id, stall}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
 /// dropped, redeliveries_nacked, redeliveries_lease_expired, redeliveries_member_lost, redeliveries_released,
-/// redeliveries_redriven, damaged, filtered}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged}}],
-/// coordinator_partition, coordinator_id, has_hidden_topics. The state is active, disconnected or stalled.
+/// redeliveries_redriven, damaged, filtered}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged},
+/// stall}], coordinator_partition, coordinator_id, has_hidden_topics, stalls [{reason, message, topic}]. The state of a member is
+/// active, disconnected or stalled. The reason of a stall is filter, damaged, dead_letters, breaker, unavailable, limit, member,
+/// crashes or permission; stall has one of these, or null.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the consumer group

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use clap::Args;
 use kelda_client::{Client, Error};
-use kelda_proto::v1::{ConsumerGroup, GetGroupStatsRequest};
+use kelda_proto::v1::{ConsumerGroup, GetGroupStatsRequest, GroupStall, GroupStats};
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::Code;
@@ -20,9 +20,12 @@ const NAMES_PER_CALL: usize = 1000;
 
 /// List consumer groups with their lag, sorted by name
 ///
+/// The state is active, no-members, paused or stalled. If any is stalled, a last column says why.
+///
 /// JSON: an array of objects with name, mode (log, queue or queue_by_key), topics {names, prefix}, config {lease_ms,
 /// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes,
-/// skip_damaged, filter. Only this command adds lag_records, which is null if it is unknown or hidden.
+/// skip_damaged, filter, declared. Only this command adds lag_records, which is null if it is unknown or hidden, and
+/// stalls [{reason, message, topic}].
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// List only consumer groups whose name starts with this
@@ -38,6 +41,7 @@ pub(super) struct Row {
     #[serde(flatten)]
     pub(super) group: ConsumerGroup,
     pub(super) lag_records: Option<i64>,
+    pub(super) stalls: Vec<GroupStall>,
 }
 
 impl List {
@@ -49,32 +53,39 @@ impl List {
             ));
         }
         // The list is of use without them, above all while the cluster is in trouble.
-        let lags = lags(client, &listed.groups).await.unwrap_or_else(|error| {
+        let mut stats = stats(client, &listed.groups).await.unwrap_or_else(|error| {
             if error.code() != Code::Unimplemented {
-                write_stderr(&format!("warning: the lag is unknown: {error}"));
+                write_stderr(&format!("warning: lag and stalls are unknown: {error}"));
             }
             HashMap::new()
         });
-        let rows = Vec::from_iter(listed.groups.into_iter().map(|group| Row {
-            lag_records: lags.get(&group.name).copied(),
-            group,
+        let rows = Vec::from_iter(listed.groups.into_iter().map(|group| {
+            let stats = stats.remove(&group.name).unwrap_or_default();
+            Row {
+                group,
+                lag_records: stats.lag_records,
+                stalls: stats.stalls,
+            }
         }));
         self.output.output.print(&rows, |all| view::table(all))
     }
 }
 
-/// The broker leaves out each lag that it does not know, or that the caller may not see.
-async fn lags(client: &Client, groups: &[ConsumerGroup]) -> Result<HashMap<String, i64>, Error> {
-    let (mut lags, after) = (HashMap::new(), client.options().request_timeout);
+/// The figures of consumer groups by name. The broker leaves out what it does not know, or the caller may not see.
+pub(crate) async fn stats(
+    client: &Client,
+    groups: &[ConsumerGroup],
+) -> Result<HashMap<String, GroupStats>, Error> {
+    let (mut all, after) = (HashMap::new(), client.options().request_timeout);
     let mut service = client.stats_service();
     for some in groups.chunks(NAMES_PER_CALL) {
         let request = GetGroupStatsRequest {
             groups: some.iter().map(|it| it.name.clone()).collect(),
+            with_history: false,
         };
         let answer = timeout(after, Box::pin(service.get_group_stats(request))).await;
         let stats = answer.map_err(|_| Error::Timeout { after })??.into_inner();
-        let known = stats.groups.into_iter();
-        lags.extend(known.filter_map(|it| Some((it.group, it.lag_records?))));
+        all.extend(stats.groups.into_iter().map(|it| (it.group.clone(), it)));
     }
-    Ok(lags)
+    Ok(all)
 }

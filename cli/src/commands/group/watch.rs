@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kelda_client::Groups;
-use kelda_proto::v1::{DescribeGroupResponse, GroupCounts, GroupMode, GroupThrottle};
+use kelda_proto::v1::{DescribeGroupResponse, GroupCounts, GroupMode, GroupStall, GroupThrottle};
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -18,7 +18,7 @@ use crate::{
 /// Print a line with the members and lag of a consumer group whenever they change, until interrupted
 ///
 /// JSON: one object per line, with epoch, member_count, lag_records, lag_ms (null if unknown), leased_records, and counts,
-/// throttles and has_hidden_topics as in `kelda group describe`.
+/// throttles, stalls and has_hidden_topics as in `kelda group describe`.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     /// Name of the consumer group
@@ -43,6 +43,7 @@ struct Line {
     leased_records: i64,
     counts: GroupCounts,
     throttles: Vec<GroupThrottle>,
+    stalls: Vec<GroupStall>,
     #[serde(skip)]
     mode: GroupMode,
     has_hidden_topics: bool,
@@ -82,6 +83,7 @@ impl Line {
             leased_records: partitions.map(|it| it.leased_records).sum(),
             counts: described.counts.unwrap_or_default(),
             throttles: described.throttles,
+            stalls: described.stalls,
             has_hidden_topics: described.has_hidden_topics,
             mode: described.group.unwrap_or_default().mode(),
         }
@@ -110,6 +112,8 @@ impl Line {
         if self.counts.skipped > 0 {
             parts.push(format!("{} lost", self.counts.skipped));
         }
+        let stalls = self.stalls.iter();
+        parts.extend(stalls.map(|it| format!("stalled ({})", it.reason())));
         parts.extend(self.throttles.iter().map(|it| it.message.clone()));
         parts.join(", ")
     }
