@@ -67,6 +67,7 @@ def faults(stack):
         "a worker that fails alerts, and the others work",
         "ALERTS{alertname='KeldaGroupBreakerTripped', group='failing'}",
         "ALERTS{alertname='KeldaGroupDeadLettersWaiting', group='failing'}",
+        "kelda_group_stalled{group='failing', reason='breaker'} == 1",
         "rate(kelda_group_acked_records_total{group='workers'}[10s]) > 0",
         "rate(kelda_offset_commit_duration_seconds_count[10s]) > 0",
     )

@@ -211,6 +211,15 @@ groups:
           summary: "Consumer group {{ $labels.group }} is paused because too many records died."
           runbook: docs/run/alerts.md#keldagroupbreakertripped
 
+      # The range bridges a change of coordinator. The breaker has the alert above.
+      - alert: KeldaGroupStalled
+        expr: max by (job, namespace, app_kubernetes_io_name, group, reason) (max_over_time(kelda_group_stalled{reason!="breaker"}[90s])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consumer group {{ $labels.group }} is stalled: {{ $labels.reason }}."
+          runbook: docs/run/alerts.md#keldagroupstalled
+
       - alert: KeldaCoordinatorNearLimit
         expr: max by (job, namespace, app_kubernetes_io_name, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
         for: 10m

@@ -495,6 +495,25 @@ tests:
               summary: Consumer group workers is paused because too many records died.
               runbook: docs/run/alerts.md#keldagroupbreakertripped
 
+  - name: a stall alerts across a change of coordinator, and ends with its cause; a short one and the breaker do not count
+    interval: 30s
+    input_series:
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="fraud", reason="filter"}', values: _x20 1 1 stale}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node2", group="fraud", reason="filter"}', values: _x23 1x16 stale}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="short", reason="unavailable"}', values: _x20 1 stale}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="failing", reason="breaker"}', values: 1x60}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="(other)", reason="filter"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: KeldaGroupStalled, eval_time: 11m}
+      - alertname: KeldaGroupStalled
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, group: fraud, reason: filter}
+            exp_annotations:
+              summary: "Consumer group fraud is stalled: filter."
+              runbook: docs/run/alerts.md#keldagroupstalled
+      - {alertname: KeldaGroupStalled, eval_time: 22m}
+
   - name: one coordinator fills up
     interval: 1m
     input_series:
