@@ -9,6 +9,7 @@ use kelda_server::config::unknown_variables;
 use crate::{
     client::{ClientOptions, Warnings, token},
     commands::{
+        apply::{Apply, Export},
         audit::Audit,
         auth::Auth,
         backup::Backup,
@@ -73,14 +74,16 @@ enum Command {
     Schema(Schemas),
     Produce(Produce),
     Consume(Box<Consume>),
-    /// Show, reset, change and delete consumer groups
+    /// Create, show, reset, change and delete consumer groups
     ///
-    /// `kelda consume TOPIC --group NAME` creates one.
+    /// `kelda consume TOPIC --group NAME` creates one too.
     #[command(subcommand)]
     Group(Group),
     /// Show, retry and delete the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DeadLetters),
+    Apply(Apply),
+    Export(Export),
     /// Show and manage the cluster: nodes, health, balance
     #[command(subcommand)]
     Cluster(Cluster),
@@ -181,6 +184,8 @@ impl Arguments {
             Command::Consume(command) => block_on(command.run(&options)),
             Command::Group(command) => block_on(command.run(&options)),
             Command::Dlq(command) => block_on(command.run(&options)),
+            Command::Apply(command) => block_on(command.run(&options)),
+            Command::Export(command) => block_on(command.run(&options)),
             Command::Cluster(command) => block_on(command.run(&options)),
             Command::Top(command) => block_on(command.run(&options)),
             Command::Health(command) => block_on(command.run(&options)),
@@ -240,6 +245,9 @@ fn needs_broker(typed: &ArgMatches) -> bool {
     typed.subcommand().is_some_and(|(command, inner)| {
         if let ("schema", Some(("check", check))) = (command, inner.subcommand()) {
             return check.contains_id("topic");
+        }
+        if command == "apply" {
+            return inner.value_source("json_schema") != Some(ValueSource::CommandLine);
         }
         !matches!(
             (command, inner.subcommand_name()),

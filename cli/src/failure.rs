@@ -18,8 +18,10 @@ pub(crate) enum Exit {
     Unacknowledged = 5,
     /// `storage`, `backup` or `cluster recover`: the command has done its work, and has found damage or losses.
     Damaged = 6,
-    /// `schema`: the schema cannot read an earlier version.
+    /// `schema` or `apply`: the schema cannot read an earlier version.
     Incompatible = 7,
+    /// `apply --dry-run`: the cluster differs from the file.
+    Differs = 8,
     /// The command was interrupted.
     Interrupted = 130,
 }
@@ -34,7 +36,8 @@ Exit codes:
     4  the topic, partition, schema, consumer group, node, backup, token or grant does not exist
     5  not every record was acknowledged
     6  kelda storage, backup or cluster recover has found damaged or lost data
-    7  kelda schema has found breaking changes
+    7  kelda schema or apply has found breaking changes
+    8  kelda apply --dry-run has found changes
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

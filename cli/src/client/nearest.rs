@@ -41,7 +41,7 @@ pub(crate) async fn no_topic(client: &Client, name: &str) -> String {
 }
 
 /// The name that needs the fewest edits, if a slip explains them. None if `typed` is one of the names.
-pub(super) fn among<'a>(
+pub(crate) fn among<'a>(
     typed: &str,
     names: impl Iterator<Item = &'a String>,
 ) -> Option<&'a String> {

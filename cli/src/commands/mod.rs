@@ -1,5 +1,6 @@
 //! The commands, one a file.
 
+pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod auth;
 pub(crate) mod backup;

@@ -1,5 +1,6 @@
 //! The binary as its users meet it: commands against a broker that is the same binary.
 
+mod apply;
 mod bench;
 mod consume;
 mod crash;

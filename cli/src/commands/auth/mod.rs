@@ -3,7 +3,7 @@
 mod check;
 mod create;
 mod grants;
-mod permissions;
+pub(super) mod permissions;
 mod tokens;
 mod view;
 mod whoami;

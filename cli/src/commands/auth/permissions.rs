@@ -29,7 +29,7 @@ pub(super) struct PermissionOptions {
     /// See a topic, but not its records
     #[arg(long, value_name = "TOPIC", help_heading = HEADING)]
     describe: Vec<String>,
-    /// Alter, reset and delete a consumer group
+    /// Create, alter, reset and delete a consumer group
     #[arg(long, value_name = "GROUP", help_heading = HEADING)]
     manage_group: Vec<String>,
     /// See a consumer group
@@ -62,7 +62,10 @@ impl PermissionOptions {
             ("describe-group", Operation::Describe, &self.describe_group),
         ] {
             for pattern in patterns {
-                all.insert(named(flag, operation, pattern)?);
+                let named = named(flag, operation, pattern);
+                let invalid =
+                    |cause| Failure::usage(format!("invalid --{flag} '{pattern}': {cause}"));
+                all.insert(named.map_err(invalid)?);
             }
         }
         let is_named = |it: &Operation| self.cluster.iter().any(|name| name == it.name());
@@ -70,13 +73,7 @@ impl PermissionOptions {
         let on_cluster = on_cluster.chain(self.admin.then_some(Operation::Admin));
         all.extend(on_cluster.map(|it| Permission::new(it, Resource::Cluster)));
         if self.monitor {
-            let seen = [
-                Resource::Cluster,
-                Resource::Topic(AUDIT_TOPIC),
-                Resource::TopicPrefix(""),
-                Resource::ConsumerGroupPrefix(""),
-            ];
-            all.extend(seen.map(|it| Permission::new(Operation::Describe, it)));
+            all.extend(monitor());
         }
         Ok(all)
     }
@@ -89,7 +86,19 @@ impl PermissionOptions {
     }
 }
 
-fn named(flag: &str, operation: Operation, pattern: &str) -> Result<Permission, Failure> {
+/// The permissions of `--monitor`.
+pub(crate) fn monitor() -> [Permission; 4] {
+    let seen = [
+        Resource::Cluster,
+        Resource::Topic(AUDIT_TOPIC),
+        Resource::TopicPrefix(""),
+        Resource::ConsumerGroupPrefix(""),
+    ];
+    seen.map(|it| Permission::new(Operation::Describe, it))
+}
+
+/// The permission that a flag of this name gives.
+pub(crate) fn named(flag: &str, operation: Operation, pattern: &str) -> Result<Permission, String> {
     let resource = match (flag.ends_with("group"), pattern.strip_suffix('*')) {
         (false, None) => Resource::Topic(pattern),
         (false, Some(prefix)) => Resource::TopicPrefix(prefix),
@@ -97,11 +106,8 @@ fn named(flag: &str, operation: Operation, pattern: &str) -> Result<Permission, 
         (true, Some(prefix)) => Resource::ConsumerGroupPrefix(prefix),
     };
     let permission = Permission::new(operation, resource);
-    permission.check().map_err(|rule| {
-        let message =
-            format!("invalid --{flag} '{pattern}': {rule}; one * at its end makes a prefix");
-        Failure::new(Exit::Usage, message)
-    })?;
+    let explain = |rule| format!("{rule}; one * at its end makes a prefix");
+    permission.check().map_err(explain)?;
     Ok(permission)
 }
 

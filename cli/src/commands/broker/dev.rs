@@ -1,6 +1,6 @@
 //! `kelda dev`.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
 
 use clap::{Args, value_parser};
 use kelda_server::{
@@ -13,10 +13,11 @@ use super::{
     directory,
     flags::Flags,
     run::run,
-    security::{self, Access},
+    security::{self, Access, OwnClient},
 };
 use crate::{
     client::{ClientOptions, contexts::Context},
+    commands::apply::Declared,
     failure::{Exit, Failure},
     output::write_stdout,
 };
@@ -31,6 +32,9 @@ pub(crate) struct Dev {
     /// --cluster-port and the advertised ports, and subdirectories of --data-dir
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
+    /// Apply this file, as `kelda apply` does, before the broker says that it is ready
+    #[arg(long, value_name = "FILE")]
+    apply: Option<PathBuf>,
     #[command(flatten)]
     flags: Flags,
 }
@@ -47,8 +51,19 @@ impl Dev {
             directory::check_cluster(&config, self.nodes)?;
             (config, nodes)
         };
-        run(configs, move |nodes| {
+        let declared = match &self.apply {
+            Some(file) => Some((
+                Declared::for_development(file, self.nodes)?,
+                OwnClient::of(&config)?,
+            )),
+            None => None,
+        };
+        run(configs, async move |nodes| {
             let addresses: Vec<SocketAddr> = nodes.iter().map(Node::address).collect();
+            if let Some((declared, own)) = &declared {
+                let client = Box::pin(own.connect(&addresses)).await?;
+                declared.start_with(client).await?;
+            }
             let cluster = nodes.first().map_or("", Node::cluster_id);
             let access = Access::of(&config, &addresses, |servers| {
                 match options.context_for(servers) {
@@ -59,6 +74,7 @@ impl Dev {
             });
             // Without a reader of the greeting the nodes serve all the same.
             let _ = write_stdout(greeting(&addresses, cluster, &config, &access).as_bytes());
+            Ok(())
         })
     }
 }

@@ -28,8 +28,11 @@ pub(super) const LOG_TARGET: &str = "kelda_server::node";
 const MOMENT: Duration = Duration::from_millis(500);
 
 /// Runs nodes, most often one, until SIGINT or SIGTERM, then lets them end their work; a second signal
-/// ends them at once. Logs and threads are as the first one says.
-pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(), Failure> {
+/// ends them at once. They also stop if `ready` fails. Logs and threads are as the first one says.
+pub(super) fn run(
+    configs: Vec<Config>,
+    ready: impl AsyncFnOnce(&[Node]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let Some(config) = configs.first() else {
         return Ok(());
     };
@@ -54,18 +57,18 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
             nodes = start(configs) => nodes?,
             () = stop_signals.next() => return Ok(()),
         };
-        tokio::select! {
+        let outcome = tokio::select! {
             // Nothing is lost by cancelling the wait for a signal, or for a leader.
-            () = serve(&nodes, ready) => {}
+            failed = serve(&nodes, ready) => failed,
             // At once: it must not even hand over what it leads.
             disowned = disowned(&nodes) => return Err(StartError::from(disowned).into()),
-            () = stop_signals.next() => {}
-        }
+            () = stop_signals.next() => Ok(()),
+        };
         tracing::info!(target: LOG_TARGET, "stopping");
         systemd::notify(systemd::STOPPING);
         tokio::select! {
             // Nothing depends on an orderly end: what was acknowledged is durable.
-            () = Node::shutdown_all(nodes) => Ok(()),
+            () = Node::shutdown_all(nodes) => outcome,
             () = stop_signals.next() => Err(cut_short()),
         }
     })
@@ -154,14 +157,17 @@ async fn start(configs: Vec<Config>) -> Result<Vec<Node>, StartError> {
     }
 }
 
-/// Says that the nodes are ready once they are, and goes on for ever.
-async fn serve(nodes: &[Node], ready: impl FnOnce(&[Node])) {
+/// Says that the nodes are ready once they are, and goes on for ever unless that fails.
+async fn serve(
+    nodes: &[Node],
+    ready: impl AsyncFnOnce(&[Node]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     for node in nodes {
         // It ends with an error only with its node, which then says nothing more.
         let _ = node.broker().readiness().wait_for(|ready| *ready).await;
     }
     systemd::notify(systemd::CATCHING_UP);
-    ready(nodes);
+    ready(nodes).await?;
     // When `systemctl restart` returns, the operator stops the next node.
     for node in nodes {
         let _ = node
@@ -171,7 +177,7 @@ async fn serve(nodes: &[Node], ready: impl FnOnce(&[Node])) {
             .await;
     }
     systemd::notify(systemd::READY);
-    std::future::pending::<()>().await;
+    std::future::pending().await
 }
 
 /// Waits until one of them must not go on.

@@ -1,14 +1,19 @@
-//! What the greeting of a broker says about security.
+//! How clients reach a broker that has just started: what its greeting says about security, and a client of its own.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
+};
 
+use kelda_client::{Client, Options};
 use kelda_server::config::{
     AuthMode, Config, TlsMode,
     secrets::{ADMIN_TOKEN, CA},
 };
 
 use crate::{
-    client::{DEFAULT_SERVER, contexts::Context},
+    client::{DEFAULT_SERVER, Security, contexts::Context},
+    failure::Failure,
     output::shell_word,
 };
 
@@ -19,6 +24,43 @@ pub(super) struct Access {
     pub(super) flags: String,
     /// The start of the command, with its flags.
     pub(super) grpcurl: String,
+}
+
+/// The administrator of the nodes in this process.
+pub(super) struct OwnClient(Security);
+
+impl OwnClient {
+    /// Fails if the secrets directory lacks a file for that.
+    pub(super) fn of(config: &Config) -> Result<Self, Failure> {
+        let directory = config.secrets.clone().unwrap_or_default();
+        let security = Security::of(&Context {
+            ca_file: (config.tls_mode() != TlsMode::Off).then(|| directory.join(CA)),
+            token_file: (config.auth_mode() != AuthMode::Off).then(|| directory.join(ADMIN_TOKEN)),
+            ..Context::default()
+        })?;
+        let checked = security.check(&[]);
+        checked.map_err(|it| it.context("--apply needs the files of kelda init"))?;
+        Ok(Self(security))
+    }
+
+    pub(super) async fn connect(&self, addresses: &[SocketAddr]) -> Result<Client, Failure> {
+        let reachable = |address: &SocketAddr| {
+            let host = match address.ip() {
+                IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+                IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+                host => host,
+            };
+            SocketAddr::new(host, address.port()).to_string()
+        };
+        let options = Options {
+            servers: addresses.iter().map(reachable).collect(),
+            tls: self.0.tls.clone(),
+            token: self.0.token.clone(),
+            spread: false,
+            ..Options::default()
+        };
+        Ok(Client::connect(options).await?)
+    }
 }
 
 /// Nothing if it is all off.

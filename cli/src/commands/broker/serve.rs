@@ -30,11 +30,12 @@ impl Serve {
         let security = security::summary(&config)
             .map(|it| format!("security: {it}\n"))
             .unwrap_or_default();
-        run(vec![config], |nodes| {
+        run(vec![config], async |nodes| {
             for node in nodes {
                 // Without a reader the node serves all the same.
                 let _ = write_stdout(format!("ready {}\n{security}", node.address()).as_bytes());
             }
+            Ok(())
         })
     }
 }

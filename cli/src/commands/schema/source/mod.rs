@@ -26,7 +26,7 @@ pub(super) use self::compile::compile;
 use crate::failure::Failure;
 
 /// The options that name a schema in files.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Source {
     /// The .proto file that declares or imports the message type; needs no protoc; - is standard input
     #[arg(long, value_name = "FILE", group = "schema")]
@@ -57,6 +57,23 @@ pub(super) struct Descriptors<'a> {
 }
 
 impl Source {
+    /// As `--proto` with `--include`.
+    pub(crate) fn of_proto(path: PathBuf, includes: Vec<PathBuf>) -> Self {
+        Self {
+            proto: Some(path),
+            includes,
+            ..Self::default()
+        }
+    }
+
+    /// As `--descriptor-set`.
+    pub(crate) fn of_descriptor_set(path: PathBuf) -> Self {
+        Self {
+            descriptor_set: Some(path),
+            ..Self::default()
+        }
+    }
+
     /// Reads the files, if any are named.
     pub(super) fn descriptors(&self) -> Result<Option<Descriptors<'_>>, Failure> {
         match (&self.proto, &self.descriptor_set) {

@@ -1,0 +1,242 @@
+//! `kelda apply` and `kelda export`: a cluster as a file.
+//!
+//! `file` reads the file and `remote` the cluster. `plan` compares them, `check` asks the broker about each step, and `execute` takes
+//! the steps.
+
+mod check;
+mod execute;
+mod export;
+mod file;
+mod losses;
+mod model;
+mod plan;
+mod remote;
+mod report;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kelda_client::Client;
+
+pub(crate) use self::export::Export;
+use self::{
+    check::Checker,
+    file::Document,
+    losses::Consents,
+    model::{Cluster, Wanted},
+    plan::Plan,
+    remote::Remote,
+};
+use crate::{
+    client::ClientOptions,
+    failure::{Exit, Failure},
+    output::{Output, OutputOption, counted, write_line, write_stderr},
+};
+
+/// Make topics, schemas, consumer groups, grants and quotas match a file
+///
+/// It checks the whole plan before the first change. If a run is killed, the next one makes the remaining changes. `kelda export`
+/// prints such a file for a running cluster.
+///
+/// JSON: dry_run, changes [{action, kind, name, done, details [{key, from, to}]}], notes, problems [{line, message}].
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLE)]
+pub(crate) struct Apply {
+    /// The YAML file; - is standard input
+    #[arg(long, short, value_name = "FILE", default_value = "kelda.yaml")]
+    file: PathBuf,
+    /// Check and print the plan, and change nothing; exits with 8 if there are changes
+    #[arg(long)]
+    dry_run: bool,
+    /// Also delete the topics, consumer groups, grants and quotas that are below the file's prefix, but not in the file
+    #[arg(long)]
+    prune: bool,
+    #[command(flatten)]
+    consents: Consents,
+    /// Only print the JSON Schema of the file, for editors
+    #[arg(long, conflicts_with_all = ["dry_run", "prune"])]
+    json_schema: bool,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+const EXAMPLE: &str = "\
+A file:
+  prefix: shop.
+  topics:
+    shop.orders:
+      partitions: 3
+      retention: 30d
+      schema: {proto: shop/v1/order.proto, message: shop.v1.Order}
+  groups:
+    shop.review:
+      topics: [shop.orders]
+      mode: queue
+      filter: value.total > 100
+  grants:
+    shop-api: {produce: [shop.orders]}
+  quotas:
+    topic/shop.orders: {bytes-in: 10MiB}";
+
+/// A file that is ready to be applied.
+pub(crate) struct Declared {
+    document: Document,
+    wanted: Wanted,
+    prunes: bool,
+    consents: Consents,
+}
+
+impl Apply {
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        if self.json_schema {
+            return Output::Json.print(&file::spec::json_schema(), |_| String::new());
+        }
+        let (document, wanted) = file::load(&self.file)?;
+        if self.prune && wanted.prefixes.is_empty() {
+            return Err(Failure::usage(format!(
+                "--prune deletes only below a prefix, and {} names none: add a line such as prefix: shop.",
+                document.name
+            )));
+        }
+        let (output, is_dry_run) = (self.output.output, self.dry_run);
+        let declared = Declared {
+            document,
+            wanted,
+            prunes: self.prune,
+            consents: self.consents,
+        };
+        let say = |line: &str| {
+            if output == Output::Text {
+                // The changes go on without a reader.
+                let _ = write_line(line);
+            }
+        };
+        let client = options.connect().await?;
+        let (plan, done) = Box::pin(declared.apply(client, is_dry_run, say)).await?;
+        if output == Output::Json {
+            let json = report::json(&declared.document, &plan, &done, is_dry_run);
+            output.print(&json, |_| String::new())?;
+        }
+        declared.document.refuse(&plan.problems)?;
+        if is_dry_run && !plan.steps.is_empty() {
+            let message = format!("the cluster differs from {}", declared.document.name);
+            return Err(Failure::new(Exit::Differs, message));
+        }
+        Ok(())
+    }
+}
+
+impl Declared {
+    /// Reads the file for so many nodes that have not started yet, and checks it as for an empty cluster.
+    pub(crate) fn for_development(path: &Path, nodes: u16) -> Result<Self, Failure> {
+        let (document, mut wanted) = file::load(path)?;
+        document.refuse(&plan::plan(&wanted, &Cluster::default(), false).problems)?;
+        let mut is_lowered = false;
+        for topic in wanted.topics.values_mut() {
+            is_lowered |= topic
+                .replicas
+                .take_if(|it| *it > i32::from(nodes))
+                .is_some();
+        }
+        if is_lowered {
+            let nodes = counted(nodes, "node");
+            write_stderr(&format!(
+                "note: with {nodes}, some topics get fewer replicas than {} asks for",
+                document.name
+            ));
+        }
+        Ok(Self {
+            document,
+            wanted,
+            prunes: false,
+            consents: Consents::default(),
+        })
+    }
+
+    /// Applies it, and reports on standard error.
+    pub(crate) async fn start_with(&self, client: Client) -> Result<(), Failure> {
+        let (plan, _) = Box::pin(self.apply(client, false, write_stderr)).await?;
+        self.document.refuse(&plan.problems)
+    }
+
+    /// Returns the plan with all problems, and for each step whether it was taken.
+    async fn apply(
+        &self,
+        client: Client,
+        is_dry_run: bool,
+        say: impl Fn(&str),
+    ) -> Result<(Plan, Vec<bool>), Failure> {
+        let remote = Remote::new(client).await?;
+        let mut plan = Box::pin(self.checked_plan(&remote, is_dry_run)).await?;
+        for note in &plan.notes {
+            write_stderr(&format!("note: {note}"));
+        }
+        let show = |number: usize| {
+            report::lines(&plan.steps[number])
+                .iter()
+                .for_each(|it| say(it));
+        };
+        let mut done = vec![false; plan.steps.len()];
+        if is_dry_run {
+            (0..done.len()).for_each(show);
+        } else if plan.problems.is_empty() {
+            let taken = |number: usize| {
+                done[number] = true;
+                show(number);
+            };
+            plan.problems = Box::pin(execute::execute(
+                &remote.client,
+                &plan.steps,
+                &self.consents,
+                taken,
+            ))
+            .await;
+        }
+        let (all, made) = (
+            counted(done.len(), "change"),
+            done.iter().filter(|it| **it).count(),
+        );
+        say(&match (plan.problems.is_empty(), made) {
+            (true, _) if done.is_empty() => {
+                format!("no changes: the cluster matches {}", self.document.name)
+            }
+            (true, 0) => format!("{all} planned, none made"),
+            (true, _) => format!("{all} made"),
+            (false, 0) => "no change was made".to_owned(),
+            (false, _) => format!("{made} of {all} made: the next run makes the others"),
+        });
+        Ok((plan, done))
+    }
+
+    async fn checked_plan(&self, remote: &Remote, is_dry_run: bool) -> Result<Plan, Failure> {
+        let (cluster, problems) = Box::pin(remote.read(&self.wanted)).await?;
+        if !problems.is_empty() {
+            return Ok(Plan {
+                problems,
+                ..Plan::default()
+            });
+        }
+        let mut plan = plan::plan(&self.wanted, &cluster, self.prunes);
+        if !plan.problems.is_empty() {
+            return Ok(plan);
+        }
+        let checker = Checker {
+            remote,
+            cluster: &cluster,
+            steps: &plan.steps,
+            consents: &self.consents,
+        };
+        let [refused, denied] = Box::pin(checker.run()).await?;
+        plan.problems = refused;
+        if !is_dry_run {
+            plan.problems.extend(denied);
+        } else if let Some(first) = denied.first() {
+            // The check of a pull request often has a token that can change nothing.
+            let (count, first) = (counted(denied.len(), "change"), self.document.locate(first));
+            plan.notes.push(format!(
+                "you may not make {count} of this plan, such as {first}"
+            ));
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,244 @@
+//! The steps for topics.
+
+use std::collections::BTreeSet;
+
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
+    v1::{self, CreateTopicRequest, TopicConfig, UpdateTopicRequest},
+};
+use kelda_server::{machine::topic_config::Effective, types::access::is_internal_topic};
+use prost_types::FieldMask;
+
+use super::{
+    Action, Detail, Phase, Planner, is_declarable,
+    schemas::{self, Filters},
+    some_of,
+};
+use crate::{
+    commands::{
+        apply::{
+            file::values::exact_size,
+            model::{Topic, effective, reads},
+        },
+        schema::to_wire,
+    },
+    failure::Exit,
+    parse::duration::human,
+};
+
+/// Each setting with its key in the file, its path in an update mask, and its value as the file would have it.
+fn settings(it: Effective) -> [(&'static str, &'static str, String); 6] {
+    let size = |bytes: usize| exact_size(bytes as i64);
+    let retention_bytes = it.retention_bytes.map_or(-1, u64::cast_signed);
+    [
+        (
+            "retention",
+            "retention_ms",
+            human(it.retention_ms.unwrap_or(-1)),
+        ),
+        (
+            "retention-bytes",
+            "retention_bytes",
+            exact_size(retention_bytes),
+        ),
+        (
+            "record-bytes-max",
+            "record_bytes_max",
+            size(it.record_bytes_max),
+        ),
+        (
+            "batch-bytes-max",
+            "batch_bytes_max",
+            size(it.batch_bytes_max),
+        ),
+        (
+            "keep-until-settled",
+            "keep_until_settled",
+            it.keep_until_settled.to_string(),
+        ),
+        (
+            "idempotency-window",
+            "idempotency_window_ms",
+            human(it.idempotency_window_ms),
+        ),
+    ]
+}
+
+/// The settings that differ, each with its path.
+fn differences(old: Effective, new: Effective) -> impl Iterator<Item = (String, Detail)> {
+    let both = settings(old).into_iter().zip(settings(new));
+    both.filter(|(old, new)| old != new)
+        .map(|((key, path, old), (_, _, new))| (path.to_owned(), Detail::changed(key, old, new)))
+}
+
+impl Planner<'_> {
+    /// Returns the names of the topics that are there in the end.
+    pub(super) fn topics(&mut self, filters: &mut Filters) -> BTreeSet<String> {
+        let (wanted, cluster) = (self.wanted, self.cluster);
+        for (name, topic) in &wanted.topics {
+            let Some(stored) = cluster.topics.get(name) else {
+                self.create_topic(name, topic, filters);
+                continue;
+            };
+            self.update_topic(stored, topic);
+            match &topic.typed {
+                Some(typed) => self.update_schema(stored, typed, filters),
+                None if stored.schema.is_some() => self.plan.notes.push(format!(
+                    "topic {name} keeps its schema: add it to the file, or run kelda schema delete {name}"
+                )),
+                None => {}
+            }
+        }
+        let mut staying = Vec::from_iter(wanted.topics.keys());
+        for (name, stored) in &cluster.topics {
+            if !wanted.topics.contains_key(name) && !self.prune_topic(stored, filters) {
+                staying.push(name);
+            }
+        }
+        self.check_filters(filters, &staying);
+        staying.into_iter().cloned().collect()
+    }
+
+    fn create_topic(&mut self, name: &str, topic: &Topic, filters: &mut Filters) {
+        let config = effective(name, topic.config);
+        let numbers = [
+            ("partitions", topic.partitions),
+            ("replication-factor", topic.replicas),
+        ];
+        let mut details = Vec::from_iter(
+            numbers
+                .into_iter()
+                .filter_map(|(key, it)| Some(Detail::new(key, it?))),
+        );
+        let changed = differences(Effective::of(&TopicConfig::default()), config);
+        details.extend(changed.map(|it| it.1));
+        if let Some(typed) = &topic.typed {
+            details.push(Detail::new("schema", typed.schema.message_name()));
+            details.extend(schemas::config_details(None, typed));
+        }
+        for detail in &mut details {
+            detail.from = None;
+        }
+        let schema = topic.typed.as_ref().map(|it| &it.schema);
+        let request = CreateTopicRequest {
+            name: name.to_owned(),
+            partition_count: topic.partitions.unwrap_or(1),
+            replication_factor: topic.replicas.unwrap_or(0),
+            config: Some(config.into()),
+            schema: schema.map(to_wire),
+            schema_config: topic.typed.as_ref().map(schemas::config),
+            // The call of a killed run may still arrive.
+            if_not_exists: true,
+            validate_only: false,
+        };
+        filters
+            .schemas
+            .extend(schema.map(|it| (name.to_owned(), it.clone())));
+        let phase = filters.phase_of_new(name, schema, config.keep_until_settled);
+        self.step(phase, Action::CreateTopic(request), details);
+    }
+
+    fn update_topic(&mut self, stored: &v1::Topic, topic: &Topic) {
+        let name = &stored.name;
+        let old = Effective::of(&stored.config.unwrap_or_default());
+        let new = self.without_surprises(name, old, topic.config);
+        let (paths, mut details): (Vec<_>, Vec<_>) = differences(old, new).unzip();
+        let partitions = topic.partitions.filter(|it| *it != stored.partition_count);
+        let replicas = topic.replicas.filter(|it| *it != stored.replication_factor);
+        let now = stored.partition_count;
+        if partitions.is_some_and(|it| it < now) {
+            let cause = format!(
+                "topic {name} has {now} partitions, and cannot lose any: write partitions: {now}"
+            );
+            return self.refuse(Exit::Failed, &["topics", name, "partitions"], cause);
+        }
+        if let Some(count) = partitions {
+            details.push(Detail::changed("partitions", now, count));
+            let note = format!("with more partitions, keys of topic {name} may map to other ones");
+            self.plan.notes.push(note);
+        }
+        details.extend(
+            replicas.map(|it| Detail::changed("replication-factor", stored.replication_factor, it)),
+        );
+        if !details.is_empty() {
+            let request = UpdateTopicRequest {
+                name: name.clone(),
+                // An empty mask would stand for all its fields.
+                config: (!paths.is_empty()).then(|| new.into()),
+                update_mask: Some(FieldMask { paths }),
+                replication_factor: replicas.unwrap_or(0),
+                partition_count: partitions.unwrap_or(0),
+                topic_id: Some(stored.id),
+            };
+            self.step(
+                Phase::UpdateTopics,
+                Action::UpdateTopic(request, [old, new]),
+                details,
+            );
+        }
+    }
+
+    /// An absent key stands for its default, unless that would delete records sooner.
+    fn without_surprises(&mut self, name: &str, old: Effective, given: TopicConfig) -> Effective {
+        let (default, mut new) = (effective(name, given), effective(name, given));
+        let length = |it: Effective| it.retention_ms.unwrap_or(i64::MAX);
+        if given.retention_ms.is_none() && length(new) < length(old) {
+            new.retention_ms = old.retention_ms;
+        }
+        new.keep_until_settled = given.keep_until_settled.unwrap_or(old.keep_until_settled);
+        for ((key, _, kept), (_, _, default)) in settings(new).into_iter().zip(settings(default)) {
+            if kept != default {
+                self.plan.notes.push(format!(
+                    "topic {name} keeps {key}: {kept}, since the default may delete records: write that into the file, or {key}: {default}"
+                ));
+            }
+        }
+        new
+    }
+
+    /// Returns whether the plan deletes it.
+    fn prune_topic(&mut self, stored: &v1::Topic, filters: &mut Filters) -> bool {
+        let (name, wanted, groups) = (&stored.name, self.wanted, &self.cluster.groups);
+        let is_kept = |group: &str| {
+            let is_out_of_reach = |it| !wanted.owns(group) || !is_declarable(it);
+            wanted.groups.contains_key(group) || groups.get(group).is_some_and(is_out_of_reach)
+        };
+        let has_live_letters = name.strip_suffix(DEAD_LETTER_SUFFIX).is_some_and(is_kept);
+        if !wanted.owns(name)
+            || is_internal_topic(name)
+            || has_live_letters
+            || !self.deletes(format!("topic {name}"))
+        {
+            return false;
+        }
+        let others = groups.iter().filter(|(reader, group)| {
+            reads(group, name) && !wanted.groups.contains_key(*reader) && is_kept(reader)
+        });
+        let others = Vec::from_iter(others.map(|it| it.0.clone()));
+        if !others.is_empty() {
+            self.plan.notes.push(format!(
+                "--prune deletes topic {name}, which these consumer groups outside the file read: {}",
+                some_of(&others)
+            ));
+        }
+        for (reader, group) in &wanted.groups {
+            if group.topics.names.contains(name) {
+                let cause = format!(
+                    "--prune would delete topic {name}, which consumer group {reader} reads: add it to topics, or take it out here"
+                );
+                self.refuse(Exit::Failed, &["groups", reader, "topics"], cause);
+            }
+        }
+        // A prefix may select it, and the broker refuses a filter that does not fit.
+        let phase = match filters.new_ones_fit(name, self.cluster.schemas.get(name)) {
+            true => Phase::DeleteTopics,
+            false => Phase::BeforeGroups,
+        };
+        self.step(
+            phase,
+            Action::DeleteTopic(name.clone(), stored.id),
+            Vec::new(),
+        );
+        true
+    }
+}
