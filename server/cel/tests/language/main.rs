@@ -4,6 +4,7 @@ mod errors;
 mod expressions;
 mod fixtures;
 mod limits;
+mod meaning;
 mod patterns;
 mod records;
 mod rules;
