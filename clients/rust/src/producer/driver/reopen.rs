@@ -7,6 +7,7 @@ use kelda_proto::v1;
 use tokio::time::Instant;
 
 use super::Driver;
+use super::refusal::is_topic_gone;
 use crate::client::FOREVER;
 use crate::error::Error;
 use crate::producer::limits::Limits;
@@ -49,6 +50,10 @@ impl Driver {
                     self.wait.note(&error);
                     let asked = error.retry_after().unwrap_or_default();
                     idle_until = Instant::now() + asked.clamp(idle_pause(), FOREVER);
+                }
+                // No record is left that was meant for this topic, so the next may go to a new one of its name.
+                (true, false) if is_topic_gone(&error) && !self.is_final(&error) => {
+                    return Err(error);
                 }
                 // No record has failed. The next one finds out whether the error lasts.
                 (true, false) => {

@@ -54,6 +54,27 @@ async fn only_later_records_go_to_a_new_topic_and_only_without_a_demanded_id() {
 }
 
 #[tokio::test]
+async fn a_producer_that_has_heard_of_a_new_topic_while_idle_loses_no_record_to_that() {
+    let shared = Shared::new(1);
+    let (_node, producer) = start(&shared, single()).await;
+    // It makes the producer open another stream.
+    let reason = ErrorReason::RecordTooLarge;
+    shared.lock().faults = [Fault::Refuse(reason)].into();
+    shared.lock().topic_id = 2;
+    assert_eq!(deliver(&producer, 0).await, Err(Some(reason)));
+    // No call shows that the refusal of its hello has arrived. That takes a few turns of this runtime.
+    let mut turns = 0;
+    before_any_timeout(async {
+        while turns < 50 {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+            turns += usize::from(shared.lock().hellos.len() > 1);
+        }
+    })
+    .await;
+    assert_eq!(deliver(&producer, 1).await, Ok(0));
+}
+
+#[tokio::test]
 async fn a_session_of_another_principal_is_replaced_and_a_refused_producer_closes() {
     let shared = Shared::new(1);
     let (_node, producer) = start(&shared, single()).await;
