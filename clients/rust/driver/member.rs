@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelda_client::v1::{AssignedPartition, GroupTopics, QueueConfig, SubscribeHello};
-use kelda_client::{Error, Job, JobContext, MemberOptions, Verdict, parse_mode};
+use kelda_client::v1::{AssignedPartition, SubscribeHello};
+use kelda_client::{Error, Job, JobContext, MemberOptions, Verdict};
 use serde_json::json;
 use tokio::sync::oneshot;
 
@@ -96,20 +96,12 @@ impl Driver {
 }
 
 fn hello(request: &Request) -> Result<SubscribeHello, Error> {
-    let config = QueueConfig {
-        lease_ms: request.lease_ms,
-        attempts_max: request.attempts_max,
-        retry_delay_ms: request.retry_delay_ms,
-        ..QueueConfig::default()
-    };
     Ok(SubscribeHello {
         group: request.group.clone(),
-        topics: Some(GroupTopics {
-            names: vec![request.topic.clone()],
-            ..GroupTopics::default()
-        }),
-        mode: parse_mode(&request.mode)?.into(),
-        config: (config != QueueConfig::default()).then_some(config),
+        topics: request.group_topics(),
+        mode: request.group_mode()?,
+        config: request.queue_config(),
+        follow_declared_filter: request.follow_declared_filter == Some(true),
         session_timeout_ms: request.session_timeout_ms.unwrap_or_default(),
         processing_timeout_ms: request.processing_timeout_ms.unwrap_or_default(),
         revoke_timeout_ms: request.revoke_timeout_ms.unwrap_or_default(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use kelda_client::v1::{Compression, Header, LogRecord, RecordBatch};
-use kelda_client::{Error, Position, RecordValue as _};
+use kelda_client::v1::{Compression, GroupTopics, Header, LogRecord, QueueConfig, RecordBatch};
+use kelda_client::{Error, Position, RecordValue as _, parse_mode};
 use kelda_proto::{batch, limits, partitioner, rpc};
 use prost::Message as _;
 use serde::{Deserialize, Deserializer};
@@ -25,7 +25,7 @@ pub(crate) struct Request {
     pub(crate) group: String,
     pub(crate) prefix: String,
     pub(crate) kind: String,
-    pub(crate) mode: String,
+    pub(crate) mode: Option<String>,
     pub(crate) outcome: String,
     pub(crate) servers: Vec<String>,
     pub(crate) records: Vec<Record>,
@@ -73,6 +73,12 @@ pub(crate) struct Request {
     pub(crate) expected_offset: Option<i64>,
     pub(crate) filter: Option<String>,
     pub(crate) schema: Option<String>,
+    pub(crate) if_not_exists: Option<bool>,
+    pub(crate) validate_only: Option<bool>,
+    pub(crate) follow_declared_filter: Option<bool>,
+    pub(crate) undeclare: Option<Vec<String>>,
+    pub(crate) force: Option<bool>,
+    pub(crate) revert_to_version: Option<i32>,
     compression: Option<String>,
     key: Base64,
     batch: Base64,
@@ -106,6 +112,28 @@ impl<'de> Deserialize<'de> for Base64 {
 }
 
 impl Request {
+    pub(crate) fn group_topics(&self) -> Option<GroupTopics> {
+        Some(GroupTopics {
+            names: vec![self.topic.clone()],
+            ..GroupTopics::default()
+        })
+    }
+
+    pub(crate) fn group_mode(&self) -> Result<i32, Error> {
+        let mode = self.mode.as_deref().map(parse_mode).transpose()?;
+        Ok(mode.unwrap_or_default().into())
+    }
+
+    pub(crate) fn queue_config(&self) -> Option<QueueConfig> {
+        let config = QueueConfig {
+            lease_ms: self.lease_ms,
+            attempts_max: self.attempts_max,
+            retry_delay_ms: self.retry_delay_ms,
+            ..QueueConfig::default()
+        };
+        (config != QueueConfig::default()).then_some(config)
+    }
+
     pub(crate) fn compression(&self) -> Compression {
         let name = self.compression.as_deref().unwrap_or("none");
         Compression::from_str_name(&constant("COMPRESSION", name)).expect("a compression")

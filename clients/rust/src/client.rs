@@ -82,6 +82,18 @@ impl Options {
     // The struct can gain no field, so a time that nobody sets stands for it.
     pub const CALL_TIMEOUT_AUTO: Duration = Duration::new(60, 1);
 
+    /// Whether the user has bounded how long a program waits.
+    pub(crate) fn has_time_limit(&self) -> bool {
+        self.call_timeout != Self::CALL_TIMEOUT_AUTO && self.call_timeout < FOREVER
+    }
+
+    /// Whether a refusal can end while the program runs: a grant can come back, and files can get new credentials.
+    pub(crate) fn may_outlast(&self, error: &Error) -> bool {
+        let has_files = matches!(self.token, Some(Token::File(_)))
+            || self.tls.as_ref().is_some_and(|it| it.identity.is_some());
+        error.is_refusal() && (has_files || error.code() == Code::PermissionDenied)
+    }
+
     /// Turns TLS on if an address asks for it.
     pub(crate) fn imply_tls(&mut self) {
         if self.servers.iter().any(|it| it.starts_with("https://")) {

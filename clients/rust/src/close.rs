@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::producer;
+use crate::{overrides, producer};
 
 /// Most errors that wait for the close. It returns only the first, and all are in the log.
 const UNSEEN_MAX: usize = 1000;
@@ -18,6 +18,8 @@ pub(crate) struct Parts {
     /// Whether members must stop. Each holds a receiver while it runs.
     closing: watch::Sender<bool>,
     state: Mutex<State>,
+    /// Those that [`crate::Groups::receive`] has logged.
+    pub(crate) overrides: Mutex<overrides::Seen>,
 }
 
 #[derive(Default)]

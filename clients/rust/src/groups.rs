@@ -1,9 +1,13 @@
 //! Managing consumer groups and their dead letters, with calls that are repeated.
 
+use std::sync::PoisonError;
+
 use kelda_proto::v1::{self, ErrorReason};
+use tonic::Code;
 
 use crate::client::{Called, Client, Repeat, group_service};
 use crate::error::Error;
+use crate::{log, overrides};
 
 /// Calls a method of the service, and repeats it while that may help.
 macro_rules! call {
@@ -27,6 +31,20 @@ pub struct Groups {
 impl Groups {
     pub(crate) fn new(client: Client) -> Self {
         Groups { client }
+    }
+
+    /// Creates a consumer group without taking a record, and declares the values that the request names. After an unknown outcome,
+    /// it is repeated only with `if_not_exists` or `validate_only`.
+    pub async fn create(
+        &self,
+        request: v1::CreateGroupRequest,
+    ) -> Result<v1::CreateGroupResponse, Error> {
+        let repeat = if request.if_not_exists || request.validate_only {
+            Repeat::Always
+        } else {
+            Repeat::IfRefused
+        };
+        call!(self.create_group(request), repeat).await.result
     }
 
     /// Lists all consumer groups whose names start with `prefix`, in ascending order of name. Those in a damaged
@@ -79,11 +97,15 @@ impl Groups {
         Ok(call!(self.preview_trim(request)).await.result?.losses)
     }
 
-    /// Changes topics, filter or configuration, pauses or resumes.
+    /// Changes topics, filter or configuration, pauses or resumes. It declares the values that it names, so that no member changes
+    /// them, until `undeclare` names them. With `validate_only`, an older cluster gives the code `Unimplemented`.
     pub async fn update(
         &self,
         request: v1::UpdateGroupRequest,
     ) -> Result<v1::ConsumerGroup, Error> {
+        if request.validate_only {
+            Box::pin(self.check_validates(&request.group)).await?;
+        }
         let response = call!(self.update_group(request)).await.result?;
         let group = response.group.ok_or(Error::Protocol {
             detail: "an answer lacks its consumer group",
@@ -92,6 +114,24 @@ impl Groups {
             return Err(Error::Unsupported { feature: "filter" });
         }
         Ok(group)
+    }
+
+    /// A node without CreateGroup would ignore `validate_only`, and make the change.
+    async fn check_validates(&self, group: &str) -> Result<(), Error> {
+        let probe = v1::CreateGroupRequest {
+            group: group.to_owned(),
+            if_not_exists: true,
+            validate_only: true,
+            ..Default::default()
+        };
+        match self.create(probe).await {
+            Err(error)
+                if !matches!(error.code(), Code::InvalidArgument | Code::PermissionDenied) =>
+            {
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Deletes a consumer group with its offsets, but not its dead letters.
@@ -146,13 +186,22 @@ impl Groups {
     }
 
     /// Leases records of a queue. Keep `wait_ms_max` below [`crate::Options::request_timeout`]. It is not repeated after
-    /// an unknown outcome, since each lease costs its records an attempt.
+    /// an unknown outcome, since each lease costs its records an attempt. It logs each of the response's `overrides` once.
     pub async fn receive(&self, request: v1::ReceiveRequest) -> Result<v1::ReceiveResponse, Error> {
         let response = call!(self.receive(request), Repeat::IfRefused)
             .await
             .result?;
         if !request.filter.is_empty() && !response.filtered {
             return Err(Error::Unsupported { feature: "filter" });
+        }
+        for setting in &response.overrides {
+            let seen = self.client.parts.overrides.lock();
+            let is_new = seen
+                .unwrap_or_else(PoisonError::into_inner)
+                .add(&request.group, setting);
+            if is_new {
+                log::warn(&overrides::warning(&request.group, setting));
+            }
         }
         Ok(response)
     }

@@ -61,6 +61,7 @@ mod groups;
 mod log;
 mod member;
 mod mode;
+mod overrides;
 mod position;
 mod producer;
 mod random;

@@ -9,6 +9,9 @@ use crate::error::Error;
 use crate::random;
 use crate::wait::Wait;
 
+/// Shortest pause of a member or a reader that waits for a grant or for new credentials.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+
 /// How a failed call is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
@@ -121,6 +124,11 @@ impl Patience {
         }
     }
 
+    /// Whether it outlasts every outage.
+    pub(crate) fn is_endless(&self) -> bool {
+        self.call_timeout >= FOREVER && self.backoff.retry.attempts == u32::MAX
+    }
+
     /// Ends the wait in the log, and logs no further one.
     pub(crate) fn end_log(&mut self) {
         if let Some(mut wait) = self.wait.take() {
@@ -160,10 +168,25 @@ impl Patience {
         error: Error,
         asked: Option<Duration>,
     ) -> Result<Duration, Error> {
+        let may_pass = error.retryable();
+        self.pause_if(may_pass, error, asked)
+    }
+
+    /// The same for a refusal that it treats as an outage.
+    pub(crate) fn outlast(&mut self, refusal: Error) -> Result<Duration, Error> {
+        self.pause_if(true, refusal, Some(REFUSAL_PAUSE))
+    }
+
+    fn pause_if(
+        &mut self,
+        may_pass: bool,
+        error: Error,
+        asked: Option<Duration>,
+    ) -> Result<Duration, Error> {
         self.stuck_since.get_or_insert_with(Instant::now);
         let left = self.time_left();
         let pause = self.backoff.next_attempt(asked);
-        let Some(pause) = pause.filter(|pause| error.retryable() && *pause < left) else {
+        let Some(pause) = pause.filter(|pause| may_pass && *pause < left) else {
             return Err(error.after(self.said.take(), self.call_timeout));
         };
         if let Some(wait) = &mut self.wait {

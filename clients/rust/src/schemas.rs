@@ -34,6 +34,7 @@ impl Client {
 
 impl Schemas {
     /// Gives a topic its first schema, a new version, or another configuration. With `validate_only` it only checks.
+    /// `revert_to_version` takes later versions back. `SchemaInUse` if a consumer group's filter would fail, unless `force` is set.
     pub async fn update(
         &self,
         request: v1::UpdateSchemaRequest,
@@ -54,7 +55,7 @@ impl Schemas {
         call!(self.list_schema_versions(request)).await.result
     }
 
-    /// Deletes all versions, so that the topic takes any bytes again.
+    /// Deletes all versions, so that the topic takes any bytes again. `force` is as for [`Schemas::update`].
     pub async fn delete(
         &self,
         request: v1::DeleteSchemaRequest,

@@ -1,10 +1,10 @@
 //! Managing topics, with calls that are repeated.
 
 use kelda_proto::v1::{
-    AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, DeleteRecordsRequest,
-    DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest, ListOffsetsResponse,
-    ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic, TopicConfig,
-    UpdateSchemaRequest, UpdateTopicRequest,
+    AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, CreateTopicResponse,
+    DeleteRecordsRequest, DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest,
+    ListOffsetsResponse, ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic,
+    TopicConfig, UpdateSchemaRequest, UpdateTopicRequest,
 };
 
 use crate::client::{Called, Client, topic_service};
@@ -23,7 +23,16 @@ impl Topics {
     }
 
     /// Creates a topic and returns it with its partitions. After [`Error::Unsupported`], it exists without its schema.
+    /// With `if_not_exists`, it returns a topic that exists as it is.
     pub async fn create(&self, request: CreateTopicRequest) -> Result<Topic, Error> {
+        given(self.create_with(request).await?.topic)
+    }
+
+    /// As [`Topics::create`], with the whole response, which says whether the topic existed.
+    pub async fn create_with(
+        &self,
+        request: CreateTopicRequest,
+    ) -> Result<CreateTopicResponse, Error> {
         let called = self
             .client
             .call(|channel| {
@@ -31,24 +40,33 @@ impl Topics {
                 async move { topic_service(channel).create_topic(request).await }
             })
             .await;
-        match called.result {
+        let exists = |error: &Error| error.reason() == Some(ErrorReason::TopicExists);
+        let (topic, existed) = match called.result {
             Ok(response) => match given(response.topic)? {
-                Topic { schema: None, .. } if request.schema.is_some() => {
-                    Err(Error::Unsupported { feature: "schema" })
+                Topic { schema: None, .. } if request.schema.is_some() && !response.existed => {
+                    return Err(Error::Unsupported { feature: "schema" });
                 }
-                topic => Ok(topic),
+                topic => (topic, response.existed),
             },
-            Err(error) if called.unsure && error.reason() == Some(ErrorReason::TopicExists) => {
+            // An older node ignores the field.
+            Err(error) if request.if_not_exists && exists(&error) => {
+                (self.get(&request.name).await?, true)
+            }
+            Err(error) if called.unsure && exists(&error) => {
                 let topic = self.get(&request.name).await?;
                 let wanted = (request.partition_count.max(1), request.replication_factor);
                 let ours = topic.partition_count == wanted.0
                     && (wanted.1 == 0 || topic.replication_factor == wanted.1)
                     && has(topic.config.unwrap_or_default(), request.config);
-                let ours = ours && self.has_schema(&topic, request).await?;
-                if ours { Ok(topic) } else { Err(error) }
+                if !(ours && self.has_schema(&topic, request).await?) {
+                    return Err(error);
+                }
+                (topic, false)
             }
-            Err(error) => Err(error),
-        }
+            Err(error) => return Err(error),
+        };
+        let topic = Some(topic);
+        Ok(CreateTopicResponse { topic, existed })
     }
 
     /// Whether a topic has the schema that was asked for. Only the broker knows its canonical form.

@@ -56,7 +56,7 @@ impl Wait {
         let since = *self.since.get_or_insert(now);
         let is_long = match error {
             Error::Timeout { after } => *after > SILENT_FOR,
-            _ => error.retry_after().is_some_and(|it| it > SILENT_FOR),
+            _ => error.is_refusal() || error.retry_after().is_some_and(|it| it > SILENT_FOR),
         };
         let quiet_until = self.quiet_until.lock();
         let mut quiet_until = quiet_until.unwrap_or_else(PoisonError::into_inner);

@@ -12,7 +12,6 @@ use futures::Stream;
 use futures::future::BoxFuture;
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
-use tonic::Code;
 
 use crate::client::Client;
 use crate::credentials::CredentialsVersion;
@@ -105,6 +104,8 @@ pub struct Consumer {
     throttled: Duration,
     quota_wait: QuotaWait,
     schema_version: i32,
+    /// Whether it follows the topic, and has had its first stream.
+    is_following: bool,
 }
 
 /// It holds all that a cancelled [`Consumer::next`] must not lose.
@@ -137,6 +138,7 @@ impl Client {
             throttled: Duration::ZERO,
             quota_wait: QuotaWait::default(),
             schema_version: 0,
+            is_following: false,
         };
         while matches!(consumer.state, State::Opening(_)) {
             if let Err(error) = consumer.advance().await {
@@ -145,14 +147,16 @@ impl Client {
         }
         if consumer.request.follow {
             consumer.patience.follow(self.options());
+            consumer.is_following = true;
         }
         Ok(consumer)
     }
 }
 
 impl Consumer {
-    /// The next event; nothing behind [`Event::End`] and behind an error. With `follow`, the codes `PermissionDenied` and
-    /// `Unauthenticated` fail only this call: the next one tries again at the same position.
+    /// The next event; nothing behind [`Event::End`] and behind an error. With `follow`, it waits for a removed grant and for new
+    /// credentials in their files, as in an outage. If it may not wait, the codes `PermissionDenied` and `Unauthenticated` fail only
+    /// this call: the next one tries again at the same position.
     ///
     /// Safe to cancel: an event is either returned or still to come.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
@@ -242,8 +246,10 @@ impl Consumer {
         self.state = State::Finished;
         let error = self.client.renew(error, self.credentials);
         self.credentials = self.client.credentials_version();
-        let is_refusal = matches!(error.code(), Code::PermissionDenied | Code::Unauthenticated);
-        if self.request.follow && is_refusal && !error.retryable() {
+        let outlasts = self.is_following
+            && self.patience.is_endless()
+            && self.client.options().may_outlast(&error);
+        if self.request.follow && error.is_refusal() && !outlasts {
             let (pause, request) = (self.patience.refused(), self.progress.resume(&self.request));
             let left = self.patience.time_left() + pause;
             self.state = opening(self.client.clone(), request, None, pause, left);
@@ -251,7 +257,11 @@ impl Consumer {
         }
         let failed = error.blames_server().then_some(self.generation);
         let asked = error.retry_after();
-        let pause = self.patience.pause(error, asked)?;
+        let pause = if outlasts {
+            self.patience.outlast(error)?
+        } else {
+            self.patience.pause(error, asked)?
+        };
         let request = self.progress.resume(&self.request);
         let left = self.patience.time_left();
         self.state = opening(self.client.clone(), request, failed, pause, left);

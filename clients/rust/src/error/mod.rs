@@ -212,6 +212,11 @@ impl Error {
         }
     }
 
+    /// Whether the broker has refused the caller's credentials, or a call for lack of a grant.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.code(), Code::PermissionDenied | Code::Unauthenticated) && !self.retryable()
+    }
+
     /// The gRPC code: that of the broker, or the nearest one for an error of the client itself.
     pub fn code(&self) -> Code {
         match self {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kelda_proto::v1::{GroupGap, GroupThrottle, LogRecord};
+use kelda_proto::v1::{GroupGap, GroupThrottle, LogRecord, SettingOverride};
 
 use crate::error::Error;
 
@@ -96,6 +96,13 @@ pub enum Notice {
         /// First offset of the job.
         offset: u64,
     },
+    /// The consumer group has declared another value than the member has asked for. It comes once for each, not at each reconnect.
+    Overridden {
+        /// The consumer group.
+        group: String,
+        /// Both values.
+        setting: SettingOverride,
+    },
     /// The member has ended with this error.
     Ended(Error),
 }
@@ -157,6 +164,9 @@ impl fmt::Display for Notice {
                 f,
                 "the handler of offset {offset} in partition {partition} of {topic} has reached the extension limit: its lease runs out"
             ),
+            Notice::Overridden { group, setting } => {
+                f.write_str(&crate::overrides::warning(group, setting))
+            }
             Notice::Ended(error) => write!(f, "the member has ended: {error}"),
         }
     }

@@ -41,6 +41,8 @@ pub(super) struct Link {
     patience: Patience,
     /// How long it may be without a stream after its first one.
     pub(super) reconnect_timeout: Duration,
+    /// Whether it then also waits for a removed grant, and for new credentials.
+    pub(super) outlasts_refusals: bool,
     has_joined: bool,
     /// Keeps the last stream open until the session has moved: closing it would make the member leave.
     abandoned: Option<mpsc::Sender<SubscribeRequest>>,
@@ -72,6 +74,7 @@ impl Link {
         let left = patience.time_left();
         Link {
             credentials: client.credentials_version(),
+            outlasts_refusals: !client.options().has_time_limit(),
             state: opening(client.clone(), hello, None, Duration::ZERO, left),
             client,
             generation: 0,
@@ -151,7 +154,12 @@ impl Link {
             State::Open(stream) => error.retry_after().max(Some(stream.drain)),
             State::Opening(_) => error.retry_after(),
         };
-        let pause = self.patience.pause(error, asked)?;
+        let outlasts = self.has_joined && self.outlasts_refusals;
+        let pause = if outlasts && self.client.options().may_outlast(&error) {
+            self.patience.outlast(error)?
+        } else {
+            self.patience.pause(error, asked)?
+        };
         self.open_after(pause, hello, failed);
         Ok(())
     }
@@ -245,7 +253,8 @@ impl Stream {
                 detail: "a heartbeat interval is not positive",
             });
         }
-        if needs_filter && welcome.filter.is_empty() {
+        let is_overridden = welcome.overrides.iter().any(|it| it.setting == "filter");
+        if needs_filter && welcome.filter.is_empty() && !is_overridden {
             return Err(Error::Unsupported { feature: "filter" });
         }
         let silence_max = duration(welcome.silence_ms_max.into());

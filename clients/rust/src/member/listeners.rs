@@ -7,7 +7,7 @@ use kelda_proto::v1::AssignedPartition;
 
 use super::Notice;
 use super::session::{Change, Session};
-use crate::log::Limiter;
+use crate::log::{self, Limiter};
 
 type PartitionListener = Box<dyn FnMut(&[AssignedPartition]) + Send>;
 
@@ -39,14 +39,21 @@ impl Listeners {
 }
 
 fn logger(group: String) -> impl FnMut(Notice) + Send {
-    // One for each kind, so that failing handlers cannot hide a gap.
+    // One for each kind, so that failing handlers cannot hide a gap, nor a harmless throttle a stall.
     let mut limiters = HashMap::<_, Limiter>::new();
     let mut is_disconnected = false;
     move |notice| {
         is_disconnected |= matches!(notice, Notice::Disconnected(_));
-        if !matches!(notice, Notice::Joined { .. }) || mem::take(&mut is_disconnected) {
-            let limiter = limiters.entry(mem::discriminant(&notice)).or_default();
-            limiter.warn(format!("consumer group {group}: {notice}"));
-        }
+        let (reason, stall) = match &notice {
+            // It comes only once, so no limit may drop it.
+            Notice::Overridden { .. } => return log::warn(&notice.to_string()),
+            Notice::Joined { .. } if !mem::take(&mut is_disconnected) => return,
+            Notice::Throttled(throttle) => (throttle.reason, throttle.stall),
+            _ => (0, 0),
+        };
+        let state = if stall == 0 { "" } else { " is stalled" };
+        let kind = (mem::discriminant(&notice), reason, stall);
+        let limiter = limiters.entry(kind).or_default();
+        limiter.warn(format!("consumer group {group}{state}: {notice}"));
     }
 }

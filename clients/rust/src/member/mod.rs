@@ -71,6 +71,8 @@ impl Default for MemberOptions {
 
 impl Client {
     /// A member of the consumer group that `hello` names. It joins in [`Member::run`], and chooses the `format` itself.
+    /// Values that the consumer group has declared hold instead of those in `config`, and with `follow_declared_filter` instead of
+    /// the `filter`: see [`Notice::Overridden`].
     /// Without a `revoke_timeout_ms`, a rebalance waits for a handler up to the processing timeout.
     pub fn member(&self, hello: SubscribeHello, options: MemberOptions) -> Member {
         let session = Session::new(hello, options);
@@ -123,10 +125,19 @@ impl Member {
         self
     }
 
-    /// Ends the member if it reaches no broker for so long after its first join. By default it tries for ever.
+    /// Ends the member if it reaches no broker for so long after its first join, and at once if it is refused. By default it tries
+    /// for ever.
     #[must_use]
     pub fn reconnect_timeout(mut self, timeout: Duration) -> Self {
         self.link.reconnect_timeout = timeout;
+        self.outlast_refusals(false)
+    }
+
+    /// Whether a member that has joined waits for a removed grant, and for new credentials in their files, as in an outage. By
+    /// default it does, unless [`crate::Options::call_timeout`] or the reconnect timeout is set.
+    #[must_use]
+    pub fn outlast_refusals(mut self, outlasts: bool) -> Self {
+        self.link.outlasts_refusals = outlasts;
         self
     }
 

@@ -141,6 +141,9 @@ impl Member {
         self.link.reopen(self.session.hello(), error.clone())?;
         if was_open {
             self.session.disconnect();
+        }
+        // A refusal needs somebody to act, also if it comes at the end of an outage.
+        if was_open || error.is_refusal() {
             (self.listeners.notice)(Notice::Disconnected(error));
         }
         Ok(())

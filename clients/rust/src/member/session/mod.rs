@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::{Member, MemberOptions, Notice, StopReason};
 use crate::error::Error;
+use crate::overrides;
 use backlog::Backlog;
 pub(super) use backlog::Ticket;
 use credit::Credits;
@@ -73,6 +74,7 @@ pub(super) struct Session {
     needs_new_stream: bool,
     failure: Option<Error>,
     notices: Vec<Notice>,
+    overrides: overrides::Seen,
 }
 
 impl Session {
@@ -117,6 +119,7 @@ impl Session {
             needs_new_stream: false,
             failure: None,
             notices: Vec::new(),
+            overrides: overrides::Seen::default(),
         }
     }
 
@@ -331,6 +334,12 @@ impl Session {
             member_id: welcome.member_id,
             resumed: welcome.resumed,
         });
+        for setting in welcome.overrides {
+            let group = self.hello.group.clone();
+            if self.overrides.add(&group, &setting) {
+                self.notices.push(Notice::Overridden { group, setting });
+            }
+        }
     }
 
     fn records(&mut self, mut message: GroupRecords, now: Instant) -> Result<(), Error> {

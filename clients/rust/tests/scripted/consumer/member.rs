@@ -337,3 +337,48 @@ async fn a_broker_that_ignores_a_filter_or_a_schema_is_noticed() {
         ignored("schema")
     );
 }
+
+#[tokio::test]
+async fn a_member_tells_each_override_once_and_waits_for_a_removed_grant() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let hello = SubscribeHello {
+        group: "g".to_owned(),
+        filter: "a".to_owned(),
+        ..Default::default()
+    };
+    let (notices, mut told) = tokio::sync::mpsc::channel(64);
+    let member = client.member(hello, MemberOptions::default());
+    member
+        .outlast_refusals(true)
+        .on_notice(move |it| drop(notices.try_send(it.to_string())))
+        .spawn(|_, _| pending());
+    for (declared, end) in [
+        ("", ErrorReason::NoLeader),
+        ("", ErrorReason::PermissionDenied),
+        ("b", ErrorReason::MemberFenced),
+    ] {
+        Subscription::called(&shared).await;
+        let stream = shared.lock().subscriptions.pop_front().expect("a stream");
+        stream.say(Event::Welcome(SubscribeWelcome {
+            heartbeat_interval_ms: 20,
+            silence_ms_max: NEVER_MS,
+            overrides: vec![SettingOverride {
+                setting: "filter".to_owned(),
+                requested: "a".to_owned(),
+                declared: declared.to_owned(),
+            }],
+            ..Default::default()
+        }));
+        stream.end(end);
+    }
+    let mut lines = Vec::new();
+    while let Some(line) = before_any_timeout(told.recv()).await {
+        lines.extend(line.contains("has declared").then_some(line));
+    }
+    let wanted = ["(none)", "b"].map(|it| {
+        format!("consumer group g has declared filter = {it}, which holds; this member asked for a")
+    });
+    assert_eq!(lines, wanted);
+}

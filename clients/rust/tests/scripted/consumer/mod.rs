@@ -162,6 +162,25 @@ async fn a_refusal_fails_one_read_of_a_follower_and_the_next_goes_on() {
 }
 
 #[tokio::test]
+async fn a_follower_without_a_timeout_waits_for_a_grant_but_not_for_a_fixed_token() {
+    let shared = Shared::new(1);
+    let refusals = [
+        ErrorReason::PermissionDenied,
+        ErrorReason::CredentialsRevoked,
+    ];
+    let [denied, revoked] = refusals.map(Script::Fail);
+    shared.lock().scripts = [Script::Break(1), denied, revoked].into();
+    let node = Node::start(&shared);
+    let options = Options {
+        servers: vec![node.address.clone()],
+        ..Options::default()
+    };
+    let mut consumer = consume(&connect(options).await, 10_000).await;
+    let error = read(&mut consumer).await.expect_err("refused");
+    assert_eq!(error.reason(), Some(ErrorReason::CredentialsRevoked));
+}
+
+#[tokio::test]
 async fn a_follower_outlasts_more_attempts_than_a_call_makes() {
     let shared = Shared::new(1);
     let retry = Retry {

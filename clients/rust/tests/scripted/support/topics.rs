@@ -29,7 +29,10 @@ impl TopicService for Shared {
     async fn create_topic(&self, _: Request<CreateTopicRequest>) -> Answer<CreateTopicResponse> {
         // As an older node, it ignores a schema.
         let topic = Some(Topic::default());
-        Ok(Response::new(CreateTopicResponse { topic }))
+        Ok(Response::new(CreateTopicResponse {
+            topic,
+            existed: false,
+        }))
     }
 
     async fn get_topic(&self, _: Request<GetTopicRequest>) -> Answer<GetTopicResponse> {
