@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use kelda_client::{Member, MemberOptions};
-use kelda_proto::v1::{GroupMode, GroupTopics, StartPosition, SubscribeHello};
+use kelda_proto::v1::{GroupTopics, StartPosition, SubscribeHello};
 
 use crate::{
-    commands::{group::QueueOptions, options::milliseconds},
+    commands::{
+        group::{Mode, QueueOptions},
+        options::milliseconds,
+    },
     parse::duration::duration_or_forever,
 };
 
@@ -27,6 +30,9 @@ pub(super) struct GroupOptions {
     /// Also read all topics whose name starts with this
     #[arg(long, value_name = "PREFIX")]
     topic_prefix: Option<String>,
+    /// If the consumer group has declared another filter than --filter, get the records that match that one instead of failing
+    #[arg(long)]
+    follow_declared_filter: bool,
     /// Run this shell command for each record, with the formatted record as its input. Its environment has RECORD_TOPIC,
     /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, RECORD_LAST_CAUSE and RECORD_KEY of the first record, RECORD_COUNT, and
     /// RECORD_EPOCH in mode log
@@ -80,19 +86,6 @@ pub(super) enum Ack {
     AfterCommand,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Mode {
-    /// Each partition has one owner, which reads it in order
-    #[value(alias = "group_mode_log")]
-    Log,
-    /// Any member gets any record
-    #[value(alias = "group_mode_queue")]
-    Queue,
-    /// As queue, but the records of one key come in order, one at a time
-    #[value(aliases = ["queue_by_key", "group_mode_queue_by_key"])]
-    QueueByKey,
-}
-
 impl GroupOptions {
     pub(super) fn hello(
         &self,
@@ -104,18 +97,13 @@ impl GroupOptions {
             names: topic.into_iter().map(str::to_owned).collect(),
             prefix: self.topic_prefix.clone().unwrap_or_default(),
         };
-        let mode = match self.mode {
-            None => GroupMode::Unspecified,
-            Some(Mode::Log) => GroupMode::Log,
-            Some(Mode::Queue) => GroupMode::Queue,
-            Some(Mode::QueueByKey) => GroupMode::QueueByKey,
-        };
         SubscribeHello {
             group: self.group.clone().unwrap_or_default(),
             topics: (topics != GroupTopics::default()).then_some(topics),
-            mode: mode.into(),
+            mode: Mode::wire(self.mode).into(),
             start,
             config: queue.config(),
+            follow_declared_filter: self.follow_declared_filter,
             member_id: self.member_id.clone().unwrap_or_default(),
             instance_id: self.instance_id.clone().unwrap_or_default(),
             session_timeout_ms: self.session_timeout.unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 mod attempts;
 pub(super) mod decoder;
+mod ending;
 mod exec;
 mod form;
 mod group;
@@ -66,7 +67,8 @@ Examples:
 /// does not fit the schema is shown as it is stored, with a note, or in value_base64 with value_error.
 ///
 /// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
-/// the consumer group has no lag in its topics. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
+/// the consumer group has no lag in its topics, or with status 1 when the rest waits for a stall. After Ctrl-C or SIGTERM, it
+/// finishes its running commands and leaves.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
@@ -92,7 +94,7 @@ pub(crate) struct Consume {
     /// Read only the records for which this CEL expression is true, such as 'value.total > 100 && headers["region"] == "eu"'
     ///
     /// It sees key, headers, timestamp, partition, offset and value: the message of a typed topic, otherwise JSON. With --group, it is
-    /// a setting of the consumer group, which only `kelda group alter` changes later.
+    /// a setting of the consumer group, which only `kelda group alter` changes later; see --follow-declared-filter.
     #[arg(long, value_name = "EXPRESSION", value_parser = filter)]
     filter: Option<String>,
     /// Show values as they are stored, although the topic has a schema
@@ -149,7 +151,13 @@ impl Consume {
         };
         let decoder = Decoder::new(&client, self.raw).patient(self.follow);
         if let Some(group) = &self.member.group {
-            return Box::pin(self.run_member(&client, group, form, decoder)).await;
+            if self.max == Some(0) {
+                write_stderr(
+                    "warning: with --max 0, it does not join, and creates no consumer group: use kelda group create",
+                );
+            }
+            let outlasts = self.follow && !options.is_timeout_given;
+            return Box::pin(self.run_member(&client, group, form, decoder, outlasts)).await;
         }
         let mut consumer = Box::pin(self.open(&client)).await.map_err(with_advice)?;
         let mut writer = Writer::new();

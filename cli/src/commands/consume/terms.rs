@@ -43,7 +43,7 @@ pub(super) async fn check(
     if hello.start.is_some() && has_all {
         notes.push(format!("note: --from is ignored, since consumer group {name} exists; to move it: kelda group reset {name} --to POSITION"));
     }
-    let changes = queue.changes(group.config.unwrap_or_default()).join(", ");
+    let changes = queue.changes(&group).join(", ");
     if !changes.is_empty() {
         notes.push(format!(
             "note: changed for all members of {name}: {changes}"

@@ -2,25 +2,32 @@
 
 use std::collections::BTreeSet;
 
-use clap::Args;
+use clap::{
+    Args,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+};
 use kelda_client::Client;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    v1::{GroupTopics, UpdateGroupRequest},
+    v1::{GroupTopics, QueueConfig, UpdateGroupRequest},
 };
 
-use super::{QueueOptions, topic_exists};
+use super::{
+    QueueOptions,
+    queue::{SETTINGS, shown},
+    topic_exists,
+};
 use crate::{
     client::nearest,
     commands::options::filter,
     failure::{Exit, Failure},
-    output::OutputOption,
+    output::{OutputOption, write_stderr},
 };
 
 /// Replace the topics of a consumer group, or change its settings
 ///
-/// --topic and --topic-prefix replace all topics; the position in a topic that is left out is forgotten. JSON: the consumer
-/// group, as in `kelda group list`.
+/// --topic and --topic-prefix replace all topics; the position in a topic that is left out is forgotten. The settings of a queue
+/// and the filter that you give are declared: no member changes them. JSON: the consumer group, as in `kelda group list`.
 #[derive(Debug, Args)]
 pub(crate) struct Alter {
     /// Name of the consumer group
@@ -43,6 +50,9 @@ pub(crate) struct Alter {
     /// Remove the filter; records that it has passed over come again only after `kelda group reset`
     #[arg(long, conflicts_with = "filter")]
     no_filter: bool,
+    /// Let members choose this setting again; its value stays. May be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = setting())]
+    undeclare: Vec<String>,
     #[command(flatten)]
     output: OutputOption,
     #[command(flatten)]
@@ -62,11 +72,14 @@ impl Alter {
             paused: None,
             skip_damaged: self.skip_damaged,
             filter: self.filter.or(self.no_filter.then(String::new)),
+            undeclare: self.undeclare,
+            validate_only: false,
         };
         if request.topics.is_none()
             && request.config.is_none()
             && request.skip_damaged.is_none()
             && request.filter.is_none()
+            && request.undeclare.is_empty()
         {
             let message = "nothing to change: see kelda group alter --help";
             return Err(Failure::new(Exit::Usage, message));
@@ -76,11 +89,38 @@ impl Alter {
         {
             check_topics(client, &request.group, topics).await?;
         }
+        let (config, has_filter) = (request.config, request.filter.is_some());
         let group = client.groups().update(request).await?;
+        let options = undeclared(config, has_filter, &group.declared).join(", ");
+        if !options.is_empty() {
+            write_stderr(&format!(
+                "warning: changed, but not declared: {options}. Members can override that: repeat the command once all nodes are upgraded"
+            ));
+        }
         self.output
             .output
             .print(&group, |it| format!("altered consumer group {}", it.name))
     }
+}
+
+/// The options that were given, but are not among the declared settings. A cluster with a node of release 0.3 declares none.
+fn undeclared(config: Option<QueueConfig>, has_filter: bool, declared: &[String]) -> Vec<String> {
+    let given = shown(config.unwrap_or_default()).map(|it| it.is_some());
+    let all = SETTINGS
+        .into_iter()
+        .zip(given.into_iter().chain([has_filter]));
+    all.filter(|((_, field), is_given)| *is_given && !declared.iter().any(|it| it == field))
+        .map(|((option, _), _)| format!("--{option}"))
+        .collect()
+}
+
+/// Reads the name of a setting as its option has it, or as JSON shows it. Gives the latter.
+fn setting() -> impl TypedValueParser<Value = String> {
+    let names = SETTINGS.map(|(option, field)| PossibleValue::new(option).alias(field));
+    PossibleValuesParser::new(names).map(|typed| {
+        let known = SETTINGS.into_iter().find(|it| it.0 == typed);
+        known.map_or(typed, |it| it.1.to_owned())
+    })
 }
 
 /// Names all objections at once, since --force overrides them all.
@@ -113,4 +153,23 @@ async fn check_topics(client: &Client, group: &str, topics: &GroupTopics) -> Res
 pub(crate) fn selects(topics: &GroupTopics, name: &str) -> bool {
     let has_prefix = !topics.prefix.is_empty() && name.starts_with(&topics.prefix);
     topics.names.iter().any(|it| it == name) || (has_prefix && !name.ends_with(DEAD_LETTER_SUFFIX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_given_settings_that_the_broker_has_not_declared_are_named() {
+        let config = Some(QueueConfig {
+            attempts_max: Some(3),
+            ..QueueConfig::default()
+        });
+        assert_eq!(
+            undeclared(config, true, &[]),
+            ["--attempts-max", "--filter"]
+        );
+        let declared = ["attempts_max".to_owned()];
+        assert_eq!(undeclared(config, false, &declared), [""; 0]);
+    }
 }

@@ -1,7 +1,8 @@
-//! `kelda group`: shows, changes and deletes consumer groups.
+//! `kelda group`: creates, shows, changes and deletes consumer groups.
 
 mod alter;
 mod cancel;
+mod create;
 mod delete;
 mod describe;
 mod list;
@@ -17,12 +18,17 @@ use clap::Subcommand;
 use kelda_client::Client;
 use kelda_proto::v1::ErrorReason;
 
-pub(super) use self::{alter::selects, queue::QueueOptions};
+pub(super) use self::{
+    alter::selects,
+    list::stats,
+    queue::{Mode, QueueOptions},
+};
 use crate::{client::ClientOptions, failure::Failure};
 
 /// Commands about consumer groups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
+    Create(create::Create),
     List(list::List),
     Describe(describe::Describe),
     Record(record::Record),
@@ -51,6 +57,7 @@ impl Group {
         };
         let groups = client.groups();
         match self {
+            Self::Create(command) => command.run(&client).await,
             Self::List(command) => command.run(&client).await,
             Self::Describe(command) => command.run(&client).await,
             Self::Record(command) => command.run(&client).await,

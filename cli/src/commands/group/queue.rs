@@ -1,9 +1,44 @@
-//! The options that configure a queue, for `group alter` and `consume`.
+//! The mode of a consumer group and the options that configure a queue, for `group create`, `group alter` and `consume`.
 
-use clap::Args;
-use kelda_proto::v1::QueueConfig;
+use clap::{Args, ValueEnum};
+use kelda_proto::v1::{ConsumerGroup, GroupMode, QueueConfig};
 
 use crate::{commands::options::milliseconds, parse::duration::human};
+
+/// The name of each setting on the command line, and in the contract.
+pub(super) const SETTINGS: [(&str, &str); 7] = [
+    ("lease", "lease_ms"),
+    ("attempts-max", "attempts_max"),
+    ("retry-delay", "retry_delay_ms"),
+    ("retry-delay-max", "retry_delay_ms_max"),
+    ("window-records", "window_records"),
+    ("breaker-percent", "breaker_percent"),
+    ("filter", "filter"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Mode {
+    /// Each partition has one owner, which reads it in order
+    #[value(alias = "group_mode_log")]
+    Log,
+    /// Any member gets any record
+    #[value(alias = "group_mode_queue")]
+    Queue,
+    /// As queue, but the records of one key come in order, one at a time
+    #[value(aliases = ["queue_by_key", "group_mode_queue_by_key"])]
+    QueueByKey,
+}
+
+impl Mode {
+    pub(crate) fn wire(mode: Option<Self>) -> GroupMode {
+        match mode {
+            None => GroupMode::Unspecified,
+            Some(Self::Log) => GroupMode::Log,
+            Some(Self::Queue) => GroupMode::Queue,
+            Some(Self::QueueByKey) => GroupMode::QueueByKey,
+        }
+    }
+}
 
 /// Settings of a consumer group in a queue mode. The broker checks their bounds.
 #[derive(Debug, Args)]
@@ -44,27 +79,29 @@ impl QueueOptions {
         (config != QueueConfig::default()).then_some(config)
     }
 
-    /// The given settings that differ from `old`, such as `--lease from 30s to 1m`.
-    pub(crate) fn changes(&self, old: QueueConfig) -> Vec<String> {
-        let new = shown(self.config().unwrap_or_default());
-        let both = shown(old).into_iter().zip(new);
-        let changes = both.filter_map(|((option, old), (_, new))| {
+    /// The settings that a member with these options changes, such as `--lease from 30s to 1m`.
+    pub(crate) fn changes(&self, group: &ConsumerGroup) -> Vec<String> {
+        let [old, new] = [group.config, self.config()].map(|it| shown(it.unwrap_or_default()));
+        let all = SETTINGS.into_iter().zip(old.into_iter().zip(new));
+        let changes = all.filter_map(|((option, field), (old, new))| {
             let (old, new) = (old?, new?);
-            (old != new).then(|| format!("{option} from {old} to {new}"))
+            let changes = old != new && !group.declared.iter().any(|it| it == field);
+            changes.then(|| format!("--{option} from {old} to {new}"))
         });
         changes.collect()
     }
 }
 
-fn shown(config: QueueConfig) -> [(&'static str, Option<String>); 6] {
+/// In the order of [`SETTINGS`].
+pub(super) fn shown(config: QueueConfig) -> [Option<String>; 6] {
     let time = |ms: i32| human(ms.into());
     let number = |number: i32| number.to_string();
     [
-        ("--lease", config.lease_ms.map(time)),
-        ("--attempts-max", config.attempts_max.map(number)),
-        ("--retry-delay", config.retry_delay_ms.map(time)),
-        ("--retry-delay-max", config.retry_delay_ms_max.map(time)),
-        ("--window-records", config.window_records.map(number)),
-        ("--breaker-percent", config.breaker_percent.map(number)),
+        config.lease_ms.map(time),
+        config.attempts_max.map(number),
+        config.retry_delay_ms.map(time),
+        config.retry_delay_ms_max.map(time),
+        config.window_records.map(number),
+        config.breaker_percent.map(number),
     ]
 }

@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::{
     ConsumerGroup, DescribeGroupResponse, GroupCounts, GroupMember, GroupMode, GroupPartition,
-    GroupTopics,
+    GroupStall, GroupTopics,
 };
 
 use super::list::Row;
@@ -14,15 +14,23 @@ use crate::{
 
 /// Consumer groups in one table.
 pub(super) fn table(rows: &[Row]) -> String {
-    let mut table = Table::new(["NAME", "MODE", "STATE", "MEMBERS", "TOPICS", "LAG"]);
-    for Row { group, lag_records } in rows {
+    let has_stalls = rows.iter().any(|it| !it.stalls.is_empty());
+    let why = if has_stalls { "WHY" } else { "" };
+    let mut table = Table::new(["NAME", "MODE", "STATE", "MEMBERS", "TOPICS", "LAG", why]);
+    for row in rows {
+        let (group, lag_records) = (&row.group, row.lag_records);
         table.row([
             group.name.clone(),
             mode(group),
-            state(group),
+            state(group, &row.stalls),
             group.member_count.to_string(),
             topics(group, &[]),
             lag_records.map_or_else(|| "unknown".to_owned(), |it| it.to_string()),
+            match &row.stalls[..] {
+                [] => String::new(),
+                [only] => only.message.clone(),
+                [first, others @ ..] => format!("{} (and {} more)", first.message, others.len()),
+            },
         ]);
     }
     table.render()
@@ -40,7 +48,7 @@ pub(super) fn description(
     let mut facts = vec![
         ("consumer group", group.name.clone()),
         ("mode", mode(&group)),
-        ("state", state(&group)),
+        ("state", state(&group, &described.stalls)),
         ("topics", topics(&group, missing)),
         ("epoch", described.epoch.to_string()),
         ("coordinator", names.name(described.coordinator_id)),
@@ -75,6 +83,7 @@ pub(super) fn description(
         facts.push(("filter", or_dash(&group.filter)));
         facts.push(("total filtered", counts.filtered.to_string()));
     }
+    facts.extend(declared(&group).map(|names| ("declared", names)));
     if group.mode() != GroupMode::Log {
         facts.push(("redelivered after", causes(&counts)));
     }
@@ -88,8 +97,7 @@ pub(super) fn description(
         let why = "hidden, since you may not describe all its topics";
         facts.push(("totals", why.to_owned()));
     }
-    let throttles = described.throttles.iter();
-    facts.extend(throttles.map(|it| ("held back", it.message.clone())));
+    facts.extend(hindrances(described));
     [
         pairs(&facts),
         members(&described.members, names),
@@ -98,9 +106,26 @@ pub(super) fn description(
     .join("\n")
 }
 
+/// The stalls, and the throttles that say something else.
+fn hindrances(described: &DescribeGroupResponse) -> impl Iterator<Item = (&'static str, String)> {
+    let stalls = &described.stalls;
+    let throttles = described.throttles.iter();
+    let others = throttles.filter(|it| stalls.iter().all(|stall| stall.message != it.message));
+    let stalled = stalls.iter().map(|it| ("stalled", it.message.clone()));
+    stalled.chain(others.map(|it| ("held back", it.message.clone())))
+}
+
 /// How long the oldest record has waited, in seconds.
 pub(super) fn age(lag_ms: Option<i64>) -> String {
     lag_ms.map_or_else(|| "unknown".to_owned(), |ms| human(ms.max(0) / 1000 * 1000))
+}
+
+/// The settings that no member changes, as `--undeclare` names them.
+fn declared(group: &ConsumerGroup) -> Option<String> {
+    let is_declared = |field: &str| group.declared.iter().any(|it| it == field);
+    let declared = super::queue::SETTINGS.iter().filter(|it| is_declared(it.1));
+    let names = Vec::from_iter(declared.map(|it| it.0));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 fn causes(counts: &GroupCounts) -> String {
@@ -221,12 +246,13 @@ fn position(partition: &GroupPartition) -> [String; 6] {
 }
 
 /// The mode as `--mode` spells it.
-fn mode(group: &ConsumerGroup) -> String {
+pub(super) fn mode(group: &ConsumerGroup) -> String {
     group.mode().to_string().replace('_', "-")
 }
 
-fn state(group: &ConsumerGroup) -> String {
+fn state(group: &ConsumerGroup, stalls: &[GroupStall]) -> String {
     let state = match (group.paused, group.member_count) {
+        _ if !stalls.is_empty() => "stalled",
         (true, _) => "paused",
         (false, 0) => "no-members",
         (false, _) => "active",

@@ -1,7 +1,7 @@
 //! `kelda topic create`.
 
 use clap::Args;
-use kelda_proto::v1::{CreateTopicRequest, ErrorReason};
+use kelda_proto::v1::CreateTopicRequest;
 
 use super::{config::ConfigOptions, silent, view};
 use crate::{
@@ -54,23 +54,20 @@ impl Create {
             validate_only: false,
             schema: schema.as_ref().map(to_wire),
             schema_config,
+            if_not_exists: self.if_not_exists,
         };
-        let (topic, verb) = match client.topics().create(request).await {
-            Ok(topic) => {
-                self.config.warn_if_ignored(&topic);
-                (topic, "created")
+        let response = client.topics().create_with(request).await?;
+        let topic = response.topic.unwrap_or_default();
+        let verb = if response.existed {
+            if schema.is_some() {
+                write_stderr(
+                    "note: the schema is not applied to a topic that exists: use kelda schema update",
+                );
             }
-            Err(error)
-                if self.if_not_exists && error.reason() == Some(ErrorReason::TopicExists) =>
-            {
-                if schema.is_some() {
-                    write_stderr(
-                        "note: the schema is not applied to a topic that exists: use kelda schema update",
-                    );
-                }
-                (client.topics().get(&self.name).await?, "already exists:")
-            }
-            Err(error) => return Err(error.into()),
+            "already exists:"
+        } else {
+            self.config.warn_if_ignored(&topic);
+            "created"
         };
         silent::warn_after_create(&topic.name, &topic.stale_nodes);
         self.output

@@ -2,6 +2,7 @@
 
 mod commands;
 mod dead_letters;
+mod declared;
 mod losses;
 mod members;
 mod operators;
