@@ -44,6 +44,14 @@ pub(super) fn about_groups(call: &str, next: u64) -> Vec<u8> {
                 .concat()
         }
         "Receive" => framed(&receive()),
+        "CreateGroup" => framed(&v1::CreateGroupRequest {
+            group: format!("created-{next}"),
+            topics: Some(v1::GroupTopics {
+                names: vec![topic],
+                ..Default::default()
+            }),
+            ..Default::default()
+        }),
         "ExportGroup" => framed(&v1::ExportGroupRequest { group }),
         // The coordinator refuses it.
         "Settle" => framed(&settle(

@@ -143,6 +143,7 @@ async fn a_paused_queue_delivers_nothing_but_takes_settlements_and_absent_fields
         ..Default::default()
     });
     expected.config.as_mut().unwrap().attempts_max = Some(9);
+    expected.declared.push("attempts_max".to_owned());
     assert_eq!(
         group.update(|it| it.config = config).await.unwrap(),
         expected

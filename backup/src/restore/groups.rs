@@ -73,7 +73,7 @@ async fn import_one(run: &Run<'_>, group: &Group) -> Result<bool, Error> {
             renamed_from: from.clone(),
             renamed_to: to.clone(),
         };
-        let imported = run.client.backups().import_group(request).await;
+        let imported = Box::pin(run.client.backups().import_group(request)).await;
         let action = format!("import consumer group {}", group.name);
         has_partitions |= imported.map_err(Error::cannot(action))?.partition_count > 0;
     }

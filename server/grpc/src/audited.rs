@@ -55,15 +55,18 @@ audited! { it;
         validate_only: it.validate_only,
         schema: it.schema.as_ref().map(schema),
         schema_config: it.schema_config.map(schema_config),
+        if_not_exists: it.if_not_exists,
     }
     UpdateSchemaRequest {
         topic: text(&it.topic),
         schema: it.schema.as_ref().map(schema),
         config: it.config.map(schema_config),
         replace: it.replace,
+        revert_to_version: (it.revert_to_version != 0).then_some(it.revert_to_version),
+        force: it.force,
         validate_only: it.validate_only,
     }
-    DeleteSchemaRequest { topic: text(&it.topic) }
+    DeleteSchemaRequest { topic: text(&it.topic), force: it.force }
     UpdateTopicRequest {
         topic: text(&it.name),
         partition_count: it.partition_count,
@@ -83,6 +86,18 @@ audited! { it;
         per_second: it.quota.as_ref().map(|it| it.per_second),
     }
     DeleteQuotaRequest { key: it.key.as_ref().map(quota_key) }
+    CreateGroupRequest {
+        group: text(&it.group),
+        topics: it.topics.as_ref().map(|it| texts(&it.names)),
+        prefix: it.topics.as_ref().map(|it| text(&it.prefix)),
+        mode: (it.mode != 0).then(|| it.mode().to_string()),
+        start: it.start.map(|it| target(Target::Position(it))),
+        config: it.config,
+        skip_damaged: it.skip_damaged,
+        filter: it.filter.as_deref().map(filter),
+        if_not_exists: it.if_not_exists,
+        validate_only: it.validate_only,
+    }
     UpdateGroupRequest {
         group: text(&it.group),
         topics: it.topics.as_ref().map(|it| texts(&it.names)),
@@ -90,7 +105,9 @@ audited! { it;
         config: it.config,
         paused: it.paused.map(switch),
         skip_damaged: it.skip_damaged.map(switch),
-        filter: it.filter.as_deref().map(|it| if it.is_empty() { "(none)" } else { text(it) }),
+        filter: it.filter.as_deref().map(filter),
+        undeclare: texts(&it.undeclare),
+        validate_only: it.validate_only,
     }
     DeleteGroupRequest { group: text(&it.group) }
     ResetGroupsPartitionRequest { partition: it.partition }
@@ -156,6 +173,14 @@ fn list<T>(items: &[T], describe: impl Fn(&T) -> String) -> String {
         shown.push(format!("and {} more", items.len() - ITEMS_MAX));
     }
     shown.join(", ")
+}
+
+fn filter(filter: &str) -> &str {
+    if filter.is_empty() {
+        "(none)"
+    } else {
+        text(filter)
+    }
 }
 
 fn switch(is_on: bool) -> &'static str {

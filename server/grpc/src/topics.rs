@@ -189,14 +189,24 @@ impl kelda_proto::handlers::TopicService for Topics {
         audit(&request);
         let proof = on_name(&request, &request.get_ref().name).await?;
         // Before anything is done: whoever has no time to wait for the answer has changed nothing.
-        let partitions = convert::size(request.get_ref().partition_count);
+        let mut partitions = convert::size(request.get_ref().partition_count);
+        if request.get_ref().if_not_exists {
+            partitions = partitions.max(self.partition_count(proof.name()));
+        }
         let list = List::of(&request, partitions).await;
         let client = Client::of(request.extensions());
+        let if_not_exists = request.get_ref().if_not_exists;
         let created = self
             .schemas
             .create_topic(&proof, request.into_inner(), &client);
-        let created = created.await;
-        list.made(created.map(|topic| CreateTopicResponse { topic: Some(topic) }))
+        let (topic, existed) = match created.await {
+            Err(refusal) if if_not_exists => (self.topics.existing(&proof, refusal).await, true),
+            created => (created, false),
+        };
+        list.made(topic.map(|topic| CreateTopicResponse {
+            topic: Some(topic),
+            existed,
+        }))
     }
 
     async fn get_topic(

@@ -24,7 +24,15 @@ use crate::{
 const RECEIVE: &str = "/kelda.v1.GroupService/Receive";
 const SETTLE: &str = "/kelda.v1.GroupService/Settle";
 const RECEIVE_PARAMETERS: &[&str] = &[
-    "topic", "max", "wait", "mode", "from", "lease", "filter", "raw",
+    "topic",
+    "max",
+    "wait",
+    "mode",
+    "from",
+    "lease",
+    "filter",
+    "follow_declared_filter",
+    "raw",
 ];
 const MODES: [(&str, GroupMode); 2] = [
     ("queue", GroupMode::Queue),
@@ -64,6 +72,15 @@ struct Received<'a> {
     records: Vec<Leased<'a>>,
     gaps: &'a [GroupGap],
     throttles: &'a [GroupThrottle],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    overrides: Vec<Override<'a>>,
+}
+
+#[derive(Serialize)]
+struct Override<'a> {
+    setting: &'a str,
+    requested: &'a str,
+    declared: &'a str,
 }
 
 #[derive(Serialize)]
@@ -105,6 +122,7 @@ impl Receive {
             records_max: records_max.unwrap_or_default(),
             wait_ms_max: wait_ms_max.unwrap_or_default(),
             filter: query.filter()?,
+            follow_declared_filter: query.flag("follow_declared_filter")?,
         };
         Ok(Self {
             request,
@@ -233,10 +251,16 @@ fn received(response: &ReceiveResponse, values: &Values) -> Response<Body> {
                     receipt: receipt(topic, partition, record.offset, lease.lease_id),
                 })
         });
+    let overrides = response.overrides.iter().map(|it| Override {
+        setting: &it.setting,
+        requested: &it.requested,
+        declared: &it.declared,
+    });
     json_response(&Received {
         records: records.collect(),
         gaps: &response.gaps,
         throttles: &response.throttles,
+        overrides: overrides.collect(),
     })
 }
 

@@ -365,6 +365,8 @@ async fn everything_is_served_with_its_grants_and_refused_without_any_one_of_the
             }
             for need in &needs {
                 let mut grants = near_misses(need);
+                // Either operation on a consumer group allows to create it.
+                grants.retain(|it| !row.path.ends_with("/CreateGroup") || it != "manage group new");
                 grants.extend(needs.iter().filter(|it| *it != need).cloned());
                 let outcome = holder(&grants.join(", ")).await.visit(row).await;
                 assert_eq!(outcome, Outcome::Denied(need.clone()), "{place}");

@@ -55,6 +55,7 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Group/Receive", "consume group mail, consume topic orders", &receive("mail", "orders")),
         rpc("Group/Settle", "consume group mail, consume topic orders", &message!(SettleRequest, group: "mail", settlements: [ack])),
         rpc("Group/CancelScheduled", "manage group mail, describe topic orders", &message!(CancelScheduledRequest, group: "mail", topic: "orders")),
+        rpc("Group/CreateGroup", "consume group new, consume topic orders", &message!(CreateGroupRequest, group: "new", topics: topics("orders"), validate_only: true)),
         rpc("Group/ListGroups", "", &()),
         rpc("Group/DescribeGroup", "describe group mail", &message!(DescribeGroupRequest, group: "mail")),
         rpc("Group/DescribeRecord", "describe group mail, describe topic orders", &message!(DescribeRecordRequest, group: "mail", topic: "orders")),

@@ -3,6 +3,8 @@
 #[path = "../../groups/calls.rs"]
 #[allow(dead_code, reason = "the tests of consumer groups use the rest")]
 mod calls;
+mod declared;
+mod dependents;
 mod log;
 #[path = "../../groups/member.rs"]
 #[allow(dead_code, reason = "the tests of consumer groups use the rest")]
@@ -12,6 +14,7 @@ mod queues;
 mod reads;
 mod rolling;
 mod settings;
+mod stalls;
 
 use calls::*;
 use kelda_proto::v1::{self, ErrorReason, GroupMode, SettleAction};
@@ -60,6 +63,18 @@ async fn set_filter(group: &Group, filter: &str) -> Result<(), Status> {
         .await?;
     assert_eq!(updated.filter, filter);
     Ok(())
+}
+
+/// Gives a topic a schema, whatever that does to filters.
+async fn force_schema(channel: &Channel, topic: &str, schema: v1::Schema) {
+    let request = v1::UpdateSchemaRequest {
+        topic: topic.to_owned(),
+        schema: Some(schema),
+        force: true,
+        ..Default::default()
+    };
+    let updated = fixtures::schemas(channel).update_schema(request).await;
+    updated.expect("the schema is taken");
 }
 
 /// Waits until it has no lag in a log of this length, and returns the number of records that did not match.

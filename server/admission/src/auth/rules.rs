@@ -78,7 +78,7 @@ impl Rule {
             ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
             | ("TopicService", "AddPartitions" | "DeleteRecords")
             | ("SchemaService", "UpdateSchema" | "DeleteSchema")
-            | ("GroupService", "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
+            | ("GroupService", "CreateGroup" | "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
             | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")
             | ("GroupService", "RetryDeadLetters" | "RedriveDeadLetters" | "PurgeDeadLetters")
             | ("ClusterService", "Rebalance" | "DrainNode" | "RemoveNode" | "TransferLeadership")

@@ -15,7 +15,7 @@ use kelda_types::{
     TopicId,
     access::{Operation, Resource},
 };
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use super::{
     ConsumerGroupCaller, ConsumerGroups, dead_letters::topic_name, redact::redact_group,
@@ -174,7 +174,14 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         if change.skip_damaged.is_some() {
             self.gateway.check_upgraded()?;
         }
-        let mut updated = self.call(&change).await?;
+        if change.validate_only {
+            self.gateway.check_declaring().await?;
+        }
+        let chooses = (change.topics.is_some() || change.filter.is_some()) && !change.validate_only;
+        let caller = self.consumer().filter(|_| chooses);
+        let mut updated = self
+            .call_once(&change, Duration::ZERO, caller.as_ref())
+            .await?;
         if let Some(group) = &mut updated.group {
             redact_group(&self.proof.visibility(), group, change.filter.is_some());
         }

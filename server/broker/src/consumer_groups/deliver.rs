@@ -96,6 +96,7 @@ impl ConsumerGroupCaller {
             response: ReceiveResponse {
                 gaps: taken.gaps,
                 throttles: taken.throttles,
+                overrides: taken.overrides,
                 ..ReceiveResponse::default()
             },
             last_lease: taken.leases.last().map(|it| (it.id, it.topic.clone())),
@@ -105,6 +106,8 @@ impl ConsumerGroupCaller {
             self,
             Release::if_cancelled(self.member.as_ref(), &taken.leases),
         );
+        self.redact_overrides(&mut delivery.response.overrides)
+            .await;
         self.fill(&mut delivery, taken.leases, taken.charges, budget, encode)
             .boxed()
             .await;

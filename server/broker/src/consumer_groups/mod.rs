@@ -8,14 +8,17 @@ mod admin;
 mod backup;
 pub(super) mod coordinator;
 mod dead_letters;
+mod declared;
 pub(super) mod deletions;
 mod deliver;
+pub(super) mod filters;
 mod member;
 mod permissions;
 mod redact;
 mod release;
 mod reset_partition;
 mod routed;
+mod stalls;
 mod topic;
 mod wire;
 
@@ -46,10 +49,12 @@ use crate::{
     may, readiness::Readiness, route::Router, to_the_end::ChangeRunner,
 };
 
+pub(super) use coordinator::history::{GroupPast, coordinated_histories};
 pub(super) use coordinator::survey::coordinated_tables;
 pub use deliver::{Delivery, EncodeLeased, LeasedRecord};
 pub use member::{Outcome, Submitted};
 pub use redact::without_filter;
+pub(super) use stalls::redact_stalls;
 
 /// The consumer groups of the cluster, as this node serves them.
 pub struct ConsumerGroups {

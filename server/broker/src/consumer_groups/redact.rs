@@ -43,31 +43,48 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
             };
         }
         described.has_hidden_topics = has_hidden;
+        let hides_filter = described.group.iter().any(|it| it.filter == HIDDEN_NAME);
+        let keeps_details = !has_hidden && !hides_filter;
+        super::redact_stalls(&mut described.stalls, &visible, keeps_details);
         self.redact_throttles(&mut described.throttles).await;
     }
 
-    /// Returns the filter of the consumer group, which the welcome may no longer have. `named` is that of the member's hello.
+    /// Returns the filter of the consumer group, which the welcome may no longer have, and whether the member may not see it.
+    /// `named` is that of the member's hello.
     pub async fn redact_welcome(
         &self,
         welcome: &mut SubscribeWelcome,
         named: &str,
-    ) -> Result<String, Error> {
+    ) -> Result<(String, bool), Error> {
         let filter = welcome.filter.clone();
-        if !filter.is_empty() && filter != named && !self.sees_all_topics().await? {
+        let is_hidden = !filter.is_empty() && filter != named && !self.sees_all_topics().await?;
+        if self.reader.is_same_filter(&filter, named).await? {
+            // Released clients compare the texts.
+            named.clone_into(&mut welcome.filter);
+        } else if is_hidden {
             HIDDEN_NAME.clone_into(&mut welcome.filter);
         }
-        Ok(filter)
+        self.redact_overrides(&mut welcome.overrides).await;
+        Ok((filter, is_hidden))
     }
 
-    /// The error for a topic that does not fit the filter of the consumer group quotes that filter.
+    /// Fits an error about the filter of the consumer group to what a member may see. That for a topic which does not fit the
+    /// filter quotes it, also if the member has named another.
     pub(super) async fn redact_misfit(&self, error: Error, terms: Option<&GroupTerms>) -> Error {
-        if error.reason() != ErrorReason::InvalidFilter
-            || terms.is_some_and(|it| !it.filter.is_empty())
-            || self.sees_all_topics().await.unwrap_or(false)
-        {
-            return error;
+        let named = terms.map_or("", |it| &it.filter);
+        match error.reason() {
+            ErrorReason::GroupMismatch => self.show_filters(error, named).await,
+            ErrorReason::InvalidFilter if !self.may_quote_filter(named).await => {
+                without_filter(error)
+            }
+            _ => error,
         }
-        without_filter(error)
+    }
+
+    /// Whether the caller may see the filter of the consumer group, or has named it.
+    async fn may_quote_filter(&self, named: &str) -> bool {
+        let is_known = |group: ConsumerGroup| group.filter.is_empty() || group.filter == named;
+        self.sees_all_topics().await.unwrap_or(false) || self.summary().await.is_ok_and(is_known)
     }
 
     /// A throttle concerns the whole consumer group, and its message names a topic as `topic NAME`.
@@ -92,7 +109,11 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
                 .windows(3)
                 .any(|it| it[1] == "topic" && is_hidden(it[0], it[2]))
             {
-                (throttle.message, throttle.damage) = (HIDDEN_THROTTLE.to_owned(), None);
+                *throttle = GroupThrottle {
+                    reason: throttle.reason,
+                    message: HIDDEN_THROTTLE.to_owned(),
+                    ..GroupThrottle::default()
+                };
             }
         }
     }

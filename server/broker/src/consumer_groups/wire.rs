@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use kelda_proto::{
     internal::v1::{
-        CoordinateRequest, Deletions, GroupConsumer, GroupImport, GroupJoin, GroupLeases,
-        GroupLeave, GroupNews, GroupRecordsPage, GroupRetry, GroupSubmit, GroupSubmitted,
-        GroupTake, GroupTerms, GroupWatch, Holds, MemberStream, Redriven, TableWrite,
-        coordinate_request::Call, coordinate_response::Answer,
+        CoordinateRequest, Deletions, GroupConsumer, GroupCreate, GroupImport, GroupJoin,
+        GroupLeases, GroupLeave, GroupNews, GroupRecordsPage, GroupRetry, GroupSubmit,
+        GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream, Redriven,
+        TableWrite, coordinate_request::Call, coordinate_response::Answer,
     },
     v1,
 };
@@ -103,6 +103,7 @@ coordinator_call!(Submit: GroupSubmit => GroupSubmitted);
 coordinator_call!(Leave: GroupLeave);
 coordinator_call!(List: v1::ListGroupsRequest => v1::ListGroupsResponse);
 coordinator_call!(Describe: v1::DescribeGroupRequest => v1::DescribeGroupResponse);
+coordinator_call!(Create: GroupCreate => v1::CreateGroupResponse, creates: |it| it.request.as_ref().is_some_and(|it| !it.validate_only));
 coordinator_call!(Update: v1::UpdateGroupRequest => v1::UpdateGroupResponse);
 coordinator_call!(Delete: v1::DeleteGroupRequest);
 coordinator_call!(Commit: v1::CommitOffsetsRequest, creates: |_| true);

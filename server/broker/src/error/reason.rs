@@ -88,7 +88,8 @@ fn of_schema(error: &SchemaError) -> ErrorReason {
         SchemaError::Invalid(_) => ErrorReason::InvalidSchema,
         SchemaError::Incompatible { .. } => ErrorReason::IncompatibleSchema,
         SchemaError::NotFound { .. } => ErrorReason::SchemaNotFound,
-        SchemaError::Changed => ErrorReason::NotReady,
+        SchemaError::InUse { .. } => ErrorReason::SchemaInUse,
+        SchemaError::Changed | SchemaError::Unchecked { .. } => ErrorReason::NotReady,
         SchemaError::LimitReached { .. } => ErrorReason::LimitReached,
     }
 }
@@ -96,12 +97,14 @@ fn of_schema(error: &SchemaError) -> ErrorReason {
 fn of_refusal(refusal: &Refusal) -> ErrorReason {
     match refusal {
         Refusal::Unknown => ErrorReason::UnknownGroup,
+        Refusal::Exists => ErrorReason::GroupExists,
         Refusal::OtherMode(_)
         | Refusal::NoQueue
         | Refusal::NoOffsets
         | Refusal::NoMode
         | Refusal::OtherTopics
         | Refusal::OtherFilter
+        | Refusal::FilterMismatch(_)
         | Refusal::NoTopics
         | Refusal::SourceGone
         | Refusal::OffsetTaken

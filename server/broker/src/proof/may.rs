@@ -20,6 +20,9 @@ pub trait OnName: Clone + Send + Sync + 'static {
 /// A permission on a consumer group.
 pub trait OnGroup: OnName {}
 
+/// A permission that allows to create a consumer group.
+pub trait Creating: OnGroup {}
+
 macro_rules! permission {
     ($name:ident: $operation:ident on Cluster) => {
         #[doc = concat!("[`Operation::", stringify!($operation), "`] on the cluster.")]
@@ -61,3 +64,5 @@ permission!(Admin: Admin on Cluster);
 impl OnGroup for DescribeGroup {}
 impl OnGroup for ConsumeGroup {}
 impl OnGroup for ManageGroup {}
+impl Creating for ConsumeGroup {}
+impl Creating for ManageGroup {}

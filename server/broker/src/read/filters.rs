@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Mutex};
 
 use futures::FutureExt as _;
-use kelda_cel::{CompileError, EXPRESSION_BYTES_MAX, Filter, Record};
+use kelda_cel::{CompileError, EXPRESSION_BYTES_MAX, Filter, Record, same_meaning};
 use kelda_machine::protocol;
 use kelda_proto::v1::DeadLetter;
 use kelda_schema::Schema;
@@ -16,9 +16,15 @@ use crate::Error;
 /// Filters that a node keeps. Each holds its patterns and its schema, and most compile again in microseconds.
 const FILTERS_MAX: usize = 64;
 
-/// The filters that were used last, newest first.
+/// Pairs of filters whose comparison a node keeps. A worker that polls sends its own with each call.
+const COMPARISONS_MAX: usize = 256;
+
+/// The filters and the comparisons that were used last, newest first.
 #[derive(Default)]
-pub(super) struct Filters(Mutex<VecDeque<Compiled>>);
+pub(super) struct Filters {
+    compiled: Mutex<VecDeque<Compiled>>,
+    compared: Mutex<VecDeque<([String; 2], bool)>>,
+}
 
 struct Compiled {
     text: String,
@@ -29,7 +35,7 @@ struct Compiled {
 
 impl Filters {
     fn get(&self, text: &str, schema: Option<&Schema>) -> Option<Result<Filter, CompileError>> {
-        let mut all = self.0.locked();
+        let mut all = self.compiled.locked();
         let index = all
             .iter()
             .position(|it| it.text == text && it.schema.as_ref() == schema)?;
@@ -45,7 +51,7 @@ impl Filters {
             return filter;
         }
         let filter = Filter::compile(&text, schema.as_ref());
-        let mut all = self.0.locked();
+        let mut all = self.compiled.locked();
         all.push_front(Compiled {
             text,
             schema,
@@ -54,9 +60,39 @@ impl Filters {
         all.truncate(FILTERS_MAX);
         filter
     }
+
+    fn recall(&self, texts: [&str; 2]) -> Option<bool> {
+        let mut all = self.compared.locked();
+        let index = all.iter().position(|it| it.0 == texts)?;
+        let found = all.remove(index)?;
+        let is_same = found.1;
+        all.push_front(found);
+        Some(is_same)
+    }
+
+    fn compare(&self, texts: [String; 2]) -> bool {
+        let is_same = same_meaning(&texts[0], &texts[1]);
+        let mut all = self.compared.locked();
+        all.push_front((texts, is_same));
+        all.truncate(COMPARISONS_MAX);
+        is_same
+    }
 }
 
 impl Reader {
+    /// Whether two admitted filters mean the same.
+    pub(crate) async fn is_same_filter(&self, a: &str, b: &str) -> Result<bool, Error> {
+        if a == b || a.is_empty() || b.is_empty() {
+            return Ok(a == b);
+        }
+        if let Some(is_same) = self.path.filters.recall([a, b]) {
+            return Ok(is_same);
+        }
+        let (reader, texts) = (self.clone(), [a.to_owned(), b.to_owned()]);
+        let compare = move || reader.path.filters.compare(texts);
+        self.path.scans.run(&self.client, compare).await
+    }
+
     /// Fails unless every node knows filters, and this one has a size that may be passed on. An empty one is none.
     pub(crate) async fn admit_filter(&self, text: &str) -> Result<(), Error> {
         if text.len() > EXPRESSION_BYTES_MAX {

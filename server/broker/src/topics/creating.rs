@@ -10,7 +10,7 @@ use kelda_proto::{
         catalog_command::{Command, DeleteTopic, OpenTopic},
         read_request::Question,
     },
-    v1::StartPosition,
+    v1::{self, ErrorReason, StartPosition},
 };
 use kelda_types::{PartitionNumber, TopicId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -31,6 +31,30 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 const FINISH_AFTER: Duration = Duration::from_secs(10);
 
 impl TopicAdmin {
+    /// The topic that a caller accepts in place of the one that could not be created, once it is open.
+    ///
+    /// # Errors
+    /// `refusal`, if that has another cause, or if there is no such topic.
+    pub async fn existing(
+        &self,
+        proof: &Proof<may::Create>,
+        refusal: Error,
+    ) -> Result<v1::Topic, Error> {
+        // A cluster that has no room for a new topic says so before it looks at the name.
+        if !matches!(
+            refusal.reason(),
+            ErrorReason::TopicExists | ErrorReason::LimitReached | ErrorReason::NotEnoughNodes
+        ) {
+            return Err(refusal);
+        }
+        self.lookup.catch_up_soon().await?;
+        match self.lookup.find(proof.name(), None).await {
+            Ok(_) => self.get_topic(&Proof::own(proof.name()), None).await,
+            Err(Error::UnknownTopic { .. }) => Err(refusal),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Creates a topic and opens it, also if the caller does not wait. With [`Error::NoLeader`] there is none.
     pub(super) async fn create(self: &Arc<Self>, name: &str, create: Command) -> Result<(), Error> {
         let (topics, name) = (Arc::clone(self), name.to_owned());

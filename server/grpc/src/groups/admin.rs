@@ -1,14 +1,16 @@
 //! The calls of operators whose fields need checks.
 
 use kelda_broker::{ConsumerGroupCaller, ConsumerGroups, Error, Proof, Visibility, may};
+use kelda_machine::consumer_group::{named_settings, setting_names};
 use kelda_proto::{
-    internal::v1::GroupRecordsPage,
+    internal::v1::{GroupRecordsPage, GroupTerms},
     limits::GROUP_NAME_BYTES_MAX,
     v1::{
-        CommitOffsetsRequest, CommitOffsetsResponse, ListGroupRecordsRequest,
-        ListGroupRecordsResponse, ListGroupsRequest, ListGroupsResponse, PreviewTrimRequest,
-        PreviewTrimResponse, RecordState, ResetOffsetsRequest, ResetOffsetsResponse,
-        UpdateGroupRequest, UpdateGroupResponse, reset_offsets_request::Target,
+        CommitOffsetsRequest, CommitOffsetsResponse, CreateGroupRequest, CreateGroupResponse,
+        GroupMode, ListGroupRecordsRequest, ListGroupRecordsResponse, ListGroupsRequest,
+        ListGroupsResponse, PreviewTrimRequest, PreviewTrimResponse, RecordState,
+        ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
+        reset_offsets_request::Target,
     },
 };
 use kelda_types::TopicId;
@@ -116,6 +118,32 @@ fn page_start(token: &str) -> Option<GroupRecordsPage> {
     })
 }
 
+pub(super) async fn create<P: may::Creating>(
+    consumer_groups: &ConsumerGroups,
+    caller: &ConsumerGroupCaller<P>,
+    mut request: CreateGroupRequest,
+) -> Result<CreateGroupResponse, Error> {
+    // First, since clients send an empty request to learn whether the cluster has this call.
+    consumer_groups.check_declaring().await?;
+    let mut checks = Checks::default();
+    if request.topics.is_none() {
+        checks.fail("topics", "must be given");
+    }
+    let mut terms = GroupTerms {
+        topics: request.topics.take(),
+        mode: request.mode,
+        start: request.start,
+        config: request.config,
+        ..GroupTerms::default()
+    };
+    if terms.mode == i32::from(GroupMode::Unspecified) {
+        terms.set_mode(GroupMode::Log);
+    }
+    request.topics = checks.terms(&request.group, terms).topics;
+    checks.done()?;
+    Box::pin(caller.create(request)).await
+}
+
 pub(super) async fn update(
     caller: &ConsumerGroupCaller<may::ManageGroup>,
     mut request: UpdateGroupRequest,
@@ -123,6 +151,20 @@ pub(super) async fn update(
     let mut checks = Checks::default();
     checks.topics(&request.group, &mut request.topics);
     checks.config(request.config);
+    let named = named_settings(request.config, request.filter.is_some());
+    let mut names = request.undeclare.iter().map(String::as_str).enumerate();
+    let is_wrong = |name: &str| named.contains(&name) || setting_names().all(|it| it != name);
+    if let Some((index, name)) = names.find(|(_, name)| is_wrong(name)) {
+        let rule = if named.contains(&name) {
+            "must not name a setting that this request declares".to_owned()
+        } else {
+            format!(
+                "must be one of {}",
+                Vec::from_iter(setting_names()).join(", ")
+            )
+        };
+        checks.fail(format!("undeclare[{index}]"), rule);
+    }
     checks.done()?;
     caller.update(request).await
 }

@@ -42,9 +42,8 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
     let terms = GroupTerms {
         topics: page.topics.clone(),
         mode: page.mode,
-        start: None,
         config: page.config,
-        filter: String::new(),
+        ..GroupTerms::default()
     };
     checks.terms(&page.group, terms);
     for prefix in page.added_prefixes.iter().cloned() {

@@ -7,12 +7,12 @@ mod queue;
 
 use std::sync::Arc;
 
-use kelda_admission::Client;
+use kelda_admission::{Client, auth::Authorizer};
 use kelda_broker::{
     ConsumerGroupCaller, ConsumerGroups, Error, Proof, Quotas, Reader, Throttle, may,
 };
 use kelda_proto::v1;
-use kelda_types::access::Resource;
+use kelda_types::access::{Operation, Resource};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -91,6 +91,23 @@ impl kelda_proto::handlers::GroupService for ConsumerGroupService {
         let caller = self.caller(&request, &request.get_ref().group).await?;
         let cancelled = caller.cancel_scheduled(request.into_inner()).await;
         respond(cancelled.map(|()| v1::CancelScheduledResponse {}))
+    }
+
+    async fn create_group(
+        &self,
+        request: Request<v1::CreateGroupRequest>,
+    ) -> Answered<v1::CreateGroupResponse> {
+        audit(&request);
+        let (groups, name) = (&self.consumer_groups, &request.get_ref().group);
+        // A member could create it by joining, and would fix its mode and filter too. Whoever may delete it may also create it.
+        let resource = Resource::ConsumerGroup(name);
+        if Authorizer::of(request.extensions()).allows(Operation::Manage, resource) {
+            let caller = self.caller::<may::ManageGroup, _>(&request, name).await?;
+            respond(admin::create(groups, &caller, request.into_inner()).await)
+        } else {
+            let caller = self.caller::<may::ConsumeGroup, _>(&request, name).await?;
+            respond(admin::create(groups, &caller, request.into_inner()).await)
+        }
     }
 
     async fn list_groups(

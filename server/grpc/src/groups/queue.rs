@@ -43,6 +43,7 @@ pub(super) async fn receive(
         start: request.start,
         config: request.config,
         filter: request.filter,
+        follow_declared_filter: request.follow_declared_filter,
     };
     let terms = checks.terms(&request.group, terms);
     let records = checks
@@ -77,14 +78,22 @@ pub(super) async fn receive(
     let deadline = Instant::now() + Duration::from_millis(wait_ms.unsigned_abs().into());
     loop {
         let wait = deadline.saturating_duration_since(Instant::now());
-        let delivery = caller
+        let mut delivery = caller
             .take(take.clone(), wait, answer, consumed::append_leased)
             .await?;
+        // They are no reason to stop waiting.
+        let overrides = std::mem::take(&mut delivery.response.overrides);
         let is_empty = delivery.response == ReceiveResponse::default();
         match delivery.exceeded {
             Some(exceeded) if is_empty => return Err(caller.throttle().refusal(exceeded)),
             _ if is_empty && Instant::now() < deadline => {}
-            _ => return decoded(delivery).map(|it| ReceiveResponse { filtered, ..it }),
+            _ => {
+                return Ok(ReceiveResponse {
+                    filtered,
+                    overrides,
+                    ..decoded(delivery)?
+                });
+            }
         }
     }
 }

@@ -37,6 +37,7 @@ pub(super) struct Joined {
     pub(super) welcome: SubscribeWelcome,
     /// That of the consumer group. The welcome may hide it.
     pub(super) filter: String,
+    pub(super) is_filter_hidden: bool,
     pub(super) times: Times,
     pub(super) format: Format,
     pub(super) last_lease_id: u64,
@@ -127,7 +128,8 @@ async fn join_with(
     token
         .topics
         .take_if(|_| consumer_groups.check_upgraded().is_err());
-    let filter = Box::pin(caller.redact_welcome(&mut welcome, &hello.filter)).await?;
+    let redacting = Box::pin(caller.redact_welcome(&mut welcome, &hello.filter));
+    let (filter, is_filter_hidden) = redacting.await?;
     let welcome = SubscribeWelcome {
         resume_token: write_token(&token),
         heartbeat_interval_ms: times.heartbeat.as_millis() as i32,
@@ -135,15 +137,12 @@ async fn join_with(
         limits: Some(limits()),
         ..welcome
     };
-    let last_lease_id = if welcome.resumed {
-        hello.last_lease_id
-    } else {
-        0
-    };
+    let last_lease_id = hello.last_lease_id * u64::from(welcome.resumed);
     Ok(Joined {
         caller,
         welcome,
         filter,
+        is_filter_hidden,
         times,
         format,
         last_lease_id,
@@ -184,6 +183,7 @@ fn terms(checks: &mut Checks, hello: &SubscribeHello, format: Format) -> GroupTe
         start: hello.start,
         config: hello.config,
         filter: hello.filter.clone(),
+        follow_declared_filter: hello.follow_declared_filter,
     };
     match (format, GroupMode::try_from(hello.mode)) {
         (Format::Batches, Ok(GroupMode::Unspecified)) => terms.set_mode(GroupMode::Log),
@@ -311,6 +311,8 @@ fn member(
                 partitions,
             )
             .unsigned_abs(),
+        // The coordinator sets it, once the cluster may store it.
+        follows_filter: false,
     })
 }
 

@@ -157,6 +157,7 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
         skip_damaged: settings.skip_damaged,
         filter: settings.filter.clone(),
         consumers: settings.consumers.clone(),
+        declared: settings.declared.clone(),
         ..GroupExport::default()
     }
 }

@@ -47,12 +47,18 @@ impl ConsumerGroup {
         (is_known && !self.filter().is_empty()).then_some(self.filter())
     }
 
+    /// Changes the text of the filter, and nothing that rests on its meaning.
+    pub(super) fn store_filter(&mut self, filter: &str) {
+        filter.clone_into(&mut self.settings.filter);
+        self.changed.insert(Key::Settings);
+    }
+
     pub(super) fn set_filter(&mut self, filter: &str) {
         if filter == self.filter() {
             return;
         }
-        filter.clone_into(&mut self.settings.filter);
-        self.changed.insert(Key::Settings);
+        self.store_filter(filter);
+        self.unmark_filter();
         // The new filter cannot tell which of the earlier records were processed.
         for (id, partition) in &mut self.partitions {
             let judged = partition
@@ -64,12 +70,11 @@ impl ConsumerGroup {
                 self.changed.insert(Key::Position(*id));
             }
         }
-        if !self.is_queue() {
-            self.end_streams();
-        }
+        self.end_streams();
     }
 
-    /// A stream keeps the filter of its welcome, and must not pass over records with an old one. The sessions go on.
+    /// In the mode LOG, a stream keeps the filter of its welcome, and must not pass over records with an old one. In a queue, a
+    /// member that follows the declared filter needs a new welcome to hear of it. The sessions go on.
     fn end_streams(&mut self) {
         let interrupted = GroupLeave {
             silent_ms: 1,
@@ -78,6 +83,7 @@ impl ConsumerGroup {
         let streams = self
             .members
             .values()
+            .filter(|it| !self.is_queue() || it.stored.follows_filter)
             .filter_map(|it| it.stored.stream.clone());
         for stream in streams.filter(|it| it.stream != 0).collect::<Vec<_>>() {
             self.leave(&stream, interrupted);

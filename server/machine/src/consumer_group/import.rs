@@ -17,8 +17,8 @@ use kelda_proto::{
 use kelda_types::{COUNTER_MAX, TopicId};
 
 use super::{
-    ConsumerGroup, Key, PartitionId, Refusal, budget::TABLE_FULL_BYTES, history::RANGES_MAX,
-    rows::is_counter,
+    ConsumerGroup, FILTER_SETTING, Key, PartitionId, Refusal, budget::TABLE_FULL_BYTES,
+    history::RANGES_MAX, rows::is_counter,
 };
 use crate::{
     catalog::{Catalog, Topic},
@@ -174,15 +174,18 @@ impl ConsumerGroup {
             self.follow(catalog);
         }
         if self.is_queue() {
-            self.configure(page.config.unwrap_or_default());
+            self.configure(self.undeclared(page.config.unwrap_or_default()));
             // An operator may have paused it for the restore.
             self.set_paused(self.paused().unwrap_or(page.paused()));
         }
         self.settings.skip_damaged |= page.skip_damaged;
-        if self.filter().is_empty() {
+        if self.filter().is_empty() && !self.declares(FILTER_SETTING) {
             self.set_filter(&page.filter);
         }
-        if self.is_queue() && catalog.protocol() >= protocol::THIRD {
+        let declared = page.declared.iter().map(String::as_str);
+        let declared = declared.filter(|it| *it != FILTER_SETTING || page.filter == self.filter());
+        self.declare(&Vec::from_iter(declared), &[], catalog);
+        if catalog.protocol() >= protocol::THIRD {
             for mut consumer in page.consumers.iter().cloned() {
                 for topic in &mut consumer.topics {
                     *topic = renamed(request, topic).to_owned();

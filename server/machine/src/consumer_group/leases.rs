@@ -52,8 +52,8 @@ impl ConsumerGroup {
         Ok(GroupLeases {
             leases,
             gaps,
-            throttles: Vec::new(),
             charges,
+            ..GroupLeases::default()
         })
     }
 

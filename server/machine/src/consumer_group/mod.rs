@@ -6,14 +6,17 @@
 //!
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
 
+mod activity;
 mod assign;
 mod audience;
 mod budget;
+mod causes;
 mod charges;
 mod chunks;
 mod consumers;
 mod damage;
 mod dead;
+mod declared;
 mod export;
 mod failures;
 mod filter;
@@ -37,6 +40,8 @@ mod rows;
 mod runs;
 mod settings;
 mod staged;
+mod stall_marks;
+mod stalls;
 mod submit;
 #[cfg(test)]
 mod tests;
@@ -46,17 +51,20 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use activity::Activity;
 pub use audience::{Act, Audience};
 use budget::Usage;
+pub use causes::Causes;
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
+pub use declared::{FILTER_SETTING, named_settings, setting_names};
 pub use export::Export;
 pub use filter::Judged;
 pub use import::{imported_letters, imported_topic};
 pub use intake::Found;
 use kelda_proto::{
     internal::v1::{GroupHistory, GroupSettings, Redriven, StoredPosition},
-    v1::{GroupCounts, GroupGap, GroupMode},
+    v1::{GroupCounts, GroupGap, GroupMode, StallReason},
 };
 use kelda_types::{PartitionNumber, TopicId};
 pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
@@ -68,6 +76,7 @@ pub use retention::Eviction;
 use rows::Key;
 pub use rows::{are_counters, summary};
 pub use settings::Defaults;
+pub use stalls::{STALL_PATIENCE_MS, Surroundings};
 pub use submit::DETAIL_BYTES_MAX;
 pub use topics::{includes, selected};
 pub use unreported::Unreported;
@@ -95,6 +104,7 @@ pub struct ConsumerGroup {
     epoch: u64,
     lease_id: u64,
     counts: GroupCounts,
+    activity: Activity,
     members: BTreeMap<String, Member>,
     /// The members whose sessions can expire, so that a tick need not scan all.
     unwatched: BTreeSet<String>,
@@ -117,6 +127,12 @@ pub struct ConsumerGroup {
     deaths: u128,
     /// Why dead letters cannot be written.
     dead_letter_failure: Option<String>,
+    /// Whether that will not pass by itself.
+    are_dead_letters_refused: bool,
+    /// Whether the cluster speaks a protocol version whose rows have stalls.
+    stores_stalls: bool,
+    /// Set in an outline.
+    outlined: Option<stalls::Outlined>,
     /// The damaged records that it has met and not skipped: the end of each range by its start. Reads find them again.
     damage: BTreeMap<queue::At, i64>,
     redriven: Redriven,
@@ -168,6 +184,8 @@ pub struct Revisions {
 pub enum Refusal {
     #[error("does not exist: list the consumer groups, or create it by consuming a topic")]
     Unknown,
+    #[error("exists already: use it, change it, or choose another name")]
+    Exists,
     #[error("has the mode {0}, which cannot change: use that mode, or another name")]
     OtherMode(GroupMode),
     #[error(
@@ -188,6 +206,9 @@ pub enum Refusal {
         "does not have this filter: leave the filter out, change that of the consumer group, or use another name"
     )]
     OtherFilter,
+    /// [`Refusal::OtherFilter`] with both filters. The gateway words it, since it knows what its caller may see.
+    #[error("{0}")]
+    FilterMismatch(String),
     #[error("has no topics yet: name them")]
     NoTopics,
     #[error("does not read this topic and partition: describe it to see which it reads")]
@@ -234,10 +255,15 @@ pub enum Refusal {
 struct Partition {
     topic: String,
     stored: StoredPosition,
+    /// See `activity::passed`; as of its row, if it has one.
+    passed: Option<i64>,
     /// Of its log, as far as a queue has seen.
     end: i64,
     /// Why a queue cannot read it.
     failure: Option<String>,
+    /// Since when, and whether that is a stall by now.
+    failed_ms: i64,
+    stall: StallReason,
     /// Whether its leader does not respond. Then its records are not leased, as no gateway could read them.
     is_unreachable: bool,
 }

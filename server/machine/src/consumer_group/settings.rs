@@ -2,10 +2,13 @@
 
 use kelda_proto::{
     internal::v1::GroupTerms,
-    v1::{GroupMode, QueueConfig, RecordState, ThrottleReason, UpdateGroupRequest},
+    v1::{self, GroupMode, QueueConfig, RecordState, ThrottleReason, UpdateGroupRequest},
 };
 
-use super::{ConsumerGroup, Key, PartitionId, Refusal, queue::State, selected};
+use super::{
+    ConsumerGroup, FILTER_SETTING, Key, PartitionId, Refusal, named_settings, queue::State,
+    selected,
+};
 use crate::catalog::Catalog;
 
 const CONFIG_DEFAULT: QueueConfig = QueueConfig {
@@ -32,7 +35,7 @@ impl ConsumerGroup {
         self.settings.topics.is_some()
     }
 
-    /// Checks what a client expects, and creates the consumer group if it does not exist.
+    /// Checks what a client expects, and creates the consumer group if it does not exist. Declared values stay.
     pub fn open(
         &mut self,
         terms: &GroupTerms,
@@ -55,7 +58,9 @@ impl ConsumerGroup {
             });
         }
         // Otherwise one caller could make all the other members miss records.
-        if self.has_topics() && !terms.filter.is_empty() && terms.filter != self.filter() {
+        let sets_filter = !terms.filter.is_empty() && self.takes_filter();
+        let follows = terms.follow_declared_filter && self.declares(FILTER_SETTING);
+        if !terms.filter.is_empty() && !sets_filter && !follows && terms.filter != self.filter() {
             return Err(Refusal::OtherFilter);
         }
         match (&self.settings.topics, &terms.topics) {
@@ -63,7 +68,7 @@ impl ConsumerGroup {
             (None, Some(topics)) => {
                 self.check_first_topics(&selected(topics, catalog))?;
                 self.create(mode);
-                if !terms.filter.is_empty() {
+                if sets_filter {
                     self.set_filter(&terms.filter);
                 }
                 self.set_topics(topics.clone(), catalog);
@@ -76,7 +81,7 @@ impl ConsumerGroup {
             }
             (Some(_), _) => {}
         }
-        self.configure(config);
+        self.configure(self.undeclared(config));
         Ok(())
     }
 
@@ -130,12 +135,23 @@ impl ConsumerGroup {
         }
     }
 
-    /// Changes all that is asked, or nothing.
+    /// Changes all that is asked and declares its values, or changes nothing.
     pub fn update(
         &mut self,
         change: &UpdateGroupRequest,
         catalog: &Catalog,
     ) -> Result<(), Refusal> {
+        self.update_with(change, false, catalog).map(drop)
+    }
+
+    /// As [`ConsumerGroup::update`], and returns what a list says of it afterwards. `is_same_filter`: the new filter means the same
+    /// as the old one, so only its text changes.
+    pub fn update_with(
+        &mut self,
+        change: &UpdateGroupRequest,
+        is_same_filter: bool,
+        catalog: &Catalog,
+    ) -> Result<v1::ConsumerGroup, Refusal> {
         let config = change.config.unwrap_or_default();
         self.check_mode(
             self.is_queue() || (config == QueueConfig::default() && change.paused.is_none()),
@@ -145,13 +161,41 @@ impl ConsumerGroup {
         }
         if let Some(topics) = &change.topics {
             self.check_capacity_for(&selected(topics, catalog))?;
+        }
+        if !change.validate_only {
+            self.apply_update(change, is_same_filter, catalog);
+            return Ok(self.summary());
+        }
+        // Without the records, which may be many.
+        let mut trial = Self {
+            settings: self.settings.clone(),
+            ..Self::default()
+        };
+        trial.apply_update(change, is_same_filter, catalog);
+        Ok(v1::ConsumerGroup {
+            member_count: self.members.len() as i32,
+            ..trial.summary()
+        })
+    }
+
+    fn apply_update(
+        &mut self,
+        change: &UpdateGroupRequest,
+        is_same_filter: bool,
+        catalog: &Catalog,
+    ) {
+        if let Some(topics) = &change.topics {
             self.settings.added_prefixes.clear();
             self.set_topics(topics.clone(), catalog);
         }
-        self.configure(config);
-        if let Some(filter) = &change.filter {
-            self.set_filter(filter);
+        self.configure(change.config.unwrap_or_default());
+        match &change.filter {
+            Some(filter) if is_same_filter => self.store_filter(filter),
+            Some(filter) => self.set_filter(filter),
+            None => {}
         }
+        let named = named_settings(change.config, change.filter.is_some());
+        self.declare(&named, &change.undeclare, catalog);
         if let Some(skips) = change.skip_damaged {
             self.settings.skip_damaged = skips;
             self.changed.insert(Key::Settings);
@@ -161,7 +205,6 @@ impl ConsumerGroup {
             Some(false) => self.set_paused(ThrottleReason::Unspecified),
             None => {}
         }
-        Ok(())
     }
 
     /// Why it is paused, if it is.

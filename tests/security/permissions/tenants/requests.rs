@@ -66,6 +66,7 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Consume/Subscribe", 2, r#"{"hello": {"group": "<group>", "topics": <topics>, "mode": "GROUP_MODE_QUEUE", "config": {"leaseMs": 100, "attemptsMax": 1}, "sessionTimeoutMs": 1000}} {"credit": {"records": 5}}"#),
 
     request("Topic/CreateTopic", 2, r#"{"name": "<topic>", "validateOnly": <flag>}"#),
+    request("Topic/CreateTopic", 1, r#"{"name": "<topic>", "ifNotExists": true, "validateOnly": true}"#),
     request("Topic/GetTopic", 2, r#"{"name": "<topic>", "topicId": <id>}"#),
     request("Topic/ListTopics", 2, r#"{"pageSize": <small>}"#),
     request("Topic/ListTopics", 1, r#"{"prefix": "<hr>.", "pageSize": <small>}"#),
@@ -87,6 +88,8 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Group/Settle", 3, r#"{"group": "<lease group>", "settlements": [{"topic": "<lease topic>", "leaseId": <lease id>, "action": "SETTLE_ACTION_<action>"}]}"#),
     request("Group/Settle", 1, r#"{"group": "<group>", "settlements": [{"topic": "<topic>", "leaseId": <small>, "action": "SETTLE_ACTION_<action>"}]}"#),
     request("Group/CancelScheduled", 2, r#"{"group": "<group>", "topic": "<topic>", "topicId": <id>, "offset": <offset>}"#),
+    request("Group/CreateGroup", 3, r#"{"group": "<group>", "topics": <topics>, "filter": "<filter>", "start": <start>, "ifNotExists": true, "validateOnly": <flag>}"#),
+    request("Group/Receive", 3, r#"{"group": "<group>", "topics": <topics>, "filter": "<filter>", "followDeclaredFilter": true, "waitMsMax": 10}"#),
     request("Group/ListGroups", 3, r#"{"pageSize": <small>}"#),
     request("Group/DescribeGroup", 6, r#"{"group": "<group>"}"#),
     request("Group/DescribeRecord", 4, r#"{"group": "<group>", "topic": "<topic>", "topicId": <id>, "offset": <offset>}"#),
@@ -114,9 +117,9 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Group/PurgeDeadLetters", 1, r#"{"group": "<group>", "endOffset": <small>}"#),
     request("Group/DiscardDeadLetter", 1, r#"{"group": "<group>", "offset": <small>}"#),
 
-    request("Stats/GetClusterStats", 1, "{}"),
-    request("Stats/GetTopicStats", 2, r#"{"topics": ["<topic>", "<second topic>"]}"#),
-    request("Stats/GetGroupStats", 1, r#"{"groups": ["<group>"]}"#),
+    request("Stats/GetClusterStats", 1, r#"{"withHistory": true}"#),
+    request("Stats/GetTopicStats", 2, r#"{"topics": ["<topic>", "<second topic>"], "withHistory": true}"#),
+    request("Stats/GetGroupStats", 1, r#"{"groups": ["<group>"], "withHistory": true}"#),
 
     request("Backup/ExportGroup", 1, r#"{"group": "<group>"}"#),
     request("Backup/BeginRestore", 1, r#"{"name": "<topic>", "restoreId": 1, "source": {"id": 1, "partitionCount": 1, "createTime": "2020-01-01T00:00:00Z"}}"#),

@@ -32,7 +32,7 @@ pub(super) trait ConsumerGroupCall: CoordinatorCall {
 impl ConsumerGroupCall for GroupJoin {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
-        running.join(self).await
+        running.join(self, header.consumer).await
     }
 }
 
@@ -40,8 +40,7 @@ impl ConsumerGroupCall for GroupWatch {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         let member = member(header)?;
         let _visit = running.with_state(|state, catalog| {
-            let topics = state.group.topics_of(member).ok();
-            let topics = topics.filter(|_| state.group.is_queue())?.cloned();
+            let topics = state.group.topics_of(member).ok()?.cloned();
             running.add_consumer(state, catalog, header.consumer, topics.as_ref())
         });
         running.watch(member, *self, header.wait_max()).await
@@ -54,15 +53,18 @@ impl ConsumerGroupCall for GroupTake {
         if self.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) {
             return Err(Error::invalid("credit", "must be above 0"));
         }
+        let mut overrides = Vec::new();
         if let Some(terms) = &self.terms {
             running.wait_for_catalog(header).await?;
             // Boxed, so that this call stays small while it waits for records.
-            running.open(terms, GroupMode::Queue).boxed().await?;
+            overrides = running.open(terms, GroupMode::Queue, None).boxed().await?;
         }
         let wait = header.wait_max();
-        running
+        let mut taken = running
             .take(header.member, header.consumer, self, wait)
-            .await
+            .await?;
+        taken.overrides = overrides;
+        Ok(taken)
     }
 }
 
@@ -115,7 +117,7 @@ impl ConsumerGroupCall for DescribeGroupRequest {
 impl ConsumerGroupCall for UpdateGroupRequest {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
-        running.update(self).await
+        running.update(self, header).await
     }
 }
 

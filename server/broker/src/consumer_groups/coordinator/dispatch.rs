@@ -55,6 +55,7 @@ fn needs_space(call: &Call) -> bool {
             | Call::Take(_)
             | Call::Submit(_)
             | Call::Commit(_)
+            | Call::Create(_)
             | Call::Update(_)
             | Call::Retry(_)
             | Call::ImportPage(_)
@@ -88,6 +89,7 @@ impl Coordinator {
             Some(Call::Leave(call)) => self.serve_boxed(context, header, call),
             Some(Call::List(call)) => self.serve_boxed(context, header, call),
             Some(Call::Describe(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Create(call)) => self.serve_boxed(context, header, call),
             Some(Call::Update(call)) => self.serve_boxed(context, header, call),
             Some(Call::Delete(call)) => self.serve_boxed(context, header, call),
             Some(Call::Commit(call)) => self.serve_boxed(context, header, call),

@@ -1,22 +1,56 @@
 //! The coordinator's part in the filter of a consumer group: checks it, and applies it to the records that a queue reads.
 
+use futures::FutureExt as _;
 use kelda_admission::auth::Mode;
-use kelda_machine::consumer_group::{Judged, PartitionId, selected};
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::{Judged, PartitionId, selected},
+};
 use kelda_proto::{
     internal::v1::{GroupTerms, Scanned},
     v1::{DescribeRecordRequest, RecordState, UpdateGroupRequest},
 };
 use tokio::task::coop::consume_budget;
 
-use super::{feed::found, running::Running};
-use crate::{Error, consumer_groups::redact::unquote_filter};
+use super::{
+    feed::found,
+    running::{Running, State},
+};
+use crate::{Error, Reader, consumer_groups::redact::unquote_filter};
 
 impl Running {
+    /// As [`Running::change`]. `work` also hears whether `filter` means the same as the one that the consumer group has by then.
+    pub(super) async fn change_comparing<T>(
+        &self,
+        filter: &str,
+        mut work: impl FnMut(&mut State, &Catalog, bool) -> T,
+    ) -> Result<T, Error> {
+        let mut compared: Option<(String, bool)> = None;
+        loop {
+            let step = self.change(|state, catalog| {
+                let own = state.group.filter();
+                let is_same = match &compared {
+                    _ if own == filter || own.is_empty() || filter.is_empty() => own == filter,
+                    Some((text, is_same)) if text == own => *is_same,
+                    _ => return Err(own.to_owned()),
+                };
+                Ok(work(state, catalog, is_same))
+            });
+            let own = match step {
+                Ok(done) => return Ok(done),
+                Err(own) => own,
+            };
+            // Raft runs on this thread, so the filters are parsed on another. A new one may come meanwhile.
+            let is_same = self.reader.is_same_filter(&own, filter).boxed().await?;
+            compared = Some((own, is_same));
+        }
+    }
+
     /// Checks the filter against the topics that a member's terms add to the consumer group.
     pub(super) async fn check_terms(&self, terms: &GroupTerms) -> Result<(), Error> {
         let unchecked = self.with_state(|state, catalog| {
             let group = &state.group;
-            let is_given = !group.has_topics() && !terms.filter.is_empty();
+            let is_given = group.takes_filter() && !terms.filter.is_empty();
             let filter = if is_given {
                 &terms.filter
             } else {
@@ -30,7 +64,7 @@ impl Running {
             (is_given || !added.is_empty()).then(|| (filter.to_owned(), added))
         });
         match unchecked {
-            Some((filter, topics)) => self.check_filter(&filter, &topics).await,
+            Some((filter, topics)) => check_filter(&self.reader, &filter, &topics).await,
             None => Ok(()),
         }
     }
@@ -62,26 +96,7 @@ impl Running {
             )
         });
         topics.dedup();
-        self.check_filter(&filter, &topics).await
-    }
-
-    async fn check_filter(&self, filter: &str, topics: &[String]) -> Result<(), Error> {
-        if topics.is_empty() {
-            // None exists yet, so it is checked as for JSON.
-            return self.reader.check_filter(filter, "").await;
-        }
-        for topic in topics {
-            let mut checked = self.reader.check_filter(filter, topic).await;
-            if let Err(Error::InvalidFilter { message, .. }) = &mut checked
-                && topics.len() > 1
-            {
-                message.push_str(&format!(", in topic {topic}"));
-            }
-            checked?;
-            // There may be thousands, and Raft runs on the same thread.
-            consume_budget().await;
-        }
-        Ok(())
+        check_filter(&self.reader, &filter, &topics).await
     }
 
     /// Makes the cause of a failure of the filter fit for a dead letter, whose readers may not be allowed to see the filter.
@@ -113,6 +128,29 @@ impl Running {
             _ => RecordState::Passed,
         }
     }
+}
+
+pub(super) async fn check_filter(
+    reader: &Reader,
+    filter: &str,
+    topics: &[String],
+) -> Result<(), Error> {
+    if topics.is_empty() {
+        // None exists yet, so it is checked as for JSON.
+        return reader.check_filter(filter, "").await;
+    }
+    for topic in topics {
+        let mut checked = reader.check_filter(filter, topic).await;
+        if let Err(Error::InvalidFilter { message, .. }) = &mut checked
+            && topics.len() > 1
+        {
+            message.push_str(&format!(", in topic {topic}"));
+        }
+        checked?;
+        // There may be thousands, and Raft runs on the same thread.
+        consume_budget().await;
+    }
+    Ok(())
 }
 
 /// All records of a scan that began at offset `next`.

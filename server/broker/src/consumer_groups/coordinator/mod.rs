@@ -8,6 +8,7 @@ mod backup;
 mod calls;
 mod consumers;
 pub(super) mod context;
+pub(super) mod declared;
 mod deletions;
 mod describe;
 pub(super) mod dispatch;
@@ -15,10 +16,13 @@ mod driver;
 mod eviction;
 mod feed;
 mod filter;
+pub(super) mod history;
+mod misfits;
 mod operations;
 mod polls;
 mod retry;
 mod running;
+pub(super) mod stalls;
 pub(super) mod survey;
 mod takers;
 #[cfg(test)]
@@ -32,6 +36,7 @@ use std::{
 };
 
 use context::CoordinatorContext;
+use history::GroupHistories;
 use kelda_consensus::TableGroup;
 use kelda_machine::consumer_group::{Refusal, summary};
 use kelda_proto::{
@@ -72,6 +77,7 @@ struct Tenure {
     table: TableGroup,
     term: u64,
     running: Mutex<HashMap<String, Arc<Running>>>,
+    histories: Arc<GroupHistories>,
     drivers: TaskTracker,
     ended: CancellationToken,
 }
@@ -133,6 +139,7 @@ async fn hold_tenures(
             table: table.clone(),
             term: raft_group.term(),
             running: Mutex::default(),
+            histories: GroupHistories::new(),
             drivers: TaskTracker::new(),
             ended: CancellationToken::new(),
         });
@@ -140,6 +147,7 @@ async fn hold_tenures(
         // All only wait.
         tokio::select! {
             () = tenure.hold(tenures) => {}
+            () = tenure.histories.expire(|| raft_group.now_ms()) => {}
             () = raft_group.leader_changed(leader) => {}
             () = raft_group.lose_leader() => {}
         }

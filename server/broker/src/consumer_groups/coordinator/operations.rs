@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use kelda_machine::consumer_group::{Defaults, PartitionId, Refusal, selected};
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::{Defaults, PartitionId, Refusal, selected},
+    protocol,
+};
 use kelda_proto::{
     batch::queue_fields,
-    internal::v1::{GroupJoin, GroupTerms},
+    internal::v1::{GroupConsumer, GroupJoin, GroupTerms},
     limits::GROUP_PARTITIONS_MAX,
     v1::{
-        CancelScheduledRequest, ConsumerGroup, GroupMode, OffsetReset, RecordState,
-        ResetOffsetsRequest, ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest,
-        UpdateGroupResponse, reset_offsets_request::Target,
+        CancelScheduledRequest, ConsumerGroup, GroupMode, GroupTopics, OffsetReset, RecordState,
+        ResetOffsetsRequest, ResetOffsetsResponse, SettingOverride, StartPosition,
+        SubscribeWelcome, UpdateGroupRequest, UpdateGroupResponse, reset_offsets_request::Target,
     },
 };
 use tokio::time::{Duration, timeout};
@@ -38,24 +42,36 @@ impl Running {
         self.context.wait_for_catalog(version).await
     }
 
-    pub(super) async fn open(&self, terms: &GroupTerms, mode: GroupMode) -> Result<(), Error> {
+    /// Returns the declared values that differ from the terms. `chooser`: the caller, unless the rest of the call stores it.
+    pub(super) async fn open(
+        &self,
+        terms: &GroupTerms,
+        mode: GroupMode,
+        chooser: Option<&GroupConsumer>,
+    ) -> Result<Vec<SettingOverride>, Error> {
         self.check_terms(terms).boxed().await?;
         let start = terms.start.unwrap_or_default();
         let partitions = self.with_state(|state, catalog| {
-            let needs_starts = from_position(&start) != Start::Earliest;
-            let named = terms.topics.iter().filter(|_| needs_starts);
-            let topics = named
-                .flat_map(|it| selected(it, catalog))
-                .filter(|it| state.group.lacks(&it.name));
-            let partitions = topics.flat_map(|topic| {
-                let numbers = (0..).take(topic.partitions.len());
-                numbers.map(|number| (PartitionId::new(topic.id.0, number), topic.name.clone()))
-            });
-            partitions.take(GROUP_PARTITIONS_MAX).collect()
+            starting_partitions(terms.topics.as_ref(), start, catalog, |it| {
+                state.group.lacks(it)
+            })
         });
         let starts = &self.reader.resolve_each(partitions, start).await?;
-        let opened = self
-            .change(|state, catalog| state.group.open(terms, Defaults { mode, starts }, catalog));
+        let opening = self.change_comparing(&terms.filter, |state, catalog, is_same| {
+            let group = &mut state.group;
+            // The machine compares texts.
+            let respelled = (is_same && terms.filter != group.filter()).then(|| GroupTerms {
+                filter: group.filter().to_owned(),
+                ..terms.clone()
+            });
+            let defaults = Defaults { mode, starts };
+            group.open(respelled.as_ref().unwrap_or(terms), defaults, catalog)?;
+            let overrides = group.overrides(terms, is_same);
+            state.logged_overrides.warn(&self.name, &overrides);
+            self.note_chooser(state, catalog, chooser);
+            Ok(overrides)
+        });
+        let opened = opening.await?;
         // If it has succeeded, the rest of the call commits it.
         if opened.is_err() {
             self.commit().await;
@@ -63,9 +79,13 @@ impl Running {
         opened.map_err(|refusal| self.refused(refusal))
     }
 
-    pub(super) async fn join(&self, join: &GroupJoin) -> Result<SubscribeWelcome, Error> {
-        let mut terms = join.terms.clone().unwrap_or_default();
-        let mut member = join.member.clone().unwrap_or_default();
+    pub(super) async fn join(
+        &self,
+        join: &GroupJoin,
+        caller: Option<&GroupConsumer>,
+    ) -> Result<SubscribeWelcome, Error> {
+        let asked = join.terms.clone().unwrap_or_default();
+        let (mut terms, mut member) = (asked.clone(), join.member.clone().unwrap_or_default());
         // An older gateway names them only in the terms.
         if terms.topics.is_some() {
             member
@@ -79,23 +99,38 @@ impl Running {
             (terms.topics, terms.config) = (None, None);
             terms.filter.clear();
         }
-        self.open(&terms, GroupMode::Log).await?;
+        self.open(&terms, GroupMode::Log, caller).await?;
 
-        self.call(|group, _| group.join(member, join.resumes)).await
+        let follows = asked.follow_declared_filter && !asked.filter.is_empty();
+        let joining = self.change_comparing(&asked.filter, |state, catalog, is_same| {
+            member.follows_filter = follows && catalog.protocol() >= protocol::THIRD;
+            let mut welcome = state.group.join(member.clone(), join.resumes)?;
+            welcome.overrides = state.group.overrides(&asked, is_same);
+            state.logged_overrides.warn(&self.name, &welcome.overrides);
+            Ok(welcome)
+        });
+        let joined = joining.await?;
+        self.commit().await;
+        joined.map_err(|refusal| self.refused(refusal))
     }
 
     pub(super) async fn update(
         &self,
         change: &UpdateGroupRequest,
+        header: Header<'_>,
     ) -> Result<UpdateGroupResponse, Error> {
         self.check_update(change).boxed().await?;
-        let group = self
-            .call(|group, catalog| group.update(change, catalog).map(|()| group.summary()))
-            .await?;
+        let updating = self.change_comparing(change.filter(), |state, catalog, is_same| {
+            let updated = state.group.update_with(change, is_same, catalog);
+            self.note_chooser(state, catalog, header.consumer.filter(|_| updated.is_ok()));
+            updated
+        });
+        let updated = updating.await?;
+        self.commit().await;
         Ok(UpdateGroupResponse {
             group: Some(ConsumerGroup {
                 name: self.name.clone(),
-                ..group
+                ..updated.map_err(|refusal| self.refused(refusal))?
             }),
         })
     }
@@ -195,4 +230,20 @@ impl Running {
         self.call(|group, _| group.cancel(id, cancel.offset, deliver_at_ms))
             .await
     }
+}
+
+/// The partitions of the new ones among these topics, if their logs must say where a consumer group starts.
+pub(super) fn starting_partitions(
+    topics: Option<&GroupTopics>,
+    start: StartPosition,
+    catalog: &Catalog,
+    is_new: impl Fn(&str) -> bool,
+) -> Vec<(PartitionId, String)> {
+    let named = topics.filter(|_| from_position(&start) != Start::Earliest);
+    let topics = named.into_iter().flat_map(|it| selected(it, catalog));
+    let partitions = topics.filter(|it| is_new(&it.name)).flat_map(|topic| {
+        let numbers = (0..).take(topic.partitions.len());
+        numbers.map(|number| (PartitionId::new(topic.id.0, number), topic.name.clone()))
+    });
+    partitions.take(GROUP_PARTITIONS_MAX).collect()
 }

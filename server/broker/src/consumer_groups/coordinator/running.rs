@@ -20,7 +20,9 @@ use tokio::{
     time::{Duration, Instant, timeout},
 };
 
-use super::{ASK_AGAIN, consumers::Consumers, context::CoordinatorContext, takers::Takers};
+use super::{
+    ASK_AGAIN, consumers::Consumers, context::CoordinatorContext, declared::Logged, takers::Takers,
+};
 use crate::{Error, Reader, consumer_groups::dead_letters::topic_name};
 
 /// What a consumer group itself counts for.
@@ -61,6 +63,7 @@ pub(super) struct State {
     pub(super) awaited: u64,
     pub(super) takers: Takers,
     pub(super) consumers: Consumers,
+    pub(super) logged_overrides: Logged,
     /// While its dead letters fail: from when on retention takes that as final.
     pub(super) dead_letters_refused_from: Option<Instant>,
     /// By member. A sender is dropped when its member has news, which wakes only the watches of that member.
@@ -232,6 +235,11 @@ impl Running {
             response = working => response,
             error = self.ended() => Err(error),
         }
+    }
+
+    /// Whether its driver has loaded it.
+    pub(super) fn is_loaded(&self) -> bool {
+        *self.committed(1).borrow() >= 1
     }
 
     /// Whether a caller has panicked in the middle of a change.

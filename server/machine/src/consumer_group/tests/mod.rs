@@ -1,11 +1,13 @@
 //! Properties against naive models, and examples for what those are too small to reach. All run on a [`Rig`], which checks at
 //! each commit that the rows say all that the next coordinator needs.
 
+mod activity;
 mod audience;
 mod backup;
 mod budget;
 mod consumers;
 mod damage;
+mod declared;
 mod filter;
 mod filter_properties;
 mod history;
@@ -24,6 +26,7 @@ mod retention_examples;
 mod retention_properties;
 mod rig;
 mod routing_model;
+mod stalls;
 mod stored;
 mod suspects;
 mod workers;
@@ -136,6 +139,7 @@ fn member(stream: &MemberStream) -> StoredMember {
         session_timeout_ms: SESSION_MS as u32,
         revoke_timeout_ms: REVOKE_MS as u32,
         partitions_max: 10_000,
+        follows_filter: false,
     }
 }
 
