@@ -226,19 +226,26 @@ async fn the_creator_of_a_queue_does_not_answer_for_a_manager_that_has_lost_its_
     let node =
         SecureNode::start_with(|it| it.retention_interval = Duration::from_millis(100)).await;
     node.create_topic("secret", 1).await;
-    let grants = [
+    node.create_topic("shop.own", 1).await;
+    let lost = [
         "manage group shop.*",
-        "consume topic shop.*",
+        "consume group *",
         "consume topic secret",
     ];
-    let token = node.token("shop", grants.map(permission).into()).await;
+    let grants = lost.into_iter().chain(["consume topic shop.*"]);
+    let token = node.token("shop", grants.map(permission).collect()).await;
     let (team, admin) = (node.bearer(&token), node.admin());
     let create = message!(CreateGroupRequest, group: "shop.jobs", topics: topics("shop.own"), mode: v1::GroupMode::Queue);
     succeed(&admin, "Group/CreateGroup", create).await;
-    let update = message!(UpdateGroupRequest, group: "shop.jobs", topics: topics("secret"));
+    // The queue stores the team with a list that lacks the topic which it then adds.
+    succeed(&team, "Group/Receive", receive("shop.jobs", "shop.own")).await;
+    let update =
+        message!(UpdateGroupRequest, group: "shop.jobs", topics: topics("secret shop.own"));
     succeed(&team, "Group/UpdateGroup", update).await;
-    let remove = message!(RemoveGrantsRequest, grants: grant("shop", "consume topic secret"));
-    succeed(&admin, "Auth/RemoveGrants", remove).await;
+    for lost in lost {
+        let remove = message!(RemoveGrantsRequest, grants: grant("shop", lost));
+        succeed(&admin, "Auth/RemoveGrants", remove).await;
+    }
 
     let scheduled =
         message!(LogRecord, value: Bytes::from("later"), deliver_at_ms: now_ms() + 3_600_000);
@@ -251,7 +258,7 @@ async fn the_creator_of_a_queue_does_not_answer_for_a_manager_that_has_lost_its_
         describe(&admin).await.counts.filter(|it| it.skipped == 1)
     })
     .await;
-    assert_eq!(sources(&team).await, [""; 0]);
+    assert_eq!(sources(&admin).await, [""; 0]);
 }
 
 #[tokio::test]
