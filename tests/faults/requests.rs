@@ -177,6 +177,7 @@ fn about_schemas(call: &str, next: u64) -> Vec<u8> {
             topic,
             topic_id,
             force: false,
+            protect_queues: false,
         }),
         "DecodeValues" => framed(&v1::DecodeValuesRequest {
             topic,

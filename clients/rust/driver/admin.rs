@@ -157,6 +157,7 @@ async fn schema_call(client: &Client, request: Request) -> Answer {
                 topic,
                 topic_id,
                 force,
+                protect_queues: false,
             };
             schemas.delete(delete).await?;
             json!({})

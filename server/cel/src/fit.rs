@@ -243,7 +243,7 @@ mod tests {
             let change = SchemaChange::between(schema("", ""), schema(old, new)).expect(old);
             match (change.harm(filter), cause) {
                 (Some(Harm::Breaks(found)), Some(cause)) => {
-                    assert!(found.contains(cause), "{found}")
+                    assert!(found.contains(cause), "{found}");
                 }
                 (None, None) => {}
                 other => panic!("{filter}: {other:?}"),

@@ -28,7 +28,7 @@ async fn change(
 
 async fn revert(channel: &Channel, version: i32) -> Result<v1::UpdateSchemaResponse, Status> {
     change(channel, |it| {
-        (it.schema, it.revert_to_version) = (None, version)
+        (it.schema, it.revert_to_version) = (None, version);
     })
     .await
 }
@@ -100,7 +100,7 @@ async fn a_change_is_refused_for_each_filter_that_it_breaks_and_for_no_other() {
     }
     for validate_only in [true, false] {
         let forced = change(channel, |it| {
-            (it.validate_only, it.force) = (validate_only, true)
+            (it.validate_only, it.force) = (validate_only, true);
         });
         let forced = forced.await.unwrap();
         assert_eq!(forced.current.unwrap().version, 2);
@@ -152,7 +152,7 @@ async fn consumer_groups_beyond_the_first_pages_are_found_and_those_beyond_the_l
     .await;
     let found = eventually("all are checked in time", async || {
         let checked = change(&node.channel, |it| {
-            (it.validate_only, it.force) = (true, true)
+            (it.validate_only, it.force) = (true, true);
         });
         checked
             .await

@@ -11,8 +11,8 @@ use crate::{
 
 /// Delete all versions of a topic's schema, but not its records; asks for confirmation in a terminal
 ///
-/// Exits with 7 if the filter of a consumer group with members would fail, and warns of the others. JSON: topic, deleted (whether it
-/// had a schema), dependents (as for `kelda schema check`).
+/// Exits with 7 if the filter of a queue, or of a consumer group with members, would fail, and warns of the others. JSON: topic,
+/// deleted (whether it had a schema), dependents (as for `kelda schema check`).
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Name of the topic
@@ -40,6 +40,7 @@ impl Delete {
             topic: topic.clone(),
             topic_id: None,
             force: self.force,
+            protect_queues: true,
         };
         let client = options.connect().await?;
         let response = client.schemas().delete(request).await?;

@@ -66,6 +66,12 @@ pub(super) async fn update(
         }
         Err(error) => error,
     };
+    // Such a node sees a request that asks for nothing.
+    if request.revert_to_version != 0 && error.reason() == Some(ErrorReason::InvalidField) {
+        return Err(Failure::failed(
+            "the node is too old for reverts: upgrade it, or name an upgraded one with --server",
+        ));
+    }
     if error.reason() == Some(ErrorReason::SchemaInUse) {
         // The error has room for only a few names. It stands even if they cannot be listed.
         let _ = require_none(client, &request).await;

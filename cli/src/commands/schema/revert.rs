@@ -12,8 +12,8 @@ use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
 /// Take a bad update back: add an earlier version again as the newest
 ///
 /// Fields, enum values and reservations of later versions stay, without their rules, since stored records may need them. A repeat
-/// changes nothing. Exits with 7 if filters would fail. JSON: as for `kelda schema update`, and reverted_to, kept [{name, before,
-/// after}] with the differences from that version.
+/// changes nothing: if the newest version may be a revert itself, --to is required. Exits with 7 if filters would fail. JSON: as for
+/// `kelda schema update`, and reverted_to, kept [{name, before, after}] with the differences from that version.
 #[derive(Debug, Args)]
 pub(crate) struct Revert {
     /// Name of the topic
@@ -56,16 +56,6 @@ impl Revert {
                 true => format!("topic {topic} now has {name}, a revert to version {to}"),
                 false => format!("topic {topic} keeps {name}: a revert to version {to} changes nothing"),
             }];
-            // An update that repeats an earlier file looks like a revert to it.
-            if let [.., before, newest] = numbers[..]
-                && !updated.created
-                && self.to.is_none()
-                && before != to
-            {
-                lines.push(format!(
-                    "to take version {newest} back: kelda schema revert {topic} --to {before}"
-                ));
-            }
             if !kept.is_empty() {
                 lines.push(
                     "these stay for stored records; keep them in your file, or reserve their numbers and names:".into(),
@@ -80,16 +70,20 @@ impl Revert {
         from_wire(&fetch(client, &self.topic, version).await?)
     }
 
-    /// The one before the newest, unless the newest has taken that one back: a repeat must not bring it back.
+    /// The one before the newest. If the newest has taken that one back, only the user knows which of the two is the bad one.
     async fn default_version(&self, client: &Client, numbers: &[i32]) -> Result<i32, Failure> {
         // It fails for a topic without a schema.
         let newest = self.load(client, NEWEST).await?;
         match *numbers {
-            [.., first, second, _] => {
+            [.., first, second, last] => {
                 let earlier = self.load(client, first).await?;
                 let reverted = with_additions(&earlier, &self.load(client, second).await?);
-                let is_repeat = reverted.is_ok_and(|it| between(&it, &newest).is_empty());
-                Ok(if is_repeat { first } else { second })
+                if reverted.is_ok_and(|it| between(&it, &newest).is_empty()) {
+                    return Err(Failure::failed(format!(
+                        "version {last} repeats version {first}, so it may be a revert already: to take it back all the same, give --to {second}"
+                    )));
+                }
+                Ok(second)
             }
             [first, _] => Ok(first),
             _ => Err(Failure::failed(format!(

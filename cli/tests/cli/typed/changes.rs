@@ -24,6 +24,7 @@ fn a_change_that_breaks_a_filter_needs_force_and_is_taken_back() {
     shows(&site, &format!("{CHECK} --force"), named);
     site.fails(UPDATE, 7, named);
     site.fails(&format!("{UPDATE} --replace"), 7, named);
+    site.fails("schema delete orders", 7, "review");
     let forced = site.run(&format!("{UPDATE} --force"));
     assert!(
         forced.code == 0 && forced.stderr.contains("warning: consumer group review"),
@@ -40,7 +41,8 @@ fn a_change_that_breaks_a_filter_needs_force_and_is_taken_back() {
         "schema revert orders",
         "version 3, a revert to version 1",
     );
-    let again = asked(&site, "schema revert orders");
+    site.fails("schema revert orders", 1, "version 3 repeats version 1");
+    let again = asked(&site, "schema revert orders --to 1");
     assert_eq!(
         json!([again["version"], again["created"], again["kept"][0]["name"]]),
         json!([3, false, "shop.Order.note"])
@@ -54,6 +56,8 @@ fn a_change_that_breaks_a_filter_needs_force_and_is_taken_back() {
     );
     site.fails("schema revert orders --to 2", 7, named);
     site.fails("schema revert orders --to 9", 4, "version 9");
+    let deleted = asked(&site, "schema delete orders --force");
+    assert_eq!(deleted["dependents"]["groups"][0]["group"], "review");
 }
 
 #[test]
@@ -69,4 +73,9 @@ fn the_removal_of_a_new_field_is_no_revert_and_can_be_taken_back() {
         "version 4, a revert to version 2",
     );
     shows(&site, "schema diff orders 2 4", "no differences");
+
+    // The same bad file is deployed again.
+    site.ok(UPDATE);
+    site.fails("schema revert orders", 1, "give --to 4");
+    shows(&site, "schema revert orders --to 4", "now has");
 }

@@ -5,7 +5,10 @@ use std::ops::Range;
 use kelda_machine::consumer_group::includes;
 use kelda_proto::{
     partitioner::partition_for_key,
-    v1::{ConsumerGroup, DescribeGroupRequest, ErrorReason, GroupPosition, ListGroupsRequest},
+    v1::{
+        ConsumerGroup, DescribeGroupRequest, ErrorReason, GroupMode, GroupPosition,
+        ListGroupsRequest,
+    },
 };
 
 use super::{ConsumerGroups, redact::redact_group, topic::PARTITIONS, wire::Header};
@@ -23,6 +26,7 @@ pub(crate) struct GroupFilter {
     /// It has only offsets, so only [`ConsumerGroups::positions_in`] tells whether it reads the topic.
     pub(crate) has_unknown_topics: bool,
     pub(crate) has_members: bool,
+    pub(crate) is_queue: bool,
 }
 
 impl ConsumerGroups {
@@ -52,6 +56,7 @@ impl ConsumerGroups {
             let text = group.filter.clone();
             redact_group(visible, &mut group, false);
             GroupFilter {
+                is_queue: matches!(group.mode(), GroupMode::Queue | GroupMode::QueueByKey),
                 shown: visible.has_group(&group.name).then_some(group.filter),
                 has_unknown_topics: group.topics.is_none(),
                 has_members: group.member_count > 0,

@@ -187,6 +187,10 @@ impl SchemaAdmin {
             let change = move || versions::change_to(&old, None);
             let change = self.work.run(client, change).await?;
             let search = self.search(proof, client, change.as_ref(), true);
+            let search = search.map(|it| Search {
+                protects_queues: request.protect_queues,
+                ..it
+            });
             let next = versions::deleted(&topic);
             let committed = self.commit_checked(&topic, next, search, request.force);
             if let Some(dependents) = committed.await? {
@@ -337,6 +341,7 @@ impl SchemaAdmin {
             topic: proof.name(),
             change: change?,
             drops_versions,
+            protects_queues: false,
         })
     }
 

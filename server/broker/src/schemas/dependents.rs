@@ -40,23 +40,25 @@ pub(super) struct Search<'a> {
     pub(super) topic: &'a str,
     pub(super) change: &'a SchemaChange,
     /// The change drops all versions. Released programs do that once their members have left, and cannot force it, so only a
-    /// consumer group with members stands in its way.
+    /// consumer group that is in use stands in its way.
     pub(super) drops_versions: bool,
+    /// A queue is in use also without members, since workers may poll it.
+    pub(super) protects_queues: bool,
 }
 
 #[derive(Default)]
 struct Findings {
     listed: BTreeMap<String, SchemaDependent>,
     other_count: i32,
-    has_members: bool,
+    is_in_use: bool,
     /// By the hash of the filter.
     verdicts: HashMap<[u8; 32], Option<Harm>>,
 }
 
 struct Outcome {
     dependents: SchemaDependents,
-    /// Whether one of them has members.
-    has_members: bool,
+    /// Whether one of them is in use.
+    is_in_use: bool,
     /// Whether it may have missed one that can run. Those in a damaged table cannot, and would block every change.
     may_have_more: bool,
 }
@@ -69,7 +71,7 @@ impl Search<'_> {
         let outcome = self.run(true).await;
         let (topic, dependents) = (self.topic.to_owned(), outcome.dependents);
         let has_any = !dependents.groups.is_empty() || dependents.other_count > 0;
-        if outcome.has_members || (has_any && !self.drops_versions) {
+        if outcome.is_in_use || (has_any && !self.drops_versions) {
             return Err(SchemaError::InUse { topic, dependents }.into());
         }
         if outcome.may_have_more {
@@ -101,7 +103,7 @@ impl Search<'_> {
         };
         Outcome {
             dependents,
-            has_members: found.has_members,
+            is_in_use: found.is_in_use,
             may_have_more: errors.is_none_or(|it| !it.iter().all(Error::is_corrupt)),
         }
     }
@@ -130,7 +132,8 @@ impl Search<'_> {
                         continue;
                     }
                 }
-                findings.locked().add(filter, cause);
+                let is_in_use = filter.has_members || (filter.is_queue && self.protects_queues);
+                findings.locked().add(filter, cause, is_in_use);
             }
             if next.is_empty() {
                 return Ok(());
@@ -170,8 +173,8 @@ impl Search<'_> {
 }
 
 impl Findings {
-    fn add(&mut self, found: GroupFilter, cause: String) {
-        self.has_members |= found.has_members;
+    fn add(&mut self, found: GroupFilter, cause: String, is_in_use: bool) {
+        self.is_in_use |= is_in_use;
         let Some(filter) = found.shown else {
             self.other_count += 1;
             return;
