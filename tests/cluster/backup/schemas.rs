@@ -72,7 +72,8 @@ async fn a_restored_topic_keeps_its_revert_and_takes_the_next_update() {
     );
     operator.ok("backup restore b --topic orders --as copy");
     assert_eq!(schema(&operator, "copy"), schema(&operator, "orders"));
-    assert_eq!(operator.json("schema revert copy")["created"], false);
+    let again = operator.json("schema revert copy --to 1");
+    assert_eq!(again["created"], false);
     assert_eq!(
         operator.json("schema update copy --proto order.proto")["version"],
         4
