@@ -128,6 +128,62 @@ async fn members_that_end_again_and_again_or_hang_are_a_stall_until_one_commits(
 }
 
 #[tokio::test]
+async fn members_that_end_at_one_record_are_a_stall_also_if_they_finish_another_partition() {
+    let (node, group) = start(2, 0).await;
+    produce(&node.channel, TOPIC, 0, numbered(1)).await;
+    // With 1 they stop in the midst of the other partition, as short runs do. Those count once in a while.
+    for (left, expected) in [(1, vec![]), (0, vec![StallReason::Crashes])] {
+        for _ in 0..3 {
+            produce(&node.channel, TOPIC, 1, numbered(2)).await;
+            let mut member = Member::join(&node.channel, hello(GroupMode::Log)).await;
+            let other = member.owns(2).await.remove(1);
+            let described = group.describe().await;
+            let positions = described.partitions.iter().flat_map(|it| &it.position);
+            let taken = member.take(positions.map(|it| it.lag_records).sum()).await;
+            let sent = taken.iter().filter(|it| it.partition == 1);
+            let end = sent.map(|it| it.next_offset).max().unwrap();
+            member.commit(vec![owned(&other, end - left)]).await;
+            member.leave().await;
+        }
+        assert_eq!(reasons(&group.describe().await.stalls), expected);
+    }
+}
+
+#[tokio::test]
+async fn members_that_return_their_credit_are_no_stall_without_a_commit() {
+    let (node, group) = start(1, 1).await;
+    for _ in 0..3 {
+        let mut member = Member::join(&node.channel, hello(GroupMode::Log)).await;
+        member.take(1).await;
+        member.credit(1).await;
+        member.leave().await;
+    }
+    assert_eq!(group.describe().await.stalls, []);
+
+    let impatient = v1::SubscribeHello {
+        processing_timeout_ms: 1000,
+        ..hello(GroupMode::Log)
+    };
+    let mut member = Member::join(&node.channel, impatient).await;
+    member.credit(9).await;
+    member.records().await;
+    let is_held_up = |it: &v1::DescribeGroupResponse| reasons(&it.stalls) == [StallReason::Member];
+    group.until("it holds the record", is_held_up).await;
+    member.credit(1).await;
+    group
+        .until("the stall ends", |it| it.stalls.is_empty())
+        .await;
+    // It would come back after three heartbeats, and about as many are still unread.
+    for _ in 0..8 {
+        let is_beat = |it: &v1::subscribe_response::Event| {
+            matches!(it, v1::subscribe_response::Event::Heartbeat(_)).then_some(())
+        };
+        member.until("a heartbeat", is_beat).await;
+        assert_eq!(group.describe().await.stalls, []);
+    }
+}
+
+#[tokio::test]
 async fn refused_dead_letters_show_after_a_restart_without_any_call() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = TestNode::start(config(Some(directory.path()))).await;

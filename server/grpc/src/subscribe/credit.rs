@@ -10,6 +10,8 @@ pub(super) struct Credits {
     records: i64,
     /// `None` until the member limits them.
     bytes: Option<i64>,
+    /// Sent records for which no credit has come since.
+    unreturned: i64,
 }
 
 impl Credits {
@@ -23,6 +25,7 @@ impl Credits {
             })
         };
         self.records = sum("credit.records", self.records, credit.records)?;
+        self.unreturned = (self.unreturned - credit.records).max(0);
         if credit.bytes != 0 {
             self.bytes = Some(sum("credit.bytes", self.bytes.unwrap_or(0), credit.bytes)?);
         }
@@ -32,10 +35,17 @@ impl Credits {
     /// Counts what is sent. While bytes are not limited it uses none, or a member that sends it back would limit them.
     pub(super) fn spend(&mut self, used: &mut Credit) {
         self.records -= used.records;
+        self.unreturned += used.records;
         match &mut self.bytes {
             Some(bytes) => *bytes -= used.bytes,
             None => used.bytes = 0,
         }
+    }
+
+    /// Whether the member has given back the credit of all records that it was sent. Then it is done with them, also if it
+    /// commits later or keeps its offsets elsewhere.
+    pub(super) fn is_returned(&self) -> bool {
+        self.unreturned == 0
     }
 
     /// What may be sent, if anything.

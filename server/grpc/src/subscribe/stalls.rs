@@ -84,7 +84,7 @@ pub(super) fn report(id: PartitionId, reason: StallReason, offset: i64) -> Stall
         partition: id.number.0,
         reason: reason.into(),
         offset,
-        schema_version: 0,
+        ..StallReport::default()
     }
 }
 
@@ -116,16 +116,16 @@ impl LogFeed {
         parked.filter_map(|it| it.failure.as_ref()).next().cloned()
     }
 
-    /// A partition that cannot be read for long, or whose records the member has sat on for the time `patience`. This MUST be
-    /// called with each heartbeat.
-    pub(super) fn stuck(&mut self, patience: Duration) -> Option<StallReport> {
+    /// A partition that cannot be read for long, or whose records the member has sat on for the time `patience`. It sits on
+    /// none if it `is_done` with all. This MUST be called with each heartbeat.
+    pub(super) fn stuck(&mut self, patience: Duration, is_done: bool) -> Option<StallReport> {
         let (mut unavailable, mut owed) = (None, None);
         for ((id, _), it) in &mut self.partitions {
             let since = it.headway.failing_since;
             let is_failing = it.failure.as_ref().is_some_and(|it| !is_of_filter(it));
             it.headway.failing_since = is_failing.then(|| since.unwrap_or_else(Instant::now));
             unavailable = unavailable.or((it.stall() == StallReason::Unavailable).then_some(*id));
-            owed = owed.or((!it.is_revoked && it.headway.is_owed()).then_some(*id));
+            owed = owed.or((!is_done && !it.is_revoked && it.headway.is_owed()).then_some(*id));
         }
         self.owing_since = owed.map(|_| self.owing_since.unwrap_or_else(Instant::now));
         let hung = owed.filter(|_| self.owing_since.is_some_and(|it| it.elapsed() >= patience));
@@ -133,17 +133,18 @@ impl LogFeed {
         unavailable.or(hung.map(|id| report(id, StallReason::Member, 0)))
     }
 
-    /// The first sent record of each partition, if the member has committed none at all.
+    /// The first sent record of each partition in which the member has committed none.
     pub(super) fn sent_in_vain(&self) -> Vec<StallReport> {
-        if self.partitions.values().any(|it| it.headway.has_committed) {
-            return Vec::new();
-        }
-        let owed = self
-            .partitions
-            .iter()
-            .filter(|(_, it)| it.headway.is_owed());
-        owed.map(|((id, _), it)| report(*id, StallReason::Crashes, it.headway.next))
-            .take(REPORTS_MAX)
-            .collect()
+        let owed = || {
+            let all = self.partitions.iter().map(|(key, it)| (key.0, &it.headway));
+            all.filter(|(_, it)| it.is_owed())
+        };
+        let was_busy = owed().any(|(_, it)| it.has_committed);
+        let in_vain = owed().filter(|(_, it)| !it.has_committed);
+        let reports = in_vain.map(|(id, it)| StallReport {
+            was_busy,
+            ..report(id, StallReason::Crashes, it.next)
+        });
+        reports.take(REPORTS_MAX).collect()
     }
 }

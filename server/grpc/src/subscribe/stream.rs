@@ -141,7 +141,10 @@ impl Stream {
         let mut in_vain = Vec::new();
         if let Feed::Log(log) = &mut self.feed {
             self.inbox.unmatched.extend(log.filtering.report(true));
-            in_vain = log.sent_in_vain();
+            // A library also returns the credit of records that it drops after a failure, but then it does not leave.
+            if !(matches!(end, End::Left) && self.outbox.credit.is_returned()) {
+                in_vain = log.sent_in_vain();
+            }
         }
         // Nobody polls them from here on, so they must hold nothing that others wait for.
         drop((self.feed, self.heartbeat, self.watching));
@@ -363,7 +366,8 @@ impl Stream {
             pace => self.set_stalled(pace == Pace::Stalled),
         }
         if let Feed::Log(log) = &mut self.feed {
-            let stuck = log.stuck(self.liveness.times.processing / 2);
+            let is_done = self.outbox.credit.is_returned();
+            let stuck = log.stuck(self.liveness.times.processing / 2, is_done);
             if std::mem::replace(&mut self.watch.stuck, stuck) != stuck {
                 self.watching = Slot::default();
             }

@@ -19,6 +19,9 @@ use super::{
 const CRASHES_MIN: u32 = 3;
 /// After so long without another crash, the workers count as stopped. Supervisors pause for up to 5 minutes between two starts.
 pub(super) const CRASH_MEMORY_MS: i64 = 900_000;
+/// Members that were busy in other partitions count once in this time. So short runs that take a few records each are a stall
+/// only if they starve a partition for a minute.
+pub(super) const BUSY_INTERVAL_MS: i64 = 30_000;
 
 impl ConsumerGroup {
     /// Takes the report of a member's stream, if the member owns the partition.
@@ -28,6 +31,11 @@ impl ConsumerGroup {
         if !partition
             .is_some_and(|it| it.stored.owner == member && it.next() <= Some(report.offset))
         {
+            return;
+        }
+        let is_recent =
+            |it: StoredStall| self.now.wall_ms.saturating_sub(it.time_ms) < BUSY_INTERVAL_MS;
+        if report.was_busy && self.mark_of(id).is_some_and(is_recent) {
             return;
         }
         match report.reason() {

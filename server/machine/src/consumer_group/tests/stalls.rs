@@ -3,7 +3,7 @@
 use kelda_proto::{internal::v1::StallReport, v1::StallReason};
 
 use super::*;
-use crate::consumer_group::stall_marks::CRASH_MEMORY_MS;
+use crate::consumer_group::stall_marks::{BUSY_INTERVAL_MS, CRASH_MEMORY_MS};
 
 fn rig(mode: GroupMode) -> Rig {
     Rig::speaking(protocol::THIRD, mode, 2)
@@ -34,7 +34,7 @@ fn report(reason: StallReason, offset: i64) -> StallReport {
         partition: 0,
         reason: reason.into(),
         offset,
-        schema_version: 0,
+        ..StallReport::default()
     }
 }
 
@@ -116,6 +116,26 @@ fn three_members_that_end_at_one_record_are_a_stall_until_one_passes_it_or_none_
         cure(&mut rig);
         assert_eq!(stored(&mut rig), []);
     }
+}
+
+#[test]
+fn members_that_are_busy_in_other_partitions_are_a_stall_after_a_minute() {
+    let mut rig = rig(GroupMode::Log);
+    let busy = StallReport {
+        was_busy: true,
+        ..report(StallReason::Crashes, 0)
+    };
+    for _ in 0..2 {
+        for _ in 0..5 {
+            visit(&mut rig, busy);
+            assert_eq!(stored(&mut rig), []);
+        }
+        rig.pass(BUSY_INTERVAL_MS);
+    }
+    visit(&mut rig, busy);
+    assert_eq!(stored(&mut rig), [StallReason::Crashes]);
+    commit_at(&mut rig, 1);
+    assert_eq!(stored(&mut rig), []);
 }
 
 /// A worker leases so many records, and dies.
