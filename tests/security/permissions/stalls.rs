@@ -7,7 +7,9 @@ use support::{
     wait::eventually,
 };
 
-use super::calls::{call, grant, next, open, permission, receive, subscribe, succeed, topics};
+use super::calls::{
+    call, grant, next, open, permission, produce, receive, subscribe, succeed, topics,
+};
 
 const GROUPS: [&str; 2] = ["shop.jobs", "shop.log"];
 
@@ -28,7 +30,9 @@ async fn figures(caller: &SecureChannel) -> v1::GetClusterStatsResponse {
 async fn a_lost_grant_is_a_stall_for_those_who_may_see_the_topic_until_it_is_back() {
     let node = SecureNode::start_with(|_| {}).await;
     node.create_topic("secret", 1).await;
+    node.create_topic("quiet", 1).await;
     let grants = [
+        "consume topic quiet",
         "consume group shop.*",
         "consume topic secret",
         "describe cluster",
@@ -36,6 +40,12 @@ async fn a_lost_grant_is_a_stall_for_those_who_may_see_the_topic_until_it_is_bac
     let token = node.token("shop", grants.map(permission).into()).await;
     let (team, admin) = (node.bearer(&token), node.admin());
     succeed(&team, "Group/Receive", receive("shop.jobs", "secret")).await;
+    // No record waits for this one, so it is never stalled.
+    succeed(&team, "Group/Receive", receive("shop.quiet", "quiet")).await;
+    let remove = message!(RemoveGrantsRequest, grants: grant("shop", "consume topic quiet"));
+    succeed(&admin, "Auth/RemoveGrants", remove).await;
+    assert_eq!(stalls(&admin, "shop.quiet").await, []);
+    succeed(&admin, "Produce/Produce", produce("secret")).await;
     let hello = subscribe(message!(SubscribeHello, group: "shop.log", topics: topics("secret")));
     let opened = open(
         &team,

@@ -33,6 +33,8 @@ pub struct Surroundings {
     pub leaderless: BTreeSet<PartitionId>,
     /// Whether callers need grants.
     pub enforces_grants: bool,
+    /// The topics in which it is known to have no lag.
+    pub caught_up: BTreeSet<String>,
 }
 
 /// What an outline knows of the unsettled records that it lacks, beside their summaries.
@@ -104,8 +106,10 @@ impl ConsumerGroup {
         }
         self.add_member_stalls(&mut stalls);
         if around.enforces_grants {
-            let is_read = |topic: &str| self.readers(topic).next().is_some();
-            for topic in self.denied_topics(name, catalog.access(), is_read) {
+            let is_served = |topic: &str| {
+                around.caught_up.contains(topic) || self.readers(topic).next().is_some()
+            };
+            for topic in self.denied_topics(name, catalog.access(), is_served) {
                 stalls.add(StallReason::Permission, topic, || {
                     format!("none of its last consumers may consume both the consumer group and topic {topic} any more: give them the grants or a valid token, or delete the consumer group")
                 });

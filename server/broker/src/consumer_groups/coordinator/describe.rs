@@ -12,7 +12,10 @@ use kelda_proto::{
     },
 };
 
-use super::{running::Running, stalls::Search};
+use super::{
+    running::Running,
+    stalls::{self, Search},
+};
 use crate::{
     Error,
     read::{
@@ -32,7 +35,13 @@ impl Running {
         let logs = self.observe_logs(Source::Leader).await;
         let mut search = Search::new(&self.context);
         let read = self.with_state(|state, _| state.group.filter_and_topics());
-        let around = search.surroundings(read).boxed().await;
+        let mut around = search.surroundings(read).boxed().await;
+        around.caught_up = self.with_state(|state, _| {
+            stalls::caught_up(state.group.partitions().map(|(id, _)| {
+                let it = self.position(&state.group, id, &logs);
+                (it.topic, it.lag_records == 0 && logs.contains_key(&id))
+            }))
+        });
         self.call(|group, catalog| {
             let mut described = group.describe()?;
             described.stalls = group.stalls(&self.name, catalog, &around);
