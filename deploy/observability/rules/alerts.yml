@@ -211,14 +211,24 @@ groups:
           summary: "Consumer group {{ $labels.group }} is paused because too many records died."
           runbook: docs/run/alerts.md#keldagroupbreakertripped
 
-      # The range bridges a change of coordinator. The breaker has the alert above.
+      # The range bridges a change of coordinator. It also outlasts the stall, so "for" is 2 minutes plus the range.
+      # The breaker has the alert above.
       - alert: KeldaGroupStalled
-        expr: max by (job, namespace, app_kubernetes_io_name, group, reason) (max_over_time(kelda_group_stalled{reason!="breaker"}[90s])) > 0
-        for: 2m
+        expr: max by (job, namespace, app_kubernetes_io_name, group, reason) (max_over_time(kelda_group_stalled{reason!~"breaker|member|crashes"}[90s])) > 0
+        for: 3m30s
         labels: {severity: critical}
         annotations:
           summary: "Consumer group {{ $labels.group }} is stalled: {{ $labels.reason }}."
           runbook: docs/run/alerts.md#keldagroupstalled
+
+      # The broker infers these two from what workers do, and one slow handler is enough for that.
+      - alert: KeldaGroupWorkersStalled
+        expr: max by (job, namespace, app_kubernetes_io_name, group, reason) (max_over_time(kelda_group_stalled{reason=~"member|crashes"}[90s])) > 0
+        for: 3m30s
+        labels: {severity: warning}
+        annotations:
+          summary: "The workers of consumer group {{ $labels.group }} make no progress: {{ $labels.reason }}."
+          runbook: docs/run/alerts.md#keldagroupworkersstalled
 
       - alert: KeldaCoordinatorNearLimit
         expr: max by (job, namespace, app_kubernetes_io_name, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6

@@ -500,19 +500,41 @@ tests:
     input_series:
       - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="fraud", reason="filter"}', values: _x20 1 1 stale}
       - {series: 'kelda_group_stalled{job="kelda", instance="node2", group="fraud", reason="filter"}', values: _x23 1x16 stale}
-      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="short", reason="unavailable"}', values: _x20 1 stale}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="short", reason="unavailable"}', values: _x20 1 1 1 stale}
       - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="failing", reason="breaker"}', values: 1x60}
       - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="(other)", reason="filter"}', values: 0x60}
     alert_rule_test:
-      - {alertname: KeldaGroupStalled, eval_time: 11m}
+      - {alertname: KeldaGroupStalled, eval_time: 12m}
       - alertname: KeldaGroupStalled
-        eval_time: 12m
+        eval_time: 14m
         exp_alerts:
           - exp_labels: {severity: critical, job: kelda, group: fraud, reason: filter}
             exp_annotations:
               summary: "Consumer group fraud is stalled: filter."
               runbook: docs/run/alerts.md#keldagroupstalled
       - {alertname: KeldaGroupStalled, eval_time: 22m}
+
+  - name: workers that hang or crash only warn, and other stalls do not
+    interval: 30s
+    input_series:
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="slow", reason="member"}', values: 1x20}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="poison", reason="crashes"}', values: 1x20}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="short", reason="member"}', values: 1 1 1 stale}
+      - {series: 'kelda_group_stalled{job="kelda", instance="node1", group="fraud", reason="filter"}', values: _x12 1x8}
+    alert_rule_test:
+      - {alertname: KeldaGroupStalled, eval_time: 5m}
+      - {alertname: KeldaGroupWorkersStalled, eval_time: 3m}
+      - alertname: KeldaGroupWorkersStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, group: slow, reason: member}
+            exp_annotations:
+              summary: "The workers of consumer group slow make no progress: member."
+              runbook: docs/run/alerts.md#keldagroupworkersstalled
+          - exp_labels: {severity: warning, job: kelda, group: poison, reason: crashes}
+            exp_annotations:
+              summary: "The workers of consumer group poison make no progress: crashes."
+              runbook: docs/run/alerts.md#keldagroupworkersstalled
 
   - name: one coordinator fills up
     interval: 1m
