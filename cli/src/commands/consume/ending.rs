@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kelda_client::Client;
 use kelda_proto::v1::{
-    DescribeGroupResponse, GroupPartition, GroupTopics, StallReason, ThrottleReason,
+    DescribeGroupResponse, GroupPartition, GroupTopics, StallReason, ThrottleReason, Topic,
 };
 use tokio::time::{Instant, sleep};
 
@@ -35,10 +35,11 @@ pub(super) async fn caught_up(
     loop {
         // A lasting error ends the member, too.
         if let Ok(mut described) = client.groups().describe(group).await {
-            described.partitions.retain(|it| !is_done(it));
-            if described.partitions.is_empty() {
-                return left_out(&described).map_or(Ok(()), |it| Err(failure(group, it)));
+            if described.partitions.iter().all(is_done) {
+                let cause = left_out(client, &described, topics).await;
+                return cause.map_or(Ok(()), |it| Err(failure(group, it)));
             }
+            described.partitions.retain(|it| !is_done(it));
             let positions = described.partitions.iter().flat_map(|it| &it.position);
             let offsets = Vec::from_iter(positions.map(|it| it.offset));
             let cause = cause(&described);
@@ -97,9 +98,78 @@ fn reached_damage(described: &DescribeGroupResponse) -> Option<String> {
     })
 }
 
-/// Partitions that the consumer group has no room for have no lag in its description.
-fn left_out(described: &DescribeGroupResponse) -> Option<&str> {
+/// Why the consumer group has no room for some partitions of `topics`. Those have no lag in its description.
+async fn left_out<'a>(
+    client: &Client,
+    described: &'a DescribeGroupResponse,
+    topics: Option<&GroupTopics>,
+) -> Option<&'a str> {
     let mut throttles = described.throttles.iter();
     let throttle = throttles.find(|it| it.reason() == ThrottleReason::PartitionLimit)?;
-    Some(&throttle.message)
+    let Some(topics) = topics else {
+        return Some(&throttle.message);
+    };
+    let prefixes = topics.names.iter().chain([&topics.prefix]);
+    for prefix in prefixes.filter(|it| !it.is_empty()) {
+        // If it cannot tell, it must not claim that all is done.
+        let listed = client.topics().list(prefix).await.ok();
+        if listed.is_none_or(|it| lacks_partitions(described, topics, &it)) {
+            return Some(&throttle.message);
+        }
+    }
+    None
+}
+
+/// Whether a description lacks a partition of a listed topic that `topics` selects.
+fn lacks_partitions(
+    described: &DescribeGroupResponse,
+    topics: &GroupTopics,
+    listed: &[Topic],
+) -> bool {
+    let mut own = listed.iter().filter(|it| selects(topics, &it.name));
+    own.any(|topic| {
+        let positions = described.partitions.iter().flat_map(|it| &it.position);
+        let count = positions.filter(|it| it.topic == topic.name).count();
+        count < topic.partition_count.unsigned_abs() as usize
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::v1::GroupPosition;
+
+    use super::*;
+
+    #[test]
+    fn only_left_out_partitions_of_its_own_topics_concern_a_member() {
+        let partition = |topic: &str| GroupPartition {
+            position: Some(GroupPosition {
+                topic: topic.to_owned(),
+                ..GroupPosition::default()
+            }),
+            ..GroupPartition::default()
+        };
+        let described = DescribeGroupResponse {
+            partitions: ["a", "a", "ab"].map(partition).into(),
+            ..DescribeGroupResponse::default()
+        };
+        let listed = ["a", "ab", "c"].map(|name| Topic {
+            name: name.to_owned(),
+            partition_count: 2,
+            ..Topic::default()
+        });
+        for (name, prefix, lacks) in [
+            ("a", "", false),
+            ("ab", "", true),
+            ("c", "", true),
+            ("a", "a", true),
+            ("missing", "", false),
+        ] {
+            let topics = GroupTopics {
+                names: vec![name.to_owned()],
+                prefix: prefix.to_owned(),
+            };
+            assert_eq!(lacks_partitions(&described, &topics, &listed), lacks);
+        }
+    }
 }
