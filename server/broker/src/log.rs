@@ -230,7 +230,7 @@ pub(super) fn bounds(view: &PartitionView) -> Bounds {
 pub(super) fn note_history(raft_group: &Group, topic: TopicId, counts: [i64; 3]) {
     if counts != [0; 3] {
         let histories = raft_group.metrics().topic_histories();
-        histories.add(&topic.0, raft_group.now_ms(), counts, |()| {});
+        histories.add(raft_group.id().0, topic.0, raft_group.now_ms(), counts);
     }
 }
 

@@ -22,7 +22,7 @@ use prometheus::{Registry, TextEncoder};
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
     TopicMetrics, Trace, Traffic, clock,
-    history::{Histories, NODE_COUNTS, NodeHistory, Past},
+    history::{NODE_COUNTS, NodeHistory, Past, Sharded},
     instruments::DURATION_BOUNDS,
     logging, network,
     otlp::{self, Export},
@@ -33,7 +33,7 @@ use super::{
 /// only those by method, status code or peer have many.
 const FEW_SERIES: usize = 24;
 const MANY_SERIES: usize = 512;
-/// Topics that have a history at a time.
+/// Topics that have a history at a time, in each shard.
 const TOPIC_HISTORIES_MAX: usize = 4096;
 
 /// The metrics of one node, and the root of its traces. Made once, passed to whoever counts something; recording never
@@ -49,7 +49,7 @@ pub struct Metrics {
     produce_duration: Histogram<f64>,
     clients: ClientProduces,
     history: NodeHistory,
-    topic_histories: Histories<u64, 3>,
+    topic_histories: Sharded<3>,
     fetch_records: Arc<AtomicU64>,
     fetch_bytes: Arc<AtomicU64>,
     fetch_damaged: Arc<AtomicU64>,
@@ -113,7 +113,7 @@ impl Metrics {
             ),
             clients: ClientProduces::default(),
             history: NodeHistory::new(),
-            topic_histories: Histories::new(TOPIC_HISTORIES_MAX),
+            topic_histories: Sharded::new(TOPIC_HISTORIES_MAX),
             fetch_records: tally(
                 "kelda.fetch.records",
                 "Number of records sent to consumers.",
@@ -199,7 +199,7 @@ impl Metrics {
     }
 
     /// By topic id: the records and bytes that this node has appended as a leader, and the records that it has deleted.
-    pub fn topic_histories(&self) -> &Histories<u64, 3> {
+    pub fn topic_histories(&self) -> &Sharded<3> {
         &self.topic_histories
     }
 

@@ -3,6 +3,7 @@
 //! Whoever does some work adds it to the present step. Nothing samples, so a step without work takes neither time nor memory.
 
 mod node;
+mod sharded;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use std::{
 use kelda_types::lock::Locked as _;
 pub use node::NODE_COUNTS;
 pub(crate) use node::NodeHistory;
+pub use sharded::Sharded;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},

@@ -98,3 +98,17 @@ async fn the_counters_of_a_node_count_in_the_step_in_which_they_grew() {
         assert_eq!(Vec::from_iter(rows.iter().map(|it| it[0])), [0, 2, 0, 0, 5]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_shards_of_a_key_add_up_and_a_full_one_leaves_a_gap() {
+    let histories = Sharded::new(1);
+    for (writer, step) in [(0, 0), (1, 0), (2, 1)] {
+        histories.add(writer, 7, at(step), [1]);
+    }
+    histories.add(3, 8, at(1), [5]);
+    advance(Duration::from_secs(5)).await;
+    let past = histories.read(7, at(1));
+    assert_eq!((past.known, past.rows.concat()), (2, vec![1, 2]));
+    histories.add(0, 8, at(1), [5]);
+    assert_eq!(histories.read(8, at(1)), Past::default());
+}

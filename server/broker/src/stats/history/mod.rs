@@ -73,7 +73,7 @@ impl Stats {
         let own = || to_wire(&self.metrics.past(time_ms.saturating_add(ahead_ms)));
         let topics = request.topics.iter().filter_map(|name| {
             let id = catalog.topic(name)?.id.0;
-            let (past, ()) = self.metrics.topic_histories().read(&id, time_ms, |()| {});
+            let past = self.metrics.topic_histories().read(id, time_ms);
             Some((id, to_wire(&past)))
         });
         Some(MeasuredHistory {
