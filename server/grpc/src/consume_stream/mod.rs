@@ -215,9 +215,10 @@ impl Stream {
                 else {
                     return Err(error);
                 };
-                let position = self.plan.when_out_of_range(log_start, end, error)?;
+                let (plan, partition) = (&self.plan, reader.partition().0);
+                let position = plan.when_out_of_range(partition, log_start, end, error)?;
                 self.gaps.push(ConsumeGap {
-                    partition: reader.partition().0,
+                    partition,
                     from_offset: offset,
                     to_offset: convert::offset(position),
                     damaged: false,

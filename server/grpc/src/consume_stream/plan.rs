@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
+use kelda_admission::reply::Reply;
 use kelda_broker::{Error, Start};
 use kelda_consensus::CatalogView;
 use kelda_proto::v1::{ConsumeRequest, OutOfRangePolicy};
@@ -138,6 +139,7 @@ impl Plan {
     /// Where to go on when the position is outside the log, or `error` if the client wants to hear of it.
     pub(super) fn when_out_of_range(
         &self,
+        partition: i32,
         log_start: Offset,
         end: Offset,
         error: Error,
@@ -145,9 +147,28 @@ impl Plan {
         match self.policy {
             OutOfRangePolicy::Earliest => Ok(log_start),
             OutOfRangePolicy::Latest => Ok(end),
-            OutOfRangePolicy::Unspecified | OutOfRangePolicy::Fail => Err(error),
+            OutOfRangePolicy::Unspecified | OutOfRangePolicy::Fail => {
+                Err(in_partition(partition, error))
+            }
         }
     }
+}
+
+/// A stream reads many partitions, so a range alone would not tell which one is meant.
+fn in_partition(partition: i32, error: Error) -> Error {
+    let Error::OffsetOutOfRange {
+        offset,
+        log_start,
+        end,
+    } = error
+    else {
+        return error;
+    };
+    let reply = Reply::new(error.reason(), format!("partition {partition}: {error}"))
+        .with("offset", &offset)
+        .with("log_start_offset", &log_start)
+        .with("end_offset", &end);
+    Error::Remote(Box::new(reply))
 }
 
 fn check_ends(checks: &mut Checks, request: &ConsumeRequest) -> BTreeMap<PartitionNumber, Offset> {

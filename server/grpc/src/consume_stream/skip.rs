@@ -13,9 +13,11 @@ impl Partition {
         let bounds = self.reader.bounds();
         let gap = match error {
             Error::OffsetOutOfRange { .. } => {
-                let next = plan.when_out_of_range(bounds.log_start, bounds.end, error)?;
+                let partition = self.reader.partition().0;
+                let next =
+                    plan.when_out_of_range(partition, bounds.log_start, bounds.end, error)?;
                 ConsumeGap {
-                    partition: self.reader.partition().0,
+                    partition,
                     from_offset: convert::offset(self.position),
                     to_offset: convert::offset(next),
                     damaged: false,
