@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader};
 
-use crate::support::Broker;
+use crate::{secure::Site, support::Broker};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -63,6 +63,16 @@ fn advice_fits_the_mistake() {
         ("consume orders -g billing --mode queue", 1, "use that mode, or another name"),
         ("consume billing.dlq", 4, "a queue creates this topic with its first dead letter"),
         ("group record billing orders 1", 1, "offset 1 has no record yet: the next record will get it"),
-        ("consume orders --from 7", 1, "or give --on-out-of-range"),
+        ("consume orders --from 7", 1, "partition 0: offset 7 is outside [0, 1]: use an offset in this range, or give --on-out-of-range"),
     ]);
+}
+
+#[test]
+fn a_word_that_lacks_its_command_gets_that_one() {
+    let site = Site::new();
+    site.fails("ls", 2, "'topic ls'");
+    site.fails("--timeout 1s pause g", 2, "'group pause'");
+    site.fails("topi", 2, "'topic'");
+    let error = site.fails("storage ls", 2, "unrecognized subcommand");
+    assert!(!error.contains("topic"), "{error}");
 }

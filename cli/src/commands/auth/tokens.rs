@@ -1,13 +1,14 @@
 //! `kelda auth token list` and `kelda auth token revoke`.
 
 use clap::Args;
+use kelda_client::Client;
 use kelda_proto::v1::{RevokeTokensRequest, revoke_tokens_request::Target};
 use kelda_server::{telemetry::clock::now_ms, types::access::TokenId};
 use serde::Serialize;
 
 use super::view::{TokenView, moment, names};
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, nearest},
     failure::{Exit, Failure},
     output::{OutputOption, Table, counted, write_stderr},
 };
@@ -74,11 +75,14 @@ impl Revoke {
             return Err(Failure::new(Exit::Usage, message));
         }
         let target = Some(match self.target.parse::<TokenId>() {
-            Ok(_) => Target::Id(self.target),
-            Err(_) => Target::Principal(self.target),
+            Ok(_) => Target::Id(self.target.clone()),
+            Err(_) => Target::Principal(self.target.clone()),
         });
-        let auth = options.connect().await?.auth();
-        let ids = auth.revoke_tokens(RevokeTokensRequest { target }).await?;
+        let (client, request) = (options.connect().await?, RevokeTokensRequest { target });
+        let ids = match client.auth().revoke_tokens(request).await {
+            Ok(ids) => ids,
+            Err(error) => return Err(with_nearest(error.into(), &client, &self.target).await),
+        };
         self.output
             .output
             .print(&Revoked { ids }, |Revoked { ids }| {
@@ -88,6 +92,20 @@ impl Revoke {
                     ids.join(", ")
                 )
             })
+    }
+}
+
+/// Adds the name that a mistyped one may stand for.
+async fn with_nearest(failure: Failure, client: &Client, typed: &str) -> Failure {
+    if failure.exit() != Exit::NotFound {
+        return failure;
+    }
+    let short = |name: &str| name.strip_prefix("token:").unwrap_or(name).to_owned();
+    let tokens = client.auth().list_tokens("").await.unwrap_or_default();
+    let names = Vec::from_iter(tokens.iter().map(|it| short(&it.principal)));
+    match nearest::among(&short(typed), names.iter()) {
+        Some(name) => failure.did_you_mean(name),
+        None => failure,
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use clap::{
     Arg, ArgMatches, Command, Error,
     builder::{PossibleValue, TypedValueParser},
-    error::ErrorKind,
+    error::{ContextKind, ContextValue, ErrorKind},
     parser::ValueSource,
 };
 use kelda_server::config::{
@@ -53,7 +53,8 @@ impl Line {
                 let bytes = last.as_bytes();
                 *last = OsStr::from_bytes(bytes.strip_suffix(b"\r").unwrap_or(bytes)).to_owned();
             }
-            lenient.try_get_matches_from(&words)
+            let typed = lenient.try_get_matches_from(&words);
+            typed.map_err(|error| with_missing_command(error, command, &words))
         })?;
         let mut plain = Plain::default();
         plain.words.extend(words.into_iter().take(1));
@@ -137,6 +138,32 @@ impl TypedValueParser for AsTyped {
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
         Some(Box::new(self.0.as_ref()?.iter().cloned()))
     }
+}
+
+/// A word such as `ls` is spelled right, and only lacks its command. clap would suggest a command with similar letters.
+fn with_missing_command(mut error: Error, root: &Command, words: &[OsString]) -> Error {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
+        return error;
+    };
+    let mut before = words.iter().skip(1).take_while(|it| *it != word.as_str());
+    if before.any(|it| root.find_subcommand(it).is_some()) {
+        return error;
+    }
+    let has_it = |it: &&Command| it.find_subcommand(word).is_some();
+    // Topics are what most people mean.
+    let commands = match root.find_subcommand("topic").filter(has_it) {
+        Some(topic) => vec![topic],
+        None => root.get_subcommands().filter(has_it).collect(),
+    };
+    let lines = commands.iter().map(|it| format!("{} {word}", it.get_name()));
+    let lines = Vec::from_iter(lines);
+    if !lines.is_empty() {
+        error.insert(
+            ContextKind::SuggestedSubcommand,
+            ContextValue::Strings(lines),
+        );
+    }
+    error
 }
 
 fn name(flag: &Arg) -> String {

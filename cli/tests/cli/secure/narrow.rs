@@ -40,6 +40,7 @@ fn suggestions_and_lag_show_nothing_that_is_hidden() {
         let error = site.fails(&as_app(line), 1, "lacks a permission");
         assert!(!error.contains("did you mean"), "{error}");
     }
+    site.fails("auth token revoke ap", 4, "did you mean app?");
     site.fails("topic list --context S", 2, "did you mean s?");
 
     let listed = json(&site.ok(&as_app("group list -o json")));
