@@ -72,6 +72,7 @@ const HOMES: [(&str, &[&str]); 20] = [
             "server/validate",
             "server/broker/src",
             "server/grpc/src",
+            "cli/src/commands/apply",
         ],
     ),
     (
