@@ -101,13 +101,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Maps that are stored have one byte form, whatever the order of insertion.
         .btree_map(".kelda.internal")
         .codec_path("crate::codec::GuardedCodec")
+        // A copy for builds that lack group.proto. A test of the contract keeps the two equal.
+        .extern_path(".kelda.v1.GroupStatsStall", "crate::v1::GroupStall")
         .extern_path(".google.rpc", "::tonic_types::pb")
         .compile_fds(descriptors)?;
     Ok(())
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 26] = [
+const JSON: [&str; 27] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -118,6 +120,7 @@ const JSON: [&str; 26] = [
     ".kelda.v1.GroupMember",
     ".kelda.v1.GroupPartition",
     ".kelda.v1.GroupPosition",
+    ".kelda.v1.GroupStall",
     ".kelda.v1.GroupThrottle",
     ".kelda.v1.GroupTopics",
     ".kelda.v1.Limits",
@@ -136,11 +139,14 @@ const JSON: [&str; 26] = [
     ".kelda.v1.SchemaSummary",
 ];
 /// Their fields that are no plain data, with the functions of `proto/json.rs` that write them.
-const JSON_FIELDS: [(&str, &str); 7] = [
+const JSON_FIELDS: [(&str, &str); 10] = [
     (".kelda.v1.AssignmentMove.reason", "assignment_reason"),
     (".kelda.v1.ConsumerGroup.mode", "group_mode"),
     (".kelda.v1.GroupMember.state", "member_state"),
+    (".kelda.v1.GroupPartition.stall", "stall"),
+    (".kelda.v1.GroupStall.reason", "stall_reason"),
     (".kelda.v1.GroupThrottle.reason", "throttle_reason"),
+    (".kelda.v1.GroupThrottle.stall", "stall"),
     (".kelda.v1.Replica.state", "replica_state"),
     (".kelda.v1.Topic.create_time", "time"),
     (".kelda.v1.SchemaSummary.validation", "validation_mode"),
@@ -212,8 +218,8 @@ fn camel(name: &str) -> String {
     name.split('_').map(word).collect()
 }
 
-/// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 24] = [
+/// Messages whose guard is written by hand, in `proto/codec/mod.rs`.
+const GUARDED: [&str; 25] = [
     "v1.DecodeValuesRequest",
     "v1.GetTopicStatsRequest",
     "v1.GetGroupStatsRequest",
@@ -229,6 +235,7 @@ const GUARDED: [&str; 24] = [
     "v1.SettleRequest",
     "v1.SubscribeRequest",
     "v1.UpdateGroupRequest",
+    "v1.CreateGroupRequest",
     "v1.ConsumeRequest",
     "v1.DeleteRecordsRequest",
     "v1.ProduceRequest",

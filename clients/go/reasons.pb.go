@@ -170,6 +170,10 @@ const (
 	ErrInvalidFilter Reason = "INVALID_FILTER"
 	// The filter cannot be evaluated on the record at this offset.
 	ErrFilterFailed Reason = "FILTER_FAILED"
+	// A consumer group of this name exists.
+	ErrGroupExists Reason = "GROUP_EXISTS"
+	// The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe.
+	ErrSchemaInUse Reason = "SCHEMA_IN_USE"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

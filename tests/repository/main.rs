@@ -2,6 +2,7 @@
 
 mod architecture;
 mod checker;
+mod contract;
 mod dashboards;
 mod decoders;
 mod docs;

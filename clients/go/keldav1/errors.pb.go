@@ -202,6 +202,10 @@ const (
 	ErrorReason_ERROR_REASON_INVALID_FILTER ErrorReason = 76
 	// The filter cannot be evaluated on the record at this offset.
 	ErrorReason_ERROR_REASON_FILTER_FAILED ErrorReason = 77
+	// A consumer group of this name exists.
+	ErrorReason_ERROR_REASON_GROUP_EXISTS ErrorReason = 78
+	// The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe.
+	ErrorReason_ERROR_REASON_SCHEMA_IN_USE ErrorReason = 79
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -286,6 +290,8 @@ var (
 		75: "ERROR_REASON_INVALID_RECORD",
 		76: "ERROR_REASON_INVALID_FILTER",
 		77: "ERROR_REASON_FILTER_FAILED",
+		78: "ERROR_REASON_GROUP_EXISTS",
+		79: "ERROR_REASON_SCHEMA_IN_USE",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -366,6 +372,8 @@ var (
 		"ERROR_REASON_INVALID_RECORD":            75,
 		"ERROR_REASON_INVALID_FILTER":            76,
 		"ERROR_REASON_FILTER_FAILED":             77,
+		"ERROR_REASON_GROUP_EXISTS":              78,
+		"ERROR_REASON_SCHEMA_IN_USE":             79,
 		"ERROR_REASON_INTERNAL":                  42,
 	}
 )
@@ -499,7 +507,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xc0G\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xaaI\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -662,7 +670,11 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x1bERROR_REASON_INVALID_FILTER\x10L\x1a\\\xa2\xbb\x18X\n" +
 	"\x10INVALID_ARGUMENT\x1a6correct the filter at the place that the message names\"\x04line\"\x06column\x12\x85\x01\n" +
 	"\x1aERROR_REASON_FILTER_FAILED\x10M\x1ae\xa2\xbb\x18a\n" +
-	"\x13FAILED_PRECONDITION\x1a0change the filter, or continue after this offset\"\x05topic\"\tpartition\"\x06offset\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a0change the filter, or continue after this offset\"\x05topic\"\tpartition\"\x06offset\x12e\n" +
+	"\x19ERROR_REASON_GROUP_EXISTS\x10N\x1aF\xa2\xbb\x18B\n" +
+	"\x0eALREADY_EXISTS\x1a)use it, change it, or choose another name\"\x05group\x12\x80\x01\n" +
+	"\x1aERROR_REASON_SCHEMA_IN_USE\x10O\x1a`\xa2\xbb\x18\\\n" +
+	"\x13FAILED_PRECONDITION\x1a/change their filters first, or force the change\"\x05topic\"\x05count\"\x06groups\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

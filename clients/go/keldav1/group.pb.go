@@ -229,6 +229,87 @@ func (ThrottleReason) EnumDescriptor() ([]byte, []int) {
 	return file_kelda_v1_group_proto_rawDescGZIP(), []int{2}
 }
 
+// Why a consumer group cannot go on.
+type StallReason int32
+
+const (
+	// Not known to this client.
+	StallReason_STALL_REASON_UNSPECIFIED StallReason = 0
+	// Its filter does not fit a topic's schema, or fails on a record in the mode LOG.
+	StallReason_STALL_REASON_FILTER StallReason = 1
+	// Records are damaged, and no replica has them.
+	StallReason_STALL_REASON_DAMAGED StallReason = 2
+	// Dead letters cannot be written.
+	StallReason_STALL_REASON_DEAD_LETTERS StallReason = 3
+	// QueueConfig.breaker_percent has paused it.
+	StallReason_STALL_REASON_BREAKER StallReason = 4
+	// A partition cannot be read.
+	StallReason_STALL_REASON_UNAVAILABLE StallReason = 5
+	// It has no room for more partitions, or scheduled records fill its budget.
+	StallReason_STALL_REASON_LIMIT StallReason = 6
+	// A member has let records wait for half of its processing timeout, and no other takes them.
+	StallReason_STALL_REASON_MEMBER StallReason = 7
+	// Its workers have ended or lost their leases three times without progress, the last time within 15 minutes.
+	StallReason_STALL_REASON_CRASHES StallReason = 8
+	// None of its last consumers may consume it and a topic any more.
+	StallReason_STALL_REASON_PERMISSION StallReason = 9
+)
+
+// Enum value maps for StallReason.
+var (
+	StallReason_name = map[int32]string{
+		0: "STALL_REASON_UNSPECIFIED",
+		1: "STALL_REASON_FILTER",
+		2: "STALL_REASON_DAMAGED",
+		3: "STALL_REASON_DEAD_LETTERS",
+		4: "STALL_REASON_BREAKER",
+		5: "STALL_REASON_UNAVAILABLE",
+		6: "STALL_REASON_LIMIT",
+		7: "STALL_REASON_MEMBER",
+		8: "STALL_REASON_CRASHES",
+		9: "STALL_REASON_PERMISSION",
+	}
+	StallReason_value = map[string]int32{
+		"STALL_REASON_UNSPECIFIED":  0,
+		"STALL_REASON_FILTER":       1,
+		"STALL_REASON_DAMAGED":      2,
+		"STALL_REASON_DEAD_LETTERS": 3,
+		"STALL_REASON_BREAKER":      4,
+		"STALL_REASON_UNAVAILABLE":  5,
+		"STALL_REASON_LIMIT":        6,
+		"STALL_REASON_MEMBER":       7,
+		"STALL_REASON_CRASHES":      8,
+		"STALL_REASON_PERMISSION":   9,
+	}
+)
+
+func (x StallReason) Enum() *StallReason {
+	p := new(StallReason)
+	*p = x
+	return p
+}
+
+func (x StallReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (StallReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_group_proto_enumTypes[3].Descriptor()
+}
+
+func (StallReason) Type() protoreflect.EnumType {
+	return &file_kelda_v1_group_proto_enumTypes[3]
+}
+
+func (x StallReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use StallReason.Descriptor instead.
+func (StallReason) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{3}
+}
+
 // The topics of a consumer group: names, a prefix, or both.
 //
 // They need not exist. Topics and partitions that are created later are read from their first record. A deleted topic takes
@@ -1014,7 +1095,9 @@ type GroupThrottle struct {
 	// The same for people, with the first partition that it concerns, and what to do.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// With THROTTLE_REASON_DAMAGED: the records.
-	Damage        *GroupGap `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
+	Damage *GroupGap `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
+	// Set if the records wait until somebody acts. A worker that is to end once it has read everything should end with the message.
+	Stall         StallReason `protobuf:"varint,4,opt,name=stall,proto3,enum=kelda.v1.StallReason" json:"stall,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1068,6 +1151,141 @@ func (x *GroupThrottle) GetDamage() *GroupGap {
 		return x.Damage
 	}
 	return nil
+}
+
+func (x *GroupThrottle) GetStall() StallReason {
+	if x != nil {
+		return x.Stall
+	}
+	return StallReason_STALL_REASON_UNSPECIFIED
+}
+
+// A member has asked for another value than the declared one, which holds; see ConsumerGroup.declared.
+type SettingOverride struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a field of QueueConfig, or "filter".
+	Setting string `protobuf:"bytes,1,opt,name=setting,proto3" json:"setting,omitempty"`
+	// What the member has asked for.
+	Requested string `protobuf:"bytes,2,opt,name=requested,proto3" json:"requested,omitempty"`
+	// What holds. Empty for "filter": the consumer group has none.
+	Declared      string `protobuf:"bytes,3,opt,name=declared,proto3" json:"declared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettingOverride) Reset() {
+	*x = SettingOverride{}
+	mi := &file_kelda_v1_group_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettingOverride) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettingOverride) ProtoMessage() {}
+
+func (x *SettingOverride) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettingOverride.ProtoReflect.Descriptor instead.
+func (*SettingOverride) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SettingOverride) GetSetting() string {
+	if x != nil {
+		return x.Setting
+	}
+	return ""
+}
+
+func (x *SettingOverride) GetRequested() string {
+	if x != nil {
+		return x.Requested
+	}
+	return ""
+}
+
+func (x *SettingOverride) GetDeclared() string {
+	if x != nil {
+		return x.Declared
+	}
+	return ""
+}
+
+// Records of a consumer group wait for something that does not pass in the course of its work.
+type GroupStall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why.
+	Reason StallReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kelda.v1.StallReason" json:"reason,omitempty"`
+	// The same for people, with what to do. It names only topics that the caller may describe.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The topic whose records wait. Empty: it concerns the whole consumer group.
+	Topic         string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupStall) Reset() {
+	*x = GroupStall{}
+	mi := &file_kelda_v1_group_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupStall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupStall) ProtoMessage() {}
+
+func (x *GroupStall) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupStall.ProtoReflect.Descriptor instead.
+func (*GroupStall) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GroupStall) GetReason() StallReason {
+	if x != nil {
+		return x.Reason
+	}
+	return StallReason_STALL_REASON_UNSPECIFIED
+}
+
+func (x *GroupStall) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *GroupStall) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
 }
 
 var File_kelda_v1_group_proto protoreflect.FileDescriptor
@@ -1144,11 +1362,21 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x18\n" +
-	"\adamaged\x18\x05 \x01(\bR\adamaged\"\x87\x01\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\"\xb4\x01\n" +
 	"\rGroupThrottle\x120\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x18.kelda.v1.ThrottleReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
-	"\x06damage\x18\x03 \x01(\v2\x12.kelda.v1.GroupGapR\x06damage*n\n" +
+	"\x06damage\x18\x03 \x01(\v2\x12.kelda.v1.GroupGapR\x06damage\x12+\n" +
+	"\x05stall\x18\x04 \x01(\x0e2\x15.kelda.v1.StallReasonR\x05stall\"e\n" +
+	"\x0fSettingOverride\x12\x18\n" +
+	"\asetting\x18\x01 \x01(\tR\asetting\x12\x1c\n" +
+	"\trequested\x18\x02 \x01(\tR\trequested\x12\x1a\n" +
+	"\bdeclared\x18\x03 \x01(\tR\bdeclared\"k\n" +
+	"\n" +
+	"GroupStall\x12-\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\x15.kelda.v1.StallReasonR\x06reason\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic*n\n" +
 	"\tGroupMode\x12\x1a\n" +
 	"\x16GROUP_MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eGROUP_MODE_LOG\x10\x01\x12\x14\n" +
@@ -1171,7 +1399,18 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06\x12\x1f\n" +
 	"\x1bTHROTTLE_REASON_BUDGET_FULL\x10\a\x12\"\n" +
 	"\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\b\x12\x1b\n" +
-	"\x17THROTTLE_REASON_DAMAGED\x10\tBd\n" +
+	"\x17THROTTLE_REASON_DAMAGED\x10\t*\x9d\x02\n" +
+	"\vStallReason\x12\x1c\n" +
+	"\x18STALL_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13STALL_REASON_FILTER\x10\x01\x12\x18\n" +
+	"\x14STALL_REASON_DAMAGED\x10\x02\x12\x1d\n" +
+	"\x19STALL_REASON_DEAD_LETTERS\x10\x03\x12\x18\n" +
+	"\x14STALL_REASON_BREAKER\x10\x04\x12\x1c\n" +
+	"\x18STALL_REASON_UNAVAILABLE\x10\x05\x12\x16\n" +
+	"\x12STALL_REASON_LIMIT\x10\x06\x12\x17\n" +
+	"\x13STALL_REASON_MEMBER\x10\a\x12\x18\n" +
+	"\x14STALL_REASON_CRASHES\x10\b\x12\x1b\n" +
+	"\x17STALL_REASON_PERMISSION\x10\tBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -1186,40 +1425,45 @@ func file_kelda_v1_group_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_group_proto_rawDescData
 }
 
-var file_kelda_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kelda_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_kelda_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_kelda_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_kelda_v1_group_proto_goTypes = []any{
-	(GroupMode)(0),         // 0: kelda.v1.GroupMode
-	(SettleAction)(0),      // 1: kelda.v1.SettleAction
-	(ThrottleReason)(0),    // 2: kelda.v1.ThrottleReason
-	(*GroupTopics)(nil),    // 3: kelda.v1.GroupTopics
-	(*QueueConfig)(nil),    // 4: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),   // 5: kelda.v1.GroupRecords
-	(*Credit)(nil),         // 6: kelda.v1.Credit
-	(*OffsetRange)(nil),    // 7: kelda.v1.OffsetRange
-	(*Settlement)(nil),     // 8: kelda.v1.Settlement
-	(*GroupOutcome)(nil),   // 9: kelda.v1.GroupOutcome
-	(*GroupOffset)(nil),    // 10: kelda.v1.GroupOffset
-	(*GroupGap)(nil),       // 11: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),  // 12: kelda.v1.GroupThrottle
-	(*ConsumedRecord)(nil), // 13: kelda.v1.ConsumedRecord
-	(*StoredBatch)(nil),    // 14: kelda.v1.StoredBatch
-	(*status.Status)(nil),  // 15: google.rpc.Status
+	(GroupMode)(0),          // 0: kelda.v1.GroupMode
+	(SettleAction)(0),       // 1: kelda.v1.SettleAction
+	(ThrottleReason)(0),     // 2: kelda.v1.ThrottleReason
+	(StallReason)(0),        // 3: kelda.v1.StallReason
+	(*GroupTopics)(nil),     // 4: kelda.v1.GroupTopics
+	(*QueueConfig)(nil),     // 5: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),    // 6: kelda.v1.GroupRecords
+	(*Credit)(nil),          // 7: kelda.v1.Credit
+	(*OffsetRange)(nil),     // 8: kelda.v1.OffsetRange
+	(*Settlement)(nil),      // 9: kelda.v1.Settlement
+	(*GroupOutcome)(nil),    // 10: kelda.v1.GroupOutcome
+	(*GroupOffset)(nil),     // 11: kelda.v1.GroupOffset
+	(*GroupGap)(nil),        // 12: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),   // 13: kelda.v1.GroupThrottle
+	(*SettingOverride)(nil), // 14: kelda.v1.SettingOverride
+	(*GroupStall)(nil),      // 15: kelda.v1.GroupStall
+	(*ConsumedRecord)(nil),  // 16: kelda.v1.ConsumedRecord
+	(*StoredBatch)(nil),     // 17: kelda.v1.StoredBatch
+	(*status.Status)(nil),   // 18: google.rpc.Status
 }
 var file_kelda_v1_group_proto_depIdxs = []int32{
-	13, // 0: kelda.v1.GroupRecords.records:type_name -> kelda.v1.ConsumedRecord
-	14, // 1: kelda.v1.GroupRecords.batches:type_name -> kelda.v1.StoredBatch
-	6,  // 2: kelda.v1.GroupRecords.credit:type_name -> kelda.v1.Credit
-	7,  // 3: kelda.v1.Settlement.ranges:type_name -> kelda.v1.OffsetRange
+	16, // 0: kelda.v1.GroupRecords.records:type_name -> kelda.v1.ConsumedRecord
+	17, // 1: kelda.v1.GroupRecords.batches:type_name -> kelda.v1.StoredBatch
+	7,  // 2: kelda.v1.GroupRecords.credit:type_name -> kelda.v1.Credit
+	8,  // 3: kelda.v1.Settlement.ranges:type_name -> kelda.v1.OffsetRange
 	1,  // 4: kelda.v1.Settlement.action:type_name -> kelda.v1.SettleAction
-	15, // 5: kelda.v1.GroupOutcome.error:type_name -> google.rpc.Status
+	18, // 5: kelda.v1.GroupOutcome.error:type_name -> google.rpc.Status
 	2,  // 6: kelda.v1.GroupThrottle.reason:type_name -> kelda.v1.ThrottleReason
-	11, // 7: kelda.v1.GroupThrottle.damage:type_name -> kelda.v1.GroupGap
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	12, // 7: kelda.v1.GroupThrottle.damage:type_name -> kelda.v1.GroupGap
+	3,  // 8: kelda.v1.GroupThrottle.stall:type_name -> kelda.v1.StallReason
+	3,  // 9: kelda.v1.GroupStall.reason:type_name -> kelda.v1.StallReason
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_proto_init() }
@@ -1236,8 +1480,8 @@ func file_kelda_v1_group_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_proto_rawDesc), len(file_kelda_v1_group_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   10,
+			NumEnums:      4,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -55,8 +55,10 @@ type GroupExport struct {
 	Redriven []*OffsetRange `protobuf:"bytes,14,rep,name=redriven,proto3" json:"redriven,omitempty"`
 	// As ConsumerGroup.filter.
 	Filter string `protobuf:"bytes,15,opt,name=filter,proto3" json:"filter,omitempty"`
-	// The last consumers of a queue, oldest first. An import ignores them unless its caller is an administrator.
-	Consumers     []*QueueConsumer `protobuf:"bytes,16,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// Its last consumers, oldest first. An import ignores them unless its caller is an administrator.
+	Consumers []*QueueConsumer `protobuf:"bytes,16,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// As ConsumerGroup.declared.
+	Declared      []string `protobuf:"bytes,17,rep,name=declared,proto3" json:"declared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,8 +205,15 @@ func (x *GroupExport) GetConsumers() []*QueueConsumer {
 	return nil
 }
 
-// A principal that has asked a queue for records. While no caller asks, its present grants decide whether the queue may apply its
-// filter and write dead letters.
+func (x *GroupExport) GetDeclared() []string {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+// A principal that has created a queue, chosen its topics or its filter, or asked it for records. While no caller asks, its present
+// grants decide whether the queue may apply its filter and write dead letters.
 type QueueConsumer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The principal.
@@ -212,7 +221,9 @@ type QueueConsumer struct {
 	// Groups that its certificate or JWT named; at most 64. The cluster knows those of a token.
 	Groups []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Topics that it has asked for and was allowed to consume; at most 64.
-	Topics        []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Whether it has only chosen topics or the filter. Then the grants that it lacks can stop the queue, but those that it has allow nothing.
+	OnlyChose     bool `protobuf:"varint,4,opt,name=only_chose,json=onlyChose,proto3" json:"only_chose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,6 +277,13 @@ func (x *QueueConsumer) GetTopics() []string {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *QueueConsumer) GetOnlyChose() bool {
+	if x != nil {
+		return x.OnlyChose
+	}
+	return false
 }
 
 // A partition of an exported consumer group.
@@ -654,7 +672,7 @@ var File_kelda_v1_group_export_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xb2\x05\n" +
+	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xce\x05\n" +
 	"\vGroupExport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -674,11 +692,14 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\x1adead_letter_create_time_ms\x18\x02 \x01(\x03R\x16deadLetterCreateTimeMs\x121\n" +
 	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\x12\x16\n" +
 	"\x06filter\x18\x0f \x01(\tR\x06filter\x125\n" +
-	"\tconsumers\x18\x10 \x03(\v2\x17.kelda.v1.QueueConsumerR\tconsumers\"]\n" +
+	"\tconsumers\x18\x10 \x03(\v2\x17.kelda.v1.QueueConsumerR\tconsumers\x12\x1a\n" +
+	"\bdeclared\x18\x11 \x03(\tR\bdeclared\"|\n" +
 	"\rQueueConsumer\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\x16\n" +
-	"\x06topics\x18\x03 \x03(\tR\x06topics\"\xc4\x04\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x1d\n" +
+	"\n" +
+	"only_chose\x18\x04 \x01(\bR\tonlyChose\"\xc4\x04\n" +
 	"\x11ExportedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +

@@ -202,9 +202,11 @@ type ReceiveRequest struct {
 	// How long to wait for the first record: 1 to 60,000. 0: 1,000. A very short wait may end before the log is read.
 	WaitMsMax int32 `protobuf:"varint,7,opt,name=wait_ms_max,json=waitMsMax,proto3" json:"wait_ms_max,omitempty"`
 	// As SubscribeHello.filter.
-	Filter        string `protobuf:"bytes,8,opt,name=filter,proto3" json:"filter,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Filter string `protobuf:"bytes,8,opt,name=filter,proto3" json:"filter,omitempty"`
+	// As SubscribeHello.follow_declared_filter.
+	FollowDeclaredFilter bool `protobuf:"varint,9,opt,name=follow_declared_filter,json=followDeclaredFilter,proto3" json:"follow_declared_filter,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
@@ -293,6 +295,13 @@ func (x *ReceiveRequest) GetFilter() string {
 	return ""
 }
 
+func (x *ReceiveRequest) GetFollowDeclaredFilter() bool {
+	if x != nil {
+		return x.FollowDeclaredFilter
+	}
+	return false
+}
+
 // Records of a queue.
 type ReceiveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -302,8 +311,11 @@ type ReceiveResponse struct {
 	Gaps []*GroupGap `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// If there are no records: why any are held back.
 	Throttles []*GroupThrottle `protobuf:"bytes,3,rep,name=throttles,proto3" json:"throttles,omitempty"`
-	// Whether the request named a filter, and the consumer group has it. An older node ignores the filter, and never sets this.
-	Filtered      bool `protobuf:"varint,4,opt,name=filtered,proto3" json:"filtered,omitempty"`
+	// Whether the request named a filter, and the consumer group has it or overrides it. An older node ignores the filter, and never
+	// sets this.
+	Filtered bool `protobuf:"varint,4,opt,name=filtered,proto3" json:"filtered,omitempty"`
+	// As SubscribeWelcome.overrides.
+	Overrides     []*SettingOverride `protobuf:"bytes,5,rep,name=overrides,proto3" json:"overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +376,13 @@ func (x *ReceiveResponse) GetFiltered() bool {
 		return x.Filtered
 	}
 	return false
+}
+
+func (x *ReceiveResponse) GetOverrides() []*SettingOverride {
+	if x != nil {
+		return x.Overrides
+	}
+	return nil
 }
 
 // Settles records.
@@ -612,7 +631,10 @@ type ConsumerGroup struct {
 	// In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
 	// the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
 	// with THROTTLE_REASON_UNAVAILABLE. It is "(hidden)" for a caller that may not describe all topics of the consumer group.
-	Filter        string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
+	// The settings whose values CreateGroup or UpdateGroup has declared: names of fields of QueueConfig, and "filter". No member
+	// changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
+	Declared      []string `protobuf:"bytes,10,rep,name=declared,proto3" json:"declared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -710,6 +732,186 @@ func (x *ConsumerGroup) GetFilter() string {
 	return ""
 }
 
+func (x *ConsumerGroup) GetDeclared() []string {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+// Asks for a consumer group to be created.
+type CreateGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As SubscribeHello.group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Its topics. They must be given, but need not exist.
+	Topics *GroupTopics `protobuf:"bytes,2,opt,name=topics,proto3" json:"topics,omitempty"`
+	// Its mode. Unspecified: LOG.
+	Mode GroupMode `protobuf:"varint,3,opt,name=mode,proto3,enum=kelda.v1.GroupMode" json:"mode,omitempty"`
+	// Where it starts. Absent: earliest.
+	Start *StartPosition `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
+	// Queues: the fields that are set are declared, and the others have their defaults.
+	Config *QueueConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
+	// Declares ConsumerGroup.filter; empty declares that it has none.
+	Filter *string `protobuf:"bytes,6,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
+	// See ConsumerGroup.skip_damaged.
+	SkipDamaged bool `protobuf:"varint,7,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	// If it exists, leave it as it is instead of failing. GROUP_MISMATCH if `mode` is given and it has another.
+	IfNotExists bool `protobuf:"varint,8,opt,name=if_not_exists,json=ifNotExists,proto3" json:"if_not_exists,omitempty"`
+	// Check everything, create nothing.
+	ValidateOnly  bool `protobuf:"varint,9,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateGroupRequest) Reset() {
+	*x = CreateGroupRequest{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateGroupRequest) ProtoMessage() {}
+
+func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
+func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CreateGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CreateGroupRequest) GetTopics() *GroupTopics {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *CreateGroupRequest) GetMode() GroupMode {
+	if x != nil {
+		return x.Mode
+	}
+	return GroupMode_GROUP_MODE_UNSPECIFIED
+}
+
+func (x *CreateGroupRequest) GetStart() *StartPosition {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *CreateGroupRequest) GetConfig() *QueueConfig {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
+func (x *CreateGroupRequest) GetFilter() string {
+	if x != nil && x.Filter != nil {
+		return *x.Filter
+	}
+	return ""
+}
+
+func (x *CreateGroupRequest) GetSkipDamaged() bool {
+	if x != nil {
+		return x.SkipDamaged
+	}
+	return false
+}
+
+func (x *CreateGroupRequest) GetIfNotExists() bool {
+	if x != nil {
+		return x.IfNotExists
+	}
+	return false
+}
+
+func (x *CreateGroupRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// The consumer group exists, or would with validate_only.
+type CreateGroupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As it is now, or would be.
+	Group *ConsumerGroup `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Whether this call has created it, or would.
+	Created       bool `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateGroupResponse) Reset() {
+	*x = CreateGroupResponse{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateGroupResponse) ProtoMessage() {}
+
+func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
+func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CreateGroupResponse) GetGroup() *ConsumerGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *CreateGroupResponse) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
+}
+
 // Asks for a page of consumer groups.
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +927,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +939,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +952,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListGroupsRequest) GetPrefix() string {
@@ -789,7 +991,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +1003,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +1016,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*ConsumerGroup {
@@ -849,7 +1051,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +1063,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +1076,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DescribeGroupRequest) GetGroup() string {
@@ -905,13 +1107,15 @@ type DescribeGroupResponse struct {
 	CoordinatorId uint64 `protobuf:"varint,8,opt,name=coordinator_id,json=coordinatorId,proto3" json:"coordinator_id,omitempty"`
 	// Whether the caller may not describe some of its topics. Their partitions are left out, and the counts that would tell of them are 0.
 	HasHiddenTopics bool `protobuf:"varint,9,opt,name=has_hidden_topics,json=hasHiddenTopics,proto3" json:"has_hidden_topics,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Why it cannot go on, if so: at most 8, one for each reason and topic. Those in topics that the caller may not describe are left out.
+	Stalls        []*GroupStall `protobuf:"bytes,10,rep,name=stalls,proto3" json:"stalls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1127,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1140,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *ConsumerGroup {
@@ -1002,6 +1206,13 @@ func (x *DescribeGroupResponse) GetHasHiddenTopics() bool {
 	return false
 }
 
+func (x *DescribeGroupResponse) GetStalls() []*GroupStall {
+	if x != nil {
+		return x.Stalls
+	}
+	return nil
+}
+
 // What has happened in a consumer group.
 type GroupCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1039,7 +1250,7 @@ type GroupCounts struct {
 
 func (x *GroupCounts) Reset() {
 	*x = GroupCounts{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1262,7 @@ func (x *GroupCounts) String() string {
 func (*GroupCounts) ProtoMessage() {}
 
 func (x *GroupCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1275,7 @@ func (x *GroupCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCounts.ProtoReflect.Descriptor instead.
 func (*GroupCounts) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupCounts) GetRebalances() int64 {
@@ -1194,7 +1405,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1417,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1430,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -1317,14 +1528,16 @@ type GroupPartition struct {
 	// Oldest offset that the log still has. If the committed offset is below it, the consumer group goes on here. Absent: not known.
 	LogStartOffset *int64 `protobuf:"varint,10,opt,name=log_start_offset,json=logStartOffset,proto3,oneof" json:"log_start_offset,omitempty"`
 	// Id of the topic.
-	TopicId       uint64 `protobuf:"varint,11,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,11,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Set if it has delivered all that it can, and its other records wait until somebody acts. Not for a stall that a member causes.
+	Stall         StallReason `protobuf:"varint,12,opt,name=stall,proto3,enum=kelda.v1.StallReason" json:"stall,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1549,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1562,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupPartition) GetPosition() *GroupPosition {
@@ -1429,6 +1642,13 @@ func (x *GroupPartition) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *GroupPartition) GetStall() StallReason {
+	if x != nil {
+		return x.Stall
+	}
+	return StallReason_STALL_REASON_UNSPECIFIED
+}
+
 // Changes a consumer group. Absent fields stay as they are.
 type UpdateGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1443,16 +1663,21 @@ type UpdateGroupRequest struct {
 	Paused *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	// See ConsumerGroup.skip_damaged.
 	SkipDamaged *bool `protobuf:"varint,5,opt,name=skip_damaged,json=skipDamaged,proto3,oneof" json:"skip_damaged,omitempty"`
-	// ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. In the mode LOG, the streams end with
-	// SESSION_ENDED, and their members resume at the committed offsets.
-	Filter        *string `protobuf:"bytes,6,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
+	// ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. If the meaning changes, the streams
+	// of the mode LOG end with SESSION_ENDED, and their members resume at the committed offsets. In a queue, so do those that have
+	// named a filter with follow_declared_filter; they keep their leases.
+	Filter *string `protobuf:"bytes,6,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
+	// Names in ConsumerGroup.declared that are to be declared no longer. Their values stay. None may be set in this request too.
+	Undeclare []string `protobuf:"bytes,7,rep,name=undeclare,proto3" json:"undeclare,omitempty"`
+	// Check everything, change nothing. An older node ignores this field and makes the change, so ask only a node that has CreateGroup.
+	ValidateOnly  bool `protobuf:"varint,8,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateGroupRequest) Reset() {
 	*x = UpdateGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1689,7 @@ func (x *UpdateGroupRequest) String() string {
 func (*UpdateGroupRequest) ProtoMessage() {}
 
 func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1702,7 @@ func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateGroupRequest) GetGroup() string {
@@ -1522,6 +1747,20 @@ func (x *UpdateGroupRequest) GetFilter() string {
 	return ""
 }
 
+func (x *UpdateGroupRequest) GetUndeclare() []string {
+	if x != nil {
+		return x.Undeclare
+	}
+	return nil
+}
+
+func (x *UpdateGroupRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 // The consumer group is changed.
 type UpdateGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1533,7 +1772,7 @@ type UpdateGroupResponse struct {
 
 func (x *UpdateGroupResponse) Reset() {
 	*x = UpdateGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1784,7 @@ func (x *UpdateGroupResponse) String() string {
 func (*UpdateGroupResponse) ProtoMessage() {}
 
 func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1797,7 @@ func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateGroupResponse) GetGroup() *ConsumerGroup {
@@ -1579,7 +1818,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1830,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1843,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteGroupRequest) GetGroup() string {
@@ -1623,7 +1862,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1874,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1887,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{19}
 }
 
 // Stores offsets.
@@ -1664,7 +1903,7 @@ type CommitOffsetsRequest struct {
 
 func (x *CommitOffsetsRequest) Reset() {
 	*x = CommitOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1915,7 @@ func (x *CommitOffsetsRequest) String() string {
 func (*CommitOffsetsRequest) ProtoMessage() {}
 
 func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1928,7 @@ func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CommitOffsetsRequest) GetGroup() string {
@@ -1715,7 +1954,7 @@ type CommitOffsetsResponse struct {
 
 func (x *CommitOffsetsResponse) Reset() {
 	*x = CommitOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1966,7 @@ func (x *CommitOffsetsResponse) String() string {
 func (*CommitOffsetsResponse) ProtoMessage() {}
 
 func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1979,7 @@ func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{21}
 }
 
 // Asks for stored offsets.
@@ -1756,7 +1995,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +2007,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +2020,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FetchOffsetsRequest) GetGroup() string {
@@ -1810,7 +2049,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +2061,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2074,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*GroupOffset {
@@ -1876,7 +2115,7 @@ type ResetOffsetsRequest struct {
 
 func (x *ResetOffsetsRequest) Reset() {
 	*x = ResetOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2127,7 @@ func (x *ResetOffsetsRequest) String() string {
 func (*ResetOffsetsRequest) ProtoMessage() {}
 
 func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2140,7 @@ func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResetOffsetsRequest) GetGroup() string {
@@ -2007,7 +2246,7 @@ type ResetOffsetsResponse struct {
 
 func (x *ResetOffsetsResponse) Reset() {
 	*x = ResetOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2258,7 @@ func (x *ResetOffsetsResponse) String() string {
 func (*ResetOffsetsResponse) ProtoMessage() {}
 
 func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2271,7 @@ func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResetOffsetsResponse) GetResets() []*OffsetReset {
@@ -2065,7 +2304,7 @@ type OffsetReset struct {
 
 func (x *OffsetReset) Reset() {
 	*x = OffsetReset{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2316,7 @@ func (x *OffsetReset) String() string {
 func (*OffsetReset) ProtoMessage() {}
 
 func (x *OffsetReset) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2329,7 @@ func (x *OffsetReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetReset.ProtoReflect.Descriptor instead.
 func (*OffsetReset) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OffsetReset) GetTopic() string {
@@ -2161,7 +2400,7 @@ type DescribeRecordRequest struct {
 
 func (x *DescribeRecordRequest) Reset() {
 	*x = DescribeRecordRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2412,7 @@ func (x *DescribeRecordRequest) String() string {
 func (*DescribeRecordRequest) ProtoMessage() {}
 
 func (x *DescribeRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2425,7 @@ func (x *DescribeRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRecordRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRecordRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DescribeRecordRequest) GetGroup() string {
@@ -2247,7 +2486,7 @@ type DescribeRecordResponse struct {
 
 func (x *DescribeRecordResponse) Reset() {
 	*x = DescribeRecordResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2498,7 @@ func (x *DescribeRecordResponse) String() string {
 func (*DescribeRecordResponse) ProtoMessage() {}
 
 func (x *DescribeRecordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2511,7 @@ func (x *DescribeRecordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRecordResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRecordResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeRecordResponse) GetState() RecordState {
@@ -2342,7 +2581,7 @@ type ListGroupRecordsRequest struct {
 
 func (x *ListGroupRecordsRequest) Reset() {
 	*x = ListGroupRecordsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2593,7 @@ func (x *ListGroupRecordsRequest) String() string {
 func (*ListGroupRecordsRequest) ProtoMessage() {}
 
 func (x *ListGroupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2606,7 @@ func (x *ListGroupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListGroupRecordsRequest) GetGroup() string {
@@ -2411,7 +2650,7 @@ type ListGroupRecordsResponse struct {
 
 func (x *ListGroupRecordsResponse) Reset() {
 	*x = ListGroupRecordsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2662,7 @@ func (x *ListGroupRecordsResponse) String() string {
 func (*ListGroupRecordsResponse) ProtoMessage() {}
 
 func (x *ListGroupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2675,7 @@ func (x *ListGroupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListGroupRecordsResponse) GetRecords() []*GroupRecord {
@@ -2474,7 +2713,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2725,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2738,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GroupRecord) GetTopic() string {
@@ -2559,7 +2798,7 @@ type PreviewTrimRequest struct {
 
 func (x *PreviewTrimRequest) Reset() {
 	*x = PreviewTrimRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2810,7 @@ func (x *PreviewTrimRequest) String() string {
 func (*PreviewTrimRequest) ProtoMessage() {}
 
 func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2823,7 @@ func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimRequest.ProtoReflect.Descriptor instead.
 func (*PreviewTrimRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PreviewTrimRequest) GetTopic() string {
@@ -2626,7 +2865,7 @@ type PartitionTrimPreview struct {
 
 func (x *PartitionTrimPreview) Reset() {
 	*x = PartitionTrimPreview{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2877,7 @@ func (x *PartitionTrimPreview) String() string {
 func (*PartitionTrimPreview) ProtoMessage() {}
 
 func (x *PartitionTrimPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2890,7 @@ func (x *PartitionTrimPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTrimPreview.ProtoReflect.Descriptor instead.
 func (*PartitionTrimPreview) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PartitionTrimPreview) GetPartition() int32 {
@@ -2715,7 +2954,7 @@ type PreviewTrimResponse struct {
 
 func (x *PreviewTrimResponse) Reset() {
 	*x = PreviewTrimResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2966,7 @@ func (x *PreviewTrimResponse) String() string {
 func (*PreviewTrimResponse) ProtoMessage() {}
 
 func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2979,7 @@ func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimResponse.ProtoReflect.Descriptor instead.
 func (*PreviewTrimResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PreviewTrimResponse) GetLosses() []*GroupLoss {
@@ -2765,7 +3004,7 @@ type GroupLoss struct {
 
 func (x *GroupLoss) Reset() {
 	*x = GroupLoss{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +3016,7 @@ func (x *GroupLoss) String() string {
 func (*GroupLoss) ProtoMessage() {}
 
 func (x *GroupLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +3029,7 @@ func (x *GroupLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoss.ProtoReflect.Descriptor instead.
 func (*GroupLoss) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupLoss) GetGroup() string {
@@ -2825,7 +3064,7 @@ type ResetGroupsPartitionRequest struct {
 
 func (x *ResetGroupsPartitionRequest) Reset() {
 	*x = ResetGroupsPartitionRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +3076,7 @@ func (x *ResetGroupsPartitionRequest) String() string {
 func (*ResetGroupsPartitionRequest) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +3089,7 @@ func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ResetGroupsPartitionRequest) GetPartition() int32 {
@@ -2869,7 +3108,7 @@ type ResetGroupsPartitionResponse struct {
 
 func (x *ResetGroupsPartitionResponse) Reset() {
 	*x = ResetGroupsPartitionResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3120,7 @@ func (x *ResetGroupsPartitionResponse) String() string {
 func (*ResetGroupsPartitionResponse) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,14 +3133,14 @@ func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{35}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xb5\x02\n" +
+	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xeb\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -2911,12 +3150,14 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\vrecords_max\x18\x06 \x01(\x05R\n" +
 	"recordsMax\x12\x1e\n" +
 	"\vwait_ms_max\x18\a \x01(\x05R\twaitMsMax\x12\x16\n" +
-	"\x06filter\x18\b \x01(\tR\x06filter\"\xbc\x01\n" +
+	"\x06filter\x18\b \x01(\tR\x06filter\x124\n" +
+	"\x16follow_declared_filter\x18\t \x01(\bR\x14followDeclaredFilter\"\xf5\x01\n" +
 	"\x0fReceiveResponse\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.kelda.v1.GroupRecordsR\x06leases\x12&\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x12.kelda.v1.GroupGapR\x04gaps\x125\n" +
 	"\tthrottles\x18\x03 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x12\x1a\n" +
-	"\bfiltered\x18\x04 \x01(\bR\bfiltered\"]\n" +
+	"\bfiltered\x18\x04 \x01(\bR\bfiltered\x127\n" +
+	"\toverrides\x18\x05 \x03(\v2\x19.kelda.v1.SettingOverrideR\toverrides\"]\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\vsettlements\x18\x02 \x03(\v2\x14.kelda.v1.SettlementR\vsettlements\"B\n" +
@@ -2929,7 +3170,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x19\n" +
-	"\x17CancelScheduledResponse\"\xc7\x02\n" +
+	"\x17CancelScheduledResponse\"\xe3\x02\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -2939,7 +3180,23 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06paused\x18\x06 \x01(\bR\x06paused\x12%\n" +
 	"\x0eadded_prefixes\x18\a \x03(\tR\raddedPrefixes\x12!\n" +
 	"\fskip_damaged\x18\b \x01(\bR\vskipDamaged\x12\x16\n" +
-	"\x06filter\x18\t \x01(\tR\x06filter\"g\n" +
+	"\x06filter\x18\t \x01(\tR\x06filter\x12\x1a\n" +
+	"\bdeclared\x18\n" +
+	" \x03(\tR\bdeclared\"\xf4\x02\n" +
+	"\x12CreateGroupRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
+	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
+	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
+	"\x05start\x18\x04 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\x12-\n" +
+	"\x06config\x18\x05 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12\x1b\n" +
+	"\x06filter\x18\x06 \x01(\tH\x00R\x06filter\x88\x01\x01\x12!\n" +
+	"\fskip_damaged\x18\a \x01(\bR\vskipDamaged\x12\"\n" +
+	"\rif_not_exists\x18\b \x01(\bR\vifNotExists\x12#\n" +
+	"\rvalidate_only\x18\t \x01(\bR\fvalidateOnlyB\t\n" +
+	"\a_filter\"^\n" +
+	"\x13CreateGroupResponse\x12-\n" +
+	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\x12\x18\n" +
+	"\acreated\x18\x02 \x01(\bR\acreated\"g\n" +
 	"\x11ListGroupsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -2950,7 +3207,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12-\n" +
 	"\x12damaged_partitions\x18\x03 \x03(\x05R\x11damagedPartitions\",\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xb5\x03\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xe3\x03\n" +
 	"\x15DescribeGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12/\n" +
@@ -2962,7 +3219,9 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\tthrottles\x18\x06 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x123\n" +
 	"\x15coordinator_partition\x18\a \x01(\x05R\x14coordinatorPartition\x12%\n" +
 	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\x12*\n" +
-	"\x11has_hidden_topics\x18\t \x01(\bR\x0fhasHiddenTopics\"\xa1\x04\n" +
+	"\x11has_hidden_topics\x18\t \x01(\bR\x0fhasHiddenTopics\x12,\n" +
+	"\x06stalls\x18\n" +
+	" \x03(\v2\x14.kelda.v1.GroupStallR\x06stalls\"\xa1\x04\n" +
 	"\vGroupCounts\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\x01 \x01(\x03R\n" +
@@ -2992,7 +3251,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0fpartition_count\x18\b \x01(\x05R\x0epartitionCount\x12%\n" +
 	"\x0eleased_records\x18\t \x01(\x03R\rleasedRecords\x12-\n" +
 	"\x06topics\x18\n" +
-	" \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\"\xbc\x03\n" +
+	" \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\"\xe9\x03\n" +
 	"\x0eGroupPartition\x123\n" +
 	"\bposition\x18\x01 \x01(\v2\x17.kelda.v1.GroupPositionR\bposition\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x14\n" +
@@ -3005,15 +3264,18 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\flost_records\x18\t \x01(\x03R\vlostRecords\x12-\n" +
 	"\x10log_start_offset\x18\n" +
 	" \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\v \x01(\x04R\atopicIdB\x13\n" +
-	"\x11_log_start_offset\"\x91\x02\n" +
+	"\btopic_id\x18\v \x01(\x04R\atopicId\x12+\n" +
+	"\x05stall\x18\f \x01(\x0e2\x15.kelda.v1.StallReasonR\x05stallB\x13\n" +
+	"\x11_log_start_offset\"\xd4\x02\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12\x1b\n" +
 	"\x06paused\x18\x04 \x01(\bH\x00R\x06paused\x88\x01\x01\x12&\n" +
 	"\fskip_damaged\x18\x05 \x01(\bH\x01R\vskipDamaged\x88\x01\x01\x12\x1b\n" +
-	"\x06filter\x18\x06 \x01(\tH\x02R\x06filter\x88\x01\x01B\t\n" +
+	"\x06filter\x18\x06 \x01(\tH\x02R\x06filter\x88\x01\x01\x12\x1c\n" +
+	"\tundeclare\x18\a \x03(\tR\tundeclare\x12#\n" +
+	"\rvalidate_only\x18\b \x01(\bR\fvalidateOnlyB\t\n" +
 	"\a_pausedB\x0f\n" +
 	"\r_skip_damagedB\t\n" +
 	"\a_filter\"D\n" +
@@ -3137,11 +3399,12 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x14RECORD_STATE_DROPPED\x10\f\x12\x17\n" +
 	"\x13RECORD_STATE_PASSED\x10\r\x12\x18\n" +
 	"\x14RECORD_STATE_DAMAGED\x10\x0e\x12\x19\n" +
-	"\x15RECORD_STATE_FILTERED\x10\x0f2\x90\r\n" +
+	"\x15RECORD_STATE_FILTERED\x10\x0f2\xdc\r\n" +
 	"\fGroupService\x12>\n" +
 	"\aReceive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n" +
 	"\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n" +
-	"\x0fCancelScheduled\x12 .kelda.v1.CancelScheduledRequest\x1a!.kelda.v1.CancelScheduledResponse\x12G\n" +
+	"\x0fCancelScheduled\x12 .kelda.v1.CancelScheduledRequest\x1a!.kelda.v1.CancelScheduledResponse\x12J\n" +
+	"\vCreateGroup\x12\x1c.kelda.v1.CreateGroupRequest\x1a\x1d.kelda.v1.CreateGroupResponse\x12G\n" +
 	"\n" +
 	"ListGroups\x12\x1b.kelda.v1.ListGroupsRequest\x1a\x1c.kelda.v1.ListGroupsResponse\x12P\n" +
 	"\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12S\n" +
@@ -3175,7 +3438,7 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_kelda_v1_group_service_proto_goTypes = []any{
 	(MemberState)(0),                     // 0: kelda.v1.MemberState
 	(RecordState)(0),                     // 1: kelda.v1.RecordState
@@ -3186,144 +3449,159 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*CancelScheduledRequest)(nil),       // 6: kelda.v1.CancelScheduledRequest
 	(*CancelScheduledResponse)(nil),      // 7: kelda.v1.CancelScheduledResponse
 	(*ConsumerGroup)(nil),                // 8: kelda.v1.ConsumerGroup
-	(*ListGroupsRequest)(nil),            // 9: kelda.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),           // 10: kelda.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),         // 11: kelda.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),        // 12: kelda.v1.DescribeGroupResponse
-	(*GroupCounts)(nil),                  // 13: kelda.v1.GroupCounts
-	(*GroupMember)(nil),                  // 14: kelda.v1.GroupMember
-	(*GroupPartition)(nil),               // 15: kelda.v1.GroupPartition
-	(*UpdateGroupRequest)(nil),           // 16: kelda.v1.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),          // 17: kelda.v1.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),           // 18: kelda.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 19: kelda.v1.DeleteGroupResponse
-	(*CommitOffsetsRequest)(nil),         // 20: kelda.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),        // 21: kelda.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),          // 22: kelda.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),         // 23: kelda.v1.FetchOffsetsResponse
-	(*ResetOffsetsRequest)(nil),          // 24: kelda.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),         // 25: kelda.v1.ResetOffsetsResponse
-	(*OffsetReset)(nil),                  // 26: kelda.v1.OffsetReset
-	(*DescribeRecordRequest)(nil),        // 27: kelda.v1.DescribeRecordRequest
-	(*DescribeRecordResponse)(nil),       // 28: kelda.v1.DescribeRecordResponse
-	(*ListGroupRecordsRequest)(nil),      // 29: kelda.v1.ListGroupRecordsRequest
-	(*ListGroupRecordsResponse)(nil),     // 30: kelda.v1.ListGroupRecordsResponse
-	(*GroupRecord)(nil),                  // 31: kelda.v1.GroupRecord
-	(*PreviewTrimRequest)(nil),           // 32: kelda.v1.PreviewTrimRequest
-	(*PartitionTrimPreview)(nil),         // 33: kelda.v1.PartitionTrimPreview
-	(*PreviewTrimResponse)(nil),          // 34: kelda.v1.PreviewTrimResponse
-	(*GroupLoss)(nil),                    // 35: kelda.v1.GroupLoss
-	(*ResetGroupsPartitionRequest)(nil),  // 36: kelda.v1.ResetGroupsPartitionRequest
-	(*ResetGroupsPartitionResponse)(nil), // 37: kelda.v1.ResetGroupsPartitionResponse
-	(*GroupTopics)(nil),                  // 38: kelda.v1.GroupTopics
-	(GroupMode)(0),                       // 39: kelda.v1.GroupMode
-	(*StartPosition)(nil),                // 40: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                  // 41: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),                 // 42: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                     // 43: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),                // 44: kelda.v1.GroupThrottle
-	(*Settlement)(nil),                   // 45: kelda.v1.Settlement
-	(*GroupOutcome)(nil),                 // 46: kelda.v1.GroupOutcome
-	(*GroupPosition)(nil),                // 47: kelda.v1.GroupPosition
-	(*GroupOffset)(nil),                  // 48: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),                 // 49: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                   // 50: kelda.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),       // 51: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),        // 52: kelda.v1.PeekDeadLetterRequest
-	(*RetryDeadLettersRequest)(nil),      // 53: kelda.v1.RetryDeadLettersRequest
-	(*RedriveDeadLettersRequest)(nil),    // 54: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),      // 55: kelda.v1.PurgeDeadLettersRequest
-	(*DiscardDeadLetterRequest)(nil),     // 56: kelda.v1.DiscardDeadLetterRequest
-	(*ListDeadLettersResponse)(nil),      // 57: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),       // 58: kelda.v1.PeekDeadLetterResponse
-	(*RetryDeadLettersResponse)(nil),     // 59: kelda.v1.RetryDeadLettersResponse
-	(*RedriveDeadLettersResponse)(nil),   // 60: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),     // 61: kelda.v1.PurgeDeadLettersResponse
-	(*DiscardDeadLetterResponse)(nil),    // 62: kelda.v1.DiscardDeadLetterResponse
+	(*CreateGroupRequest)(nil),           // 9: kelda.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),          // 10: kelda.v1.CreateGroupResponse
+	(*ListGroupsRequest)(nil),            // 11: kelda.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),           // 12: kelda.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),         // 13: kelda.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),        // 14: kelda.v1.DescribeGroupResponse
+	(*GroupCounts)(nil),                  // 15: kelda.v1.GroupCounts
+	(*GroupMember)(nil),                  // 16: kelda.v1.GroupMember
+	(*GroupPartition)(nil),               // 17: kelda.v1.GroupPartition
+	(*UpdateGroupRequest)(nil),           // 18: kelda.v1.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),          // 19: kelda.v1.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),           // 20: kelda.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 21: kelda.v1.DeleteGroupResponse
+	(*CommitOffsetsRequest)(nil),         // 22: kelda.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),        // 23: kelda.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),          // 24: kelda.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),         // 25: kelda.v1.FetchOffsetsResponse
+	(*ResetOffsetsRequest)(nil),          // 26: kelda.v1.ResetOffsetsRequest
+	(*ResetOffsetsResponse)(nil),         // 27: kelda.v1.ResetOffsetsResponse
+	(*OffsetReset)(nil),                  // 28: kelda.v1.OffsetReset
+	(*DescribeRecordRequest)(nil),        // 29: kelda.v1.DescribeRecordRequest
+	(*DescribeRecordResponse)(nil),       // 30: kelda.v1.DescribeRecordResponse
+	(*ListGroupRecordsRequest)(nil),      // 31: kelda.v1.ListGroupRecordsRequest
+	(*ListGroupRecordsResponse)(nil),     // 32: kelda.v1.ListGroupRecordsResponse
+	(*GroupRecord)(nil),                  // 33: kelda.v1.GroupRecord
+	(*PreviewTrimRequest)(nil),           // 34: kelda.v1.PreviewTrimRequest
+	(*PartitionTrimPreview)(nil),         // 35: kelda.v1.PartitionTrimPreview
+	(*PreviewTrimResponse)(nil),          // 36: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                    // 37: kelda.v1.GroupLoss
+	(*ResetGroupsPartitionRequest)(nil),  // 38: kelda.v1.ResetGroupsPartitionRequest
+	(*ResetGroupsPartitionResponse)(nil), // 39: kelda.v1.ResetGroupsPartitionResponse
+	(*GroupTopics)(nil),                  // 40: kelda.v1.GroupTopics
+	(GroupMode)(0),                       // 41: kelda.v1.GroupMode
+	(*StartPosition)(nil),                // 42: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                  // 43: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),                 // 44: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                     // 45: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),                // 46: kelda.v1.GroupThrottle
+	(*SettingOverride)(nil),              // 47: kelda.v1.SettingOverride
+	(*Settlement)(nil),                   // 48: kelda.v1.Settlement
+	(*GroupOutcome)(nil),                 // 49: kelda.v1.GroupOutcome
+	(*GroupStall)(nil),                   // 50: kelda.v1.GroupStall
+	(*GroupPosition)(nil),                // 51: kelda.v1.GroupPosition
+	(StallReason)(0),                     // 52: kelda.v1.StallReason
+	(*GroupOffset)(nil),                  // 53: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 54: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 55: kelda.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),       // 56: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),        // 57: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),      // 58: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),    // 59: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),      // 60: kelda.v1.PurgeDeadLettersRequest
+	(*DiscardDeadLetterRequest)(nil),     // 61: kelda.v1.DiscardDeadLetterRequest
+	(*ListDeadLettersResponse)(nil),      // 62: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),       // 63: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),     // 64: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil),   // 65: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),     // 66: kelda.v1.PurgeDeadLettersResponse
+	(*DiscardDeadLetterResponse)(nil),    // 67: kelda.v1.DiscardDeadLetterResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	38, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	39, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	40, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	41, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	42, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	43, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	44, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	45, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	46, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	39, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	38, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	41, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
-	8,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
-	8,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	14, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
-	15, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
-	13, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	44, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	0,  // 18: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	38, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	47, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	38, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	41, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	8,  // 23: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	48, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	48, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	40, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	26, // 27: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
-	26, // 28: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
-	1,  // 29: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	49, // 30: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	50, // 31: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
-	1,  // 32: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
-	31, // 33: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
-	28, // 34: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
-	33, // 35: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
-	35, // 36: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
-	2,  // 37: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
-	4,  // 38: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
-	6,  // 39: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
-	9,  // 40: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
-	11, // 41: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
-	27, // 42: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
-	29, // 43: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
-	32, // 44: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
-	16, // 45: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
-	18, // 46: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	36, // 47: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
-	20, // 48: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	22, // 49: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	24, // 50: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	51, // 51: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	52, // 52: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	53, // 53: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
-	54, // 54: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	55, // 55: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	56, // 56: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
-	3,  // 57: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	5,  // 58: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	7,  // 59: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	10, // 60: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	12, // 61: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	28, // 62: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
-	30, // 63: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
-	34, // 64: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
-	17, // 65: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	19, // 66: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	37, // 67: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
-	21, // 68: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	23, // 69: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	25, // 70: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	57, // 71: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	58, // 72: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	59, // 73: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
-	60, // 74: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	61, // 75: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	62, // 76: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
-	57, // [57:77] is the sub-list for method output_type
-	37, // [37:57] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	40, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	41, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	42, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	43, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	44, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	45, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	46, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	47, // 7: kelda.v1.ReceiveResponse.overrides:type_name -> kelda.v1.SettingOverride
+	48, // 8: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	49, // 9: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	41, // 10: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	40, // 11: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	43, // 12: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	40, // 13: kelda.v1.CreateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	41, // 14: kelda.v1.CreateGroupRequest.mode:type_name -> kelda.v1.GroupMode
+	42, // 15: kelda.v1.CreateGroupRequest.start:type_name -> kelda.v1.StartPosition
+	43, // 16: kelda.v1.CreateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	8,  // 17: kelda.v1.CreateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	8,  // 18: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
+	8,  // 19: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	16, // 20: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
+	17, // 21: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
+	15, // 22: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
+	46, // 23: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	50, // 24: kelda.v1.DescribeGroupResponse.stalls:type_name -> kelda.v1.GroupStall
+	0,  // 25: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
+	40, // 26: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	51, // 27: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	52, // 28: kelda.v1.GroupPartition.stall:type_name -> kelda.v1.StallReason
+	40, // 29: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	43, // 30: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	8,  // 31: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	53, // 32: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	53, // 33: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	42, // 34: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	28, // 35: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
+	28, // 36: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
+	1,  // 37: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
+	54, // 38: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	55, // 39: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	1,  // 40: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
+	33, // 41: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
+	30, // 42: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
+	35, // 43: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
+	37, // 44: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	2,  // 45: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
+	4,  // 46: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
+	6,  // 47: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
+	9,  // 48: kelda.v1.GroupService.CreateGroup:input_type -> kelda.v1.CreateGroupRequest
+	11, // 49: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
+	13, // 50: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
+	29, // 51: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
+	31, // 52: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
+	34, // 53: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
+	18, // 54: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
+	20, // 55: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
+	38, // 56: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	22, // 57: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	24, // 58: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	26, // 59: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	56, // 60: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	57, // 61: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	58, // 62: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	59, // 63: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	60, // 64: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	61, // 65: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
+	3,  // 66: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 67: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 68: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	10, // 69: kelda.v1.GroupService.CreateGroup:output_type -> kelda.v1.CreateGroupResponse
+	12, // 70: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	14, // 71: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	30, // 72: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	32, // 73: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
+	36, // 74: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	19, // 75: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	21, // 76: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	39, // 77: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	23, // 78: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	25, // 79: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	27, // 80: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	62, // 81: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	63, // 82: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	64, // 83: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	65, // 84: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	66, // 85: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	67, // 86: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
+	66, // [66:87] is the sub-list for method output_type
+	45, // [45:66] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_service_proto_init() }
@@ -3337,28 +3615,29 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_subscribe_proto_init()
 	file_kelda_v1_group_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[13].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[14].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[22].OneofWrappers = []any{
+	file_kelda_v1_group_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[15].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[16].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[24].OneofWrappers = []any{
 		(*ResetOffsetsRequest_Position)(nil),
 		(*ResetOffsetsRequest_AgoMs)(nil),
 	}
-	file_kelda_v1_group_service_proto_msgTypes[24].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[30].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[31].OneofWrappers = []any{
+	file_kelda_v1_group_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[28].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[32].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[33].OneofWrappers = []any{
 		(*PartitionTrimPreview_BeforeOffset)(nil),
 		(*PartitionTrimPreview_All)(nil),
 	}
-	file_kelda_v1_group_service_proto_msgTypes[34].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

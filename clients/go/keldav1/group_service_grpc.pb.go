@@ -22,6 +22,7 @@ const (
 	GroupService_Receive_FullMethodName              = "/kelda.v1.GroupService/Receive"
 	GroupService_Settle_FullMethodName               = "/kelda.v1.GroupService/Settle"
 	GroupService_CancelScheduled_FullMethodName      = "/kelda.v1.GroupService/CancelScheduled"
+	GroupService_CreateGroup_FullMethodName          = "/kelda.v1.GroupService/CreateGroup"
 	GroupService_ListGroups_FullMethodName           = "/kelda.v1.GroupService/ListGroups"
 	GroupService_DescribeGroup_FullMethodName        = "/kelda.v1.GroupService/DescribeGroup"
 	GroupService_DescribeRecord_FullMethodName       = "/kelda.v1.GroupService/DescribeRecord"
@@ -48,8 +49,8 @@ const (
 // Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
 // stream call ConsumeService.Subscribe.
 //
-// Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-// does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+// CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+// if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
 // limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 //
 // If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -62,6 +63,9 @@ type GroupServiceClient interface {
 	// Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
 	// time has come. Safe to repeat until then.
 	CancelScheduled(ctx context.Context, in *CancelScheduledRequest, opts ...grpc.CallOption) (*CancelScheduledResponse, error)
+	// Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+	// GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
+	CreateGroup(ctx context.Context, in *CreateGroupRequest, opts ...grpc.CallOption) (*CreateGroupResponse, error)
 	// Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
@@ -73,7 +77,8 @@ type GroupServiceClient interface {
 	ListGroupRecords(ctx context.Context, in *ListGroupRecordsRequest, opts ...grpc.CallOption) (*ListGroupRecordsResponse, error)
 	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
 	PreviewTrim(ctx context.Context, in *PreviewTrimRequest, opts ...grpc.CallOption) (*PreviewTrimResponse, error)
-	// Changes topics or configuration, pauses or resumes. Members may be active.
+	// Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+	// ConsumerGroup.declared.
 	UpdateGroup(ctx context.Context, in *UpdateGroupRequest, opts ...grpc.CallOption) (*UpdateGroupResponse, error)
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
 	// or dead letters that cannot be written within some seconds.
@@ -145,6 +150,16 @@ func (c *groupServiceClient) CancelScheduled(ctx context.Context, in *CancelSche
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelScheduledResponse)
 	err := c.cc.Invoke(ctx, GroupService_CancelScheduled_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupServiceClient) CreateGroup(ctx context.Context, in *CreateGroupRequest, opts ...grpc.CallOption) (*CreateGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateGroupResponse)
+	err := c.cc.Invoke(ctx, GroupService_CreateGroup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -328,8 +343,8 @@ func (c *groupServiceClient) DiscardDeadLetter(ctx context.Context, in *DiscardD
 // Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
 // stream call ConsumeService.Subscribe.
 //
-// Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-// does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+// CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+// if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
 // limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 //
 // If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -342,6 +357,9 @@ type GroupServiceServer interface {
 	// Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
 	// time has come. Safe to repeat until then.
 	CancelScheduled(context.Context, *CancelScheduledRequest) (*CancelScheduledResponse, error)
+	// Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+	// GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
+	CreateGroup(context.Context, *CreateGroupRequest) (*CreateGroupResponse, error)
 	// Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
@@ -353,7 +371,8 @@ type GroupServiceServer interface {
 	ListGroupRecords(context.Context, *ListGroupRecordsRequest) (*ListGroupRecordsResponse, error)
 	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
 	PreviewTrim(context.Context, *PreviewTrimRequest) (*PreviewTrimResponse, error)
-	// Changes topics or configuration, pauses or resumes. Members may be active.
+	// Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+	// ConsumerGroup.declared.
 	UpdateGroup(context.Context, *UpdateGroupRequest) (*UpdateGroupResponse, error)
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
 	// or dead letters that cannot be written within some seconds.
@@ -409,6 +428,9 @@ func (UnimplementedGroupServiceServer) Settle(context.Context, *SettleRequest) (
 }
 func (UnimplementedGroupServiceServer) CancelScheduled(context.Context, *CancelScheduledRequest) (*CancelScheduledResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelScheduled not implemented")
+}
+func (UnimplementedGroupServiceServer) CreateGroup(context.Context, *CreateGroupRequest) (*CreateGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateGroup not implemented")
 }
 func (UnimplementedGroupServiceServer) ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListGroups not implemented")
@@ -532,6 +554,24 @@ func _GroupService_CancelScheduled_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(GroupServiceServer).CancelScheduled(ctx, req.(*CancelScheduledRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _GroupService_CreateGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).CreateGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_CreateGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).CreateGroup(ctx, req.(*CreateGroupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -860,6 +900,10 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelScheduled",
 			Handler:    _GroupService_CancelScheduled_Handler,
+		},
+		{
+			MethodName: "CreateGroup",
+			Handler:    _GroupService_CreateGroup_Handler,
 		},
 		{
 			MethodName: "ListGroups",

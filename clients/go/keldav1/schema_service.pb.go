@@ -39,8 +39,16 @@ type UpdateSchemaRequest struct {
 	Replace bool `protobuf:"varint,6,opt,name=replace,proto3" json:"replace,omitempty"`
 	// Respond with `incompatibilities` instead of INCOMPATIBLE_SCHEMA, which has room for only ten. Needs validate_only.
 	ListIncompatibilities bool `protobuf:"varint,7,opt,name=list_incompatibilities,json=listIncompatibilities,proto3" json:"list_incompatibilities,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Make the change although filters of consumer groups would fail with it, and list them in `dependents`. Otherwise SCHEMA_IN_USE,
+	// or NOT_READY while the change could affect filters and not all of them can be checked. With `replace`, and in DeleteSchema,
+	// only a consumer group that has members causes SCHEMA_IN_USE.
+	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
+	// Take later versions back: add this earlier one again as the newest. The fields, enum values and reservations that they have added
+	// stay, without their rules, since stored records may need them. No version is added if the result equals the newest. Not with
+	// `schema` or `replace`. 0: none. An older node ignores it, and fails with INVALID_FIELD unless `config` is given.
+	RevertToVersion int32 `protobuf:"varint,9,opt,name=revert_to_version,json=revertToVersion,proto3" json:"revert_to_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpdateSchemaRequest) Reset() {
@@ -122,6 +130,20 @@ func (x *UpdateSchemaRequest) GetListIncompatibilities() bool {
 	return false
 }
 
+func (x *UpdateSchemaRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *UpdateSchemaRequest) GetRevertToVersion() int32 {
+	if x != nil {
+		return x.RevertToVersion
+	}
+	return 0
+}
+
 // The schema as it is now, or as it would be with validate_only.
 type UpdateSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -133,8 +155,13 @@ type UpdateSchemaResponse struct {
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Only with list_incompatibilities; at most 100. If there are any, the update would be refused.
 	Incompatibilities []*SchemaIncompatibility `protobuf:"bytes,4,rep,name=incompatibilities,proto3" json:"incompatibilities,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The consumer groups whose filters fail with the change. A change that is made lists them even without `force`: one may have got
+	// its filter during the call, or have no members.
+	Dependents *SchemaDependents `protobuf:"bytes,5,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	// With `incompatibilities`: the earlier version that `schema` equals, for revert_to_version. 0: none.
+	EarlierVersion int32 `protobuf:"varint,6,opt,name=earlier_version,json=earlierVersion,proto3" json:"earlier_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpdateSchemaResponse) Reset() {
@@ -195,6 +222,148 @@ func (x *UpdateSchemaResponse) GetIncompatibilities() []*SchemaIncompatibility {
 	return nil
 }
 
+func (x *UpdateSchemaResponse) GetDependents() *SchemaDependents {
+	if x != nil {
+		return x.Dependents
+	}
+	return nil
+}
+
+func (x *UpdateSchemaResponse) GetEarlierVersion() int32 {
+	if x != nil {
+		return x.EarlierVersion
+	}
+	return 0
+}
+
+// The consumer groups whose filters fit a topic now, but not after a change of its schema.
+type SchemaDependents struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those that the caller may describe, in order of name; at most 100.
+	Groups []*SchemaDependent `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Number of the others.
+	OtherCount int32 `protobuf:"varint,2,opt,name=other_count,json=otherCount,proto3" json:"other_count,omitempty"`
+	// Whether some may be missing, because a coordinator has not answered or the time for the check has run out.
+	Incomplete    bool `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaDependents) Reset() {
+	*x = SchemaDependents{}
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaDependents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaDependents) ProtoMessage() {}
+
+func (x *SchemaDependents) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaDependents.ProtoReflect.Descriptor instead.
+func (*SchemaDependents) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SchemaDependents) GetGroups() []*SchemaDependent {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *SchemaDependents) GetOtherCount() int32 {
+	if x != nil {
+		return x.OtherCount
+	}
+	return 0
+}
+
+func (x *SchemaDependents) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+// A consumer group whose filter would fail.
+type SchemaDependent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// As ConsumerGroup.filter.
+	Filter string `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Why it would fail. Empty if the filter is hidden.
+	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaDependent) Reset() {
+	*x = SchemaDependent{}
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaDependent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaDependent) ProtoMessage() {}
+
+func (x *SchemaDependent) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaDependent.ProtoReflect.Descriptor instead.
+func (*SchemaDependent) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SchemaDependent) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SchemaDependent) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
+func (x *SchemaDependent) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // A reason why a schema cannot read the values of an earlier version.
 type SchemaIncompatibility struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -212,7 +381,7 @@ type SchemaIncompatibility struct {
 
 func (x *SchemaIncompatibility) Reset() {
 	*x = SchemaIncompatibility{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -224,7 +393,7 @@ func (x *SchemaIncompatibility) String() string {
 func (*SchemaIncompatibility) ProtoMessage() {}
 
 func (x *SchemaIncompatibility) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -237,7 +406,7 @@ func (x *SchemaIncompatibility) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaIncompatibility.ProtoReflect.Descriptor instead.
 func (*SchemaIncompatibility) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SchemaIncompatibility) GetVersion() int32 {
@@ -289,7 +458,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +470,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +483,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -380,7 +549,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +561,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +574,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetSchemaResponse) GetVersion() *SchemaVersion {
@@ -463,7 +632,7 @@ type ListSchemaVersionsRequest struct {
 
 func (x *ListSchemaVersionsRequest) Reset() {
 	*x = ListSchemaVersionsRequest{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +644,7 @@ func (x *ListSchemaVersionsRequest) String() string {
 func (*ListSchemaVersionsRequest) ProtoMessage() {}
 
 func (x *ListSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +657,7 @@ func (x *ListSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchemaVersionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSchemaVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListSchemaVersionsRequest) GetTopic() string {
@@ -520,7 +689,7 @@ type ListSchemaVersionsResponse struct {
 
 func (x *ListSchemaVersionsResponse) Reset() {
 	*x = ListSchemaVersionsResponse{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -532,7 +701,7 @@ func (x *ListSchemaVersionsResponse) String() string {
 func (*ListSchemaVersionsResponse) ProtoMessage() {}
 
 func (x *ListSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -545,7 +714,7 @@ func (x *ListSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchemaVersionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSchemaVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListSchemaVersionsResponse) GetVersions() []*SchemaVersion {
@@ -575,14 +744,18 @@ type DeleteSchemaRequest struct {
 	// Topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// See TopicService.
-	TopicId       *uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	TopicId *uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// As UpdateSchemaRequest.force.
+	Force bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	// Without `force`: a queue without members causes SCHEMA_IN_USE too. Workers that call Receive are no members.
+	ProtectQueues bool `protobuf:"varint,4,opt,name=protect_queues,json=protectQueues,proto3" json:"protect_queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteSchemaRequest) Reset() {
 	*x = DeleteSchemaRequest{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +767,7 @@ func (x *DeleteSchemaRequest) String() string {
 func (*DeleteSchemaRequest) ProtoMessage() {}
 
 func (x *DeleteSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +780,7 @@ func (x *DeleteSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchemaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteSchemaRequest) GetTopic() string {
@@ -624,18 +797,34 @@ func (x *DeleteSchemaRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *DeleteSchemaRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *DeleteSchemaRequest) GetProtectQueues() bool {
+	if x != nil {
+		return x.ProtectQueues
+	}
+	return false
+}
+
 // The topic has no schema.
 type DeleteSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether it had one until this call.
-	Deleted       bool `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted bool `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// As UpdateSchemaResponse.dependents.
+	Dependents    *SchemaDependents `protobuf:"bytes,2,opt,name=dependents,proto3" json:"dependents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteSchemaResponse) Reset() {
 	*x = DeleteSchemaResponse{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +836,7 @@ func (x *DeleteSchemaResponse) String() string {
 func (*DeleteSchemaResponse) ProtoMessage() {}
 
 func (x *DeleteSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +849,7 @@ func (x *DeleteSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchemaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteSchemaResponse) GetDeleted() bool {
@@ -668,6 +857,13 @@ func (x *DeleteSchemaResponse) GetDeleted() bool {
 		return x.Deleted
 	}
 	return false
+}
+
+func (x *DeleteSchemaResponse) GetDependents() *SchemaDependents {
+	if x != nil {
+		return x.Dependents
+	}
+	return nil
 }
 
 // Asks for values as ProtoJSON.
@@ -685,7 +881,7 @@ type DecodeValuesRequest struct {
 
 func (x *DecodeValuesRequest) Reset() {
 	*x = DecodeValuesRequest{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +893,7 @@ func (x *DecodeValuesRequest) String() string {
 func (*DecodeValuesRequest) ProtoMessage() {}
 
 func (x *DecodeValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +906,7 @@ func (x *DecodeValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecodeValuesRequest.ProtoReflect.Descriptor instead.
 func (*DecodeValuesRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DecodeValuesRequest) GetTopic() string {
@@ -748,7 +944,7 @@ type DecodeValuesResponse struct {
 
 func (x *DecodeValuesResponse) Reset() {
 	*x = DecodeValuesResponse{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +956,7 @@ func (x *DecodeValuesResponse) String() string {
 func (*DecodeValuesResponse) ProtoMessage() {}
 
 func (x *DecodeValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +969,7 @@ func (x *DecodeValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecodeValuesResponse.ProtoReflect.Descriptor instead.
 func (*DecodeValuesResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DecodeValuesResponse) GetValues() []*DecodedValue {
@@ -806,7 +1002,7 @@ type DecodedValue struct {
 
 func (x *DecodedValue) Reset() {
 	*x = DecodedValue{}
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1014,7 @@ func (x *DecodedValue) String() string {
 func (*DecodedValue) ProtoMessage() {}
 
 func (x *DecodedValue) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_schema_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_schema_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1027,7 @@ func (x *DecodedValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecodedValue.ProtoReflect.Descriptor instead.
 func (*DecodedValue) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_schema_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DecodedValue) GetOutcome() isDecodedValue_Outcome {
@@ -881,7 +1077,7 @@ var File_kelda_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dkelda/v1/schema_service.proto\x12\bkelda.v1\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\xa8\x02\n" +
+	"\x1dkelda/v1/schema_service.proto\x12\bkelda.v1\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\xea\x02\n" +
 	"\x13UpdateSchemaRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12(\n" +
@@ -889,13 +1085,30 @@ const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\x06config\x18\x04 \x01(\v2\x16.kelda.v1.SchemaConfigR\x06config\x12#\n" +
 	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12\x18\n" +
 	"\areplace\x18\x06 \x01(\bR\areplace\x125\n" +
-	"\x16list_incompatibilities\x18\a \x01(\bR\x15listIncompatibilitiesB\v\n" +
-	"\t_topic_id\"\xcd\x01\n" +
+	"\x16list_incompatibilities\x18\a \x01(\bR\x15listIncompatibilities\x12\x14\n" +
+	"\x05force\x18\b \x01(\bR\x05force\x12*\n" +
+	"\x11revert_to_version\x18\t \x01(\x05R\x0frevertToVersionB\v\n" +
+	"\t_topic_id\"\xb2\x02\n" +
 	"\x14UpdateSchemaResponse\x121\n" +
 	"\acurrent\x18\x01 \x01(\v2\x17.kelda.v1.SchemaSummaryR\acurrent\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12M\n" +
-	"\x11incompatibilities\x18\x04 \x03(\v2\x1f.kelda.v1.SchemaIncompatibilityR\x11incompatibilities\"o\n" +
+	"\x11incompatibilities\x18\x04 \x03(\v2\x1f.kelda.v1.SchemaIncompatibilityR\x11incompatibilities\x12:\n" +
+	"\n" +
+	"dependents\x18\x05 \x01(\v2\x1a.kelda.v1.SchemaDependentsR\n" +
+	"dependents\x12'\n" +
+	"\x0fearlier_version\x18\x06 \x01(\x05R\x0eearlierVersion\"\x86\x01\n" +
+	"\x10SchemaDependents\x121\n" +
+	"\x06groups\x18\x01 \x03(\v2\x19.kelda.v1.SchemaDependentR\x06groups\x12\x1f\n" +
+	"\vother_count\x18\x02 \x01(\x05R\n" +
+	"otherCount\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\"U\n" +
+	"\x0fSchemaDependent\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06filter\x18\x02 \x01(\tR\x06filter\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"o\n" +
 	"\x15SchemaIncompatibility\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x05R\aversion\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -924,13 +1137,18 @@ const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\x1aListSchemaVersionsResponse\x123\n" +
 	"\bversions\x18\x01 \x03(\v2\x17.kelda.v1.SchemaVersionR\bversions\x121\n" +
 	"\acurrent\x18\x02 \x01(\v2\x17.kelda.v1.SchemaSummaryR\acurrent\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"X\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"\x95\x01\n" +
 	"\x13DeleteSchemaRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
-	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"0\n" +
+	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12%\n" +
+	"\x0eprotect_queues\x18\x04 \x01(\bR\rprotectQueuesB\v\n" +
+	"\t_topic_id\"l\n" +
 	"\x14DeleteSchemaResponse\x12\x18\n" +
-	"\adeleted\x18\x01 \x01(\bR\adeleted\"p\n" +
+	"\adeleted\x18\x01 \x01(\bR\adeleted\x12:\n" +
+	"\n" +
+	"dependents\x18\x02 \x01(\v2\x1a.kelda.v1.SchemaDependentsR\n" +
+	"dependents\"p\n" +
 	"\x13DecodeValuesRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12\x16\n" +
@@ -963,52 +1181,57 @@ func file_kelda_v1_schema_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_schema_service_proto_rawDescData
 }
 
-var file_kelda_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kelda_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_kelda_v1_schema_service_proto_goTypes = []any{
 	(*UpdateSchemaRequest)(nil),        // 0: kelda.v1.UpdateSchemaRequest
 	(*UpdateSchemaResponse)(nil),       // 1: kelda.v1.UpdateSchemaResponse
-	(*SchemaIncompatibility)(nil),      // 2: kelda.v1.SchemaIncompatibility
-	(*GetSchemaRequest)(nil),           // 3: kelda.v1.GetSchemaRequest
-	(*GetSchemaResponse)(nil),          // 4: kelda.v1.GetSchemaResponse
-	(*ListSchemaVersionsRequest)(nil),  // 5: kelda.v1.ListSchemaVersionsRequest
-	(*ListSchemaVersionsResponse)(nil), // 6: kelda.v1.ListSchemaVersionsResponse
-	(*DeleteSchemaRequest)(nil),        // 7: kelda.v1.DeleteSchemaRequest
-	(*DeleteSchemaResponse)(nil),       // 8: kelda.v1.DeleteSchemaResponse
-	(*DecodeValuesRequest)(nil),        // 9: kelda.v1.DecodeValuesRequest
-	(*DecodeValuesResponse)(nil),       // 10: kelda.v1.DecodeValuesResponse
-	(*DecodedValue)(nil),               // 11: kelda.v1.DecodedValue
-	(*Schema)(nil),                     // 12: kelda.v1.Schema
-	(*SchemaConfig)(nil),               // 13: kelda.v1.SchemaConfig
-	(*SchemaSummary)(nil),              // 14: kelda.v1.SchemaSummary
-	(*SchemaVersion)(nil),              // 15: kelda.v1.SchemaVersion
-	(*ValidationStats)(nil),            // 16: kelda.v1.ValidationStats
+	(*SchemaDependents)(nil),           // 2: kelda.v1.SchemaDependents
+	(*SchemaDependent)(nil),            // 3: kelda.v1.SchemaDependent
+	(*SchemaIncompatibility)(nil),      // 4: kelda.v1.SchemaIncompatibility
+	(*GetSchemaRequest)(nil),           // 5: kelda.v1.GetSchemaRequest
+	(*GetSchemaResponse)(nil),          // 6: kelda.v1.GetSchemaResponse
+	(*ListSchemaVersionsRequest)(nil),  // 7: kelda.v1.ListSchemaVersionsRequest
+	(*ListSchemaVersionsResponse)(nil), // 8: kelda.v1.ListSchemaVersionsResponse
+	(*DeleteSchemaRequest)(nil),        // 9: kelda.v1.DeleteSchemaRequest
+	(*DeleteSchemaResponse)(nil),       // 10: kelda.v1.DeleteSchemaResponse
+	(*DecodeValuesRequest)(nil),        // 11: kelda.v1.DecodeValuesRequest
+	(*DecodeValuesResponse)(nil),       // 12: kelda.v1.DecodeValuesResponse
+	(*DecodedValue)(nil),               // 13: kelda.v1.DecodedValue
+	(*Schema)(nil),                     // 14: kelda.v1.Schema
+	(*SchemaConfig)(nil),               // 15: kelda.v1.SchemaConfig
+	(*SchemaSummary)(nil),              // 16: kelda.v1.SchemaSummary
+	(*SchemaVersion)(nil),              // 17: kelda.v1.SchemaVersion
+	(*ValidationStats)(nil),            // 18: kelda.v1.ValidationStats
 }
 var file_kelda_v1_schema_service_proto_depIdxs = []int32{
-	12, // 0: kelda.v1.UpdateSchemaRequest.schema:type_name -> kelda.v1.Schema
-	13, // 1: kelda.v1.UpdateSchemaRequest.config:type_name -> kelda.v1.SchemaConfig
-	14, // 2: kelda.v1.UpdateSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
-	2,  // 3: kelda.v1.UpdateSchemaResponse.incompatibilities:type_name -> kelda.v1.SchemaIncompatibility
-	15, // 4: kelda.v1.GetSchemaResponse.version:type_name -> kelda.v1.SchemaVersion
-	14, // 5: kelda.v1.GetSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
-	16, // 6: kelda.v1.GetSchemaResponse.stats:type_name -> kelda.v1.ValidationStats
-	15, // 7: kelda.v1.ListSchemaVersionsResponse.versions:type_name -> kelda.v1.SchemaVersion
-	14, // 8: kelda.v1.ListSchemaVersionsResponse.current:type_name -> kelda.v1.SchemaSummary
-	11, // 9: kelda.v1.DecodeValuesResponse.values:type_name -> kelda.v1.DecodedValue
-	0,  // 10: kelda.v1.SchemaService.UpdateSchema:input_type -> kelda.v1.UpdateSchemaRequest
-	3,  // 11: kelda.v1.SchemaService.GetSchema:input_type -> kelda.v1.GetSchemaRequest
-	5,  // 12: kelda.v1.SchemaService.ListSchemaVersions:input_type -> kelda.v1.ListSchemaVersionsRequest
-	7,  // 13: kelda.v1.SchemaService.DeleteSchema:input_type -> kelda.v1.DeleteSchemaRequest
-	9,  // 14: kelda.v1.SchemaService.DecodeValues:input_type -> kelda.v1.DecodeValuesRequest
-	1,  // 15: kelda.v1.SchemaService.UpdateSchema:output_type -> kelda.v1.UpdateSchemaResponse
-	4,  // 16: kelda.v1.SchemaService.GetSchema:output_type -> kelda.v1.GetSchemaResponse
-	6,  // 17: kelda.v1.SchemaService.ListSchemaVersions:output_type -> kelda.v1.ListSchemaVersionsResponse
-	8,  // 18: kelda.v1.SchemaService.DeleteSchema:output_type -> kelda.v1.DeleteSchemaResponse
-	10, // 19: kelda.v1.SchemaService.DecodeValues:output_type -> kelda.v1.DecodeValuesResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	14, // 0: kelda.v1.UpdateSchemaRequest.schema:type_name -> kelda.v1.Schema
+	15, // 1: kelda.v1.UpdateSchemaRequest.config:type_name -> kelda.v1.SchemaConfig
+	16, // 2: kelda.v1.UpdateSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
+	4,  // 3: kelda.v1.UpdateSchemaResponse.incompatibilities:type_name -> kelda.v1.SchemaIncompatibility
+	2,  // 4: kelda.v1.UpdateSchemaResponse.dependents:type_name -> kelda.v1.SchemaDependents
+	3,  // 5: kelda.v1.SchemaDependents.groups:type_name -> kelda.v1.SchemaDependent
+	17, // 6: kelda.v1.GetSchemaResponse.version:type_name -> kelda.v1.SchemaVersion
+	16, // 7: kelda.v1.GetSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
+	18, // 8: kelda.v1.GetSchemaResponse.stats:type_name -> kelda.v1.ValidationStats
+	17, // 9: kelda.v1.ListSchemaVersionsResponse.versions:type_name -> kelda.v1.SchemaVersion
+	16, // 10: kelda.v1.ListSchemaVersionsResponse.current:type_name -> kelda.v1.SchemaSummary
+	2,  // 11: kelda.v1.DeleteSchemaResponse.dependents:type_name -> kelda.v1.SchemaDependents
+	13, // 12: kelda.v1.DecodeValuesResponse.values:type_name -> kelda.v1.DecodedValue
+	0,  // 13: kelda.v1.SchemaService.UpdateSchema:input_type -> kelda.v1.UpdateSchemaRequest
+	5,  // 14: kelda.v1.SchemaService.GetSchema:input_type -> kelda.v1.GetSchemaRequest
+	7,  // 15: kelda.v1.SchemaService.ListSchemaVersions:input_type -> kelda.v1.ListSchemaVersionsRequest
+	9,  // 16: kelda.v1.SchemaService.DeleteSchema:input_type -> kelda.v1.DeleteSchemaRequest
+	11, // 17: kelda.v1.SchemaService.DecodeValues:input_type -> kelda.v1.DecodeValuesRequest
+	1,  // 18: kelda.v1.SchemaService.UpdateSchema:output_type -> kelda.v1.UpdateSchemaResponse
+	6,  // 19: kelda.v1.SchemaService.GetSchema:output_type -> kelda.v1.GetSchemaResponse
+	8,  // 20: kelda.v1.SchemaService.ListSchemaVersions:output_type -> kelda.v1.ListSchemaVersionsResponse
+	10, // 21: kelda.v1.SchemaService.DeleteSchema:output_type -> kelda.v1.DeleteSchemaResponse
+	12, // 22: kelda.v1.SchemaService.DecodeValues:output_type -> kelda.v1.DecodeValuesResponse
+	18, // [18:23] is the sub-list for method output_type
+	13, // [13:18] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_schema_service_proto_init() }
@@ -1019,11 +1242,11 @@ func file_kelda_v1_schema_service_proto_init() {
 	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_schema_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_kelda_v1_schema_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_schema_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_kelda_v1_schema_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_kelda_v1_schema_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_kelda_v1_schema_service_proto_msgTypes[11].OneofWrappers = []any{
+	file_kelda_v1_schema_service_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kelda_v1_schema_service_proto_msgTypes[13].OneofWrappers = []any{
 		(*DecodedValue_Json)(nil),
 		(*DecodedValue_Error)(nil),
 	}
@@ -1033,7 +1256,7 @@ func file_kelda_v1_schema_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_schema_service_proto_rawDesc), len(file_kelda_v1_schema_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

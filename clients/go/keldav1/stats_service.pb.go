@@ -21,9 +21,161 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Why a delivery failed, or a record was given up.
+type FailureReason int32
+
+const (
+	// Not known to this client.
+	FailureReason_FAILURE_REASON_UNSPECIFIED FailureReason = 0
+	// It was nacked.
+	FailureReason_FAILURE_REASON_NACKED FailureReason = 1
+	// Its lease ran out.
+	FailureReason_FAILURE_REASON_LEASE_EXPIRED FailureReason = 2
+	// Its member was lost.
+	FailureReason_FAILURE_REASON_MEMBER_LOST FailureReason = 3
+	// It was rejected.
+	FailureReason_FAILURE_REASON_REJECTED FailureReason = 4
+	// Retention was about to delete it.
+	FailureReason_FAILURE_REASON_RETENTION FailureReason = 5
+	// ConsumerGroup.filter failed on it.
+	FailureReason_FAILURE_REASON_FILTER_FAILED FailureReason = 6
+)
+
+// Enum value maps for FailureReason.
+var (
+	FailureReason_name = map[int32]string{
+		0: "FAILURE_REASON_UNSPECIFIED",
+		1: "FAILURE_REASON_NACKED",
+		2: "FAILURE_REASON_LEASE_EXPIRED",
+		3: "FAILURE_REASON_MEMBER_LOST",
+		4: "FAILURE_REASON_REJECTED",
+		5: "FAILURE_REASON_RETENTION",
+		6: "FAILURE_REASON_FILTER_FAILED",
+	}
+	FailureReason_value = map[string]int32{
+		"FAILURE_REASON_UNSPECIFIED":   0,
+		"FAILURE_REASON_NACKED":        1,
+		"FAILURE_REASON_LEASE_EXPIRED": 2,
+		"FAILURE_REASON_MEMBER_LOST":   3,
+		"FAILURE_REASON_REJECTED":      4,
+		"FAILURE_REASON_RETENTION":     5,
+		"FAILURE_REASON_FILTER_FAILED": 6,
+	}
+)
+
+func (x FailureReason) Enum() *FailureReason {
+	p := new(FailureReason)
+	*p = x
+	return p
+}
+
+func (x FailureReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailureReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_stats_service_proto_enumTypes[0].Descriptor()
+}
+
+func (FailureReason) Type() protoreflect.EnumType {
+	return &file_kelda_v1_stats_service_proto_enumTypes[0]
+}
+
+func (x FailureReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailureReason.Descriptor instead.
+func (FailureReason) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{0}
+}
+
+// The values of kelda.v1.StallReason.
+type GroupStatsStall_StallReason int32
+
+const (
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_UNSPECIFIED GroupStatsStall_StallReason = 0
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_FILTER GroupStatsStall_StallReason = 1
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_DAMAGED GroupStatsStall_StallReason = 2
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_DEAD_LETTERS GroupStatsStall_StallReason = 3
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_BREAKER GroupStatsStall_StallReason = 4
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_UNAVAILABLE GroupStatsStall_StallReason = 5
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_LIMIT GroupStatsStall_StallReason = 6
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_MEMBER GroupStatsStall_StallReason = 7
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_CRASHES GroupStatsStall_StallReason = 8
+	// See kelda.v1.StallReason.
+	GroupStatsStall_STALL_REASON_PERMISSION GroupStatsStall_StallReason = 9
+)
+
+// Enum value maps for GroupStatsStall_StallReason.
+var (
+	GroupStatsStall_StallReason_name = map[int32]string{
+		0: "STALL_REASON_UNSPECIFIED",
+		1: "STALL_REASON_FILTER",
+		2: "STALL_REASON_DAMAGED",
+		3: "STALL_REASON_DEAD_LETTERS",
+		4: "STALL_REASON_BREAKER",
+		5: "STALL_REASON_UNAVAILABLE",
+		6: "STALL_REASON_LIMIT",
+		7: "STALL_REASON_MEMBER",
+		8: "STALL_REASON_CRASHES",
+		9: "STALL_REASON_PERMISSION",
+	}
+	GroupStatsStall_StallReason_value = map[string]int32{
+		"STALL_REASON_UNSPECIFIED":  0,
+		"STALL_REASON_FILTER":       1,
+		"STALL_REASON_DAMAGED":      2,
+		"STALL_REASON_DEAD_LETTERS": 3,
+		"STALL_REASON_BREAKER":      4,
+		"STALL_REASON_UNAVAILABLE":  5,
+		"STALL_REASON_LIMIT":        6,
+		"STALL_REASON_MEMBER":       7,
+		"STALL_REASON_CRASHES":      8,
+		"STALL_REASON_PERMISSION":   9,
+	}
+)
+
+func (x GroupStatsStall_StallReason) Enum() *GroupStatsStall_StallReason {
+	p := new(GroupStatsStall_StallReason)
+	*p = x
+	return p
+}
+
+func (x GroupStatsStall_StallReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (GroupStatsStall_StallReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_stats_service_proto_enumTypes[1].Descriptor()
+}
+
+func (GroupStatsStall_StallReason) Type() protoreflect.EnumType {
+	return &file_kelda_v1_stats_service_proto_enumTypes[1]
+}
+
+func (x GroupStatsStall_StallReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use GroupStatsStall_StallReason.Descriptor instead.
+func (GroupStatsStall_StallReason) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{15, 0}
+}
+
 // Asks for the counters of all nodes.
 type GetClusterStatsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether to return `history`.
+	WithHistory   bool `protobuf:"varint,1,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -58,6 +210,13 @@ func (*GetClusterStatsRequest) Descriptor() ([]byte, []int) {
 	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *GetClusterStatsRequest) GetWithHistory() bool {
+	if x != nil {
+		return x.WithHistory
+	}
+	return false
+}
+
 // The counters of all nodes.
 type GetClusterStatsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -77,8 +236,17 @@ type GetClusterStatsResponse struct {
 	DeadLetters int64 `protobuf:"varint,7,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Whether these three may be too low, because a coordinator or the leader of a partition has not answered.
 	GroupsIncomplete bool `protobuf:"varint,8,opt,name=groups_incomplete,json=groupsIncomplete,proto3" json:"groups_incomplete,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Number of stalled consumer groups.
+	StalledGroupCount int32 `protobuf:"varint,9,opt,name=stalled_group_count,json=stalledGroupCount,proto3" json:"stalled_group_count,omitempty"`
+	// Up to 100 of them that the caller may describe, in order of name. They have no counts of records unless it may describe all topics.
+	StalledGroups []*GroupStats `protobuf:"bytes,10,rep,name=stalled_groups,json=stalledGroups,proto3" json:"stalled_groups,omitempty"`
+	// Consumer groups that are failing; see GroupStats.failing. At most 20 of those whose counts the caller may see, with the most
+	// failures first.
+	FailingGroups []*GroupStats `protobuf:"bytes,11,rep,name=failing_groups,json=failingGroups,proto3" json:"failing_groups,omitempty"`
+	// With with_history: the last minutes.
+	History       []*ClusterSample `protobuf:"bytes,12,rep,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStatsResponse) Reset() {
@@ -167,6 +335,143 @@ func (x *GetClusterStatsResponse) GetGroupsIncomplete() bool {
 	return false
 }
 
+func (x *GetClusterStatsResponse) GetStalledGroupCount() int32 {
+	if x != nil {
+		return x.StalledGroupCount
+	}
+	return 0
+}
+
+func (x *GetClusterStatsResponse) GetStalledGroups() []*GroupStats {
+	if x != nil {
+		return x.StalledGroups
+	}
+	return nil
+}
+
+func (x *GetClusterStatsResponse) GetFailingGroups() []*GroupStats {
+	if x != nil {
+		return x.FailingGroups
+	}
+	return nil
+}
+
+func (x *GetClusterStatsResponse) GetHistory() []*ClusterSample {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// What the clients of all nodes did in a few seconds.
+type ClusterSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// End of that time, in milliseconds since the Unix epoch.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Its length.
+	DurationMs int32 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// Records acknowledged to producers.
+	ProducedRecords int64 `protobuf:"varint,3,opt,name=produced_records,json=producedRecords,proto3" json:"produced_records,omitempty"`
+	// Their payload bytes.
+	ProducedBytes int64 `protobuf:"varint,4,opt,name=produced_bytes,json=producedBytes,proto3" json:"produced_bytes,omitempty"`
+	// Records sent to consumers.
+	ConsumedRecords int64 `protobuf:"varint,5,opt,name=consumed_records,json=consumedRecords,proto3" json:"consumed_records,omitempty"`
+	// Their payload bytes.
+	ConsumedBytes int64 `protobuf:"varint,6,opt,name=consumed_bytes,json=consumedBytes,proto3" json:"consumed_bytes,omitempty"`
+	// Produces in each bucket of NodeStats.produce_latency.
+	ProduceLatencyCounts []int64 `protobuf:"varint,7,rep,packed,name=produce_latency_counts,json=produceLatencyCounts,proto3" json:"produce_latency_counts,omitempty"`
+	// Sum of GroupSample.lag_records. Absent: not known.
+	LagRecords    *int64 `protobuf:"varint,8,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterSample) Reset() {
+	*x = ClusterSample{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterSample) ProtoMessage() {}
+
+func (x *ClusterSample) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterSample.ProtoReflect.Descriptor instead.
+func (*ClusterSample) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClusterSample) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetDurationMs() int32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetProducedRecords() int64 {
+	if x != nil {
+		return x.ProducedRecords
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetProducedBytes() int64 {
+	if x != nil {
+		return x.ProducedBytes
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetConsumedRecords() int64 {
+	if x != nil {
+		return x.ConsumedRecords
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetConsumedBytes() int64 {
+	if x != nil {
+		return x.ConsumedBytes
+	}
+	return 0
+}
+
+func (x *ClusterSample) GetProduceLatencyCounts() []int64 {
+	if x != nil {
+		return x.ProduceLatencyCounts
+	}
+	return nil
+}
+
+func (x *ClusterSample) GetLagRecords() int64 {
+	if x != nil && x.LagRecords != nil {
+		return *x.LagRecords
+	}
+	return 0
+}
+
 // Counters of one node since its start. Records count on the node that the client called.
 type NodeStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -197,7 +502,7 @@ type NodeStats struct {
 
 func (x *NodeStats) Reset() {
 	*x = NodeStats{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +514,7 @@ func (x *NodeStats) String() string {
 func (*NodeStats) ProtoMessage() {}
 
 func (x *NodeStats) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +527,7 @@ func (x *NodeStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStats.ProtoReflect.Descriptor instead.
 func (*NodeStats) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NodeStats) GetNodeId() uint64 {
@@ -308,7 +613,7 @@ type LatencyBucket struct {
 
 func (x *LatencyBucket) Reset() {
 	*x = LatencyBucket{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +625,7 @@ func (x *LatencyBucket) String() string {
 func (*LatencyBucket) ProtoMessage() {}
 
 func (x *LatencyBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +638,7 @@ func (x *LatencyBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyBucket.ProtoReflect.Descriptor instead.
 func (*LatencyBucket) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LatencyBucket) GetUpperBoundUs() int64 {
@@ -354,14 +659,16 @@ func (x *LatencyBucket) GetCount() int64 {
 type GetTopicStatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Their names, at most 100.
-	Topics        []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Whether to return TopicStats.history.
+	WithHistory   bool `protobuf:"varint,2,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetTopicStatsRequest) Reset() {
 	*x = GetTopicStatsRequest{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +680,7 @@ func (x *GetTopicStatsRequest) String() string {
 func (*GetTopicStatsRequest) ProtoMessage() {}
 
 func (x *GetTopicStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +693,7 @@ func (x *GetTopicStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicStatsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTopicStatsRequest) GetTopics() []string {
@@ -394,6 +701,13 @@ func (x *GetTopicStatsRequest) GetTopics() []string {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *GetTopicStatsRequest) GetWithHistory() bool {
+	if x != nil {
+		return x.WithHistory
+	}
+	return false
 }
 
 // Figures of topics.
@@ -409,7 +723,7 @@ type GetTopicStatsResponse struct {
 
 func (x *GetTopicStatsResponse) Reset() {
 	*x = GetTopicStatsResponse{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -421,7 +735,7 @@ func (x *GetTopicStatsResponse) String() string {
 func (*GetTopicStatsResponse) ProtoMessage() {}
 
 func (x *GetTopicStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -434,7 +748,7 @@ func (x *GetTopicStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicStatsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTopicStatsResponse) GetTopics() []*TopicStats {
@@ -471,14 +785,16 @@ type TopicStats struct {
 	// Number of consumer groups that read it, and that the caller may describe.
 	GroupCount int32 `protobuf:"varint,8,opt,name=group_count,json=groupCount,proto3" json:"group_count,omitempty"`
 	// The 20 of them that lag most, in that order.
-	Groups        []*GroupLag `protobuf:"bytes,9,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups []*GroupLag `protobuf:"bytes,9,rep,name=groups,proto3" json:"groups,omitempty"`
+	// With with_history: the last minutes.
+	History       []*TopicSample `protobuf:"bytes,10,rep,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicStats) Reset() {
 	*x = TopicStats{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +806,7 @@ func (x *TopicStats) String() string {
 func (*TopicStats) ProtoMessage() {}
 
 func (x *TopicStats) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +819,7 @@ func (x *TopicStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicStats.ProtoReflect.Descriptor instead.
 func (*TopicStats) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TopicStats) GetTopic() string {
@@ -569,6 +885,86 @@ func (x *TopicStats) GetGroups() []*GroupLag {
 	return nil
 }
 
+func (x *TopicStats) GetHistory() []*TopicSample {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// What a topic took in a few seconds.
+type TopicSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// End of that time, in milliseconds since the Unix epoch.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Its length.
+	DurationMs int32 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// Records.
+	ProducedRecords int64 `protobuf:"varint,3,opt,name=produced_records,json=producedRecords,proto3" json:"produced_records,omitempty"`
+	// Their payload bytes.
+	ProducedBytes int64 `protobuf:"varint,4,opt,name=produced_bytes,json=producedBytes,proto3" json:"produced_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicSample) Reset() {
+	*x = TopicSample{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicSample) ProtoMessage() {}
+
+func (x *TopicSample) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicSample.ProtoReflect.Descriptor instead.
+func (*TopicSample) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TopicSample) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *TopicSample) GetDurationMs() int32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *TopicSample) GetProducedRecords() int64 {
+	if x != nil {
+		return x.ProducedRecords
+	}
+	return 0
+}
+
+func (x *TopicSample) GetProducedBytes() int64 {
+	if x != nil {
+		return x.ProducedBytes
+	}
+	return 0
+}
+
 // The lag of a consumer group in one topic.
 type GroupLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -582,7 +978,7 @@ type GroupLag struct {
 
 func (x *GroupLag) Reset() {
 	*x = GroupLag{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +990,7 @@ func (x *GroupLag) String() string {
 func (*GroupLag) ProtoMessage() {}
 
 func (x *GroupLag) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +1003,7 @@ func (x *GroupLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
 func (*GroupLag) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupLag) GetGroup() string {
@@ -627,15 +1023,17 @@ func (x *GroupLag) GetLagRecords() int64 {
 // Asks about consumer groups.
 type GetGroupStatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Their names, at most 1,000.
-	Groups        []string `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Their names, at most 1,000; with with_history, at most 100.
+	Groups []string `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Whether to return GroupStats.history and GroupStats.causes.
+	WithHistory   bool `protobuf:"varint,2,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetGroupStatsRequest) Reset() {
 	*x = GetGroupStatsRequest{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +1045,7 @@ func (x *GetGroupStatsRequest) String() string {
 func (*GetGroupStatsRequest) ProtoMessage() {}
 
 func (x *GetGroupStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +1058,7 @@ func (x *GetGroupStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupStatsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetGroupStatsRequest) GetGroups() []string {
@@ -668,6 +1066,13 @@ func (x *GetGroupStatsRequest) GetGroups() []string {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *GetGroupStatsRequest) GetWithHistory() bool {
+	if x != nil {
+		return x.WithHistory
+	}
+	return false
 }
 
 // Figures of consumer groups.
@@ -683,7 +1088,7 @@ type GetGroupStatsResponse struct {
 
 func (x *GetGroupStatsResponse) Reset() {
 	*x = GetGroupStatsResponse{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +1100,7 @@ func (x *GetGroupStatsResponse) String() string {
 func (*GetGroupStatsResponse) ProtoMessage() {}
 
 func (x *GetGroupStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1113,7 @@ func (x *GetGroupStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupStatsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetGroupStatsResponse) GetGroups() []*GroupStats {
@@ -725,7 +1130,7 @@ func (x *GetGroupStatsResponse) GetGroupsIncomplete() bool {
 	return false
 }
 
-// Totals of a consumer group over all its topics. lag_records and dead_letters are absent unless the caller may describe all of these.
+// Totals of a consumer group over all its topics. Counts of records and their causes are absent unless the caller may describe all of these.
 type GroupStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name.
@@ -738,14 +1143,26 @@ type GroupStats struct {
 	// As ConsumerGroup.member_count.
 	MemberCount int32 `protobuf:"varint,4,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
 	// As ConsumerGroup.paused.
-	Paused        bool `protobuf:"varint,5,opt,name=paused,proto3" json:"paused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Paused bool `protobuf:"varint,5,opt,name=paused,proto3" json:"paused,omitempty"`
+	// As DescribeGroupResponse.stalls. The messages have no details unless the caller may describe all topics of the cluster.
+	Stalls []*GroupStatsStall `protobuf:"bytes,6,rep,name=stalls,proto3" json:"stalls,omitempty"`
+	// What it did in about the last minute, without lag_records. Absent: not known.
+	LastMinute *GroupSample `protobuf:"bytes,7,opt,name=last_minute,json=lastMinute,proto3" json:"last_minute,omitempty"`
+	// Whether in that time it had dead letters, or at least one delivery in ten failed.
+	Failing bool `protobuf:"varint,8,opt,name=failing,proto3" json:"failing,omitempty"`
+	// With with_history: the last minutes.
+	History []*GroupSample `protobuf:"bytes,9,rep,name=history,proto3" json:"history,omitempty"`
+	// With with_history: why records failed or were given up in about the last 5 minutes. At most 10, the commonest first.
+	Causes []*FailureCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
+	// Whether the causes lack their details, because the caller may not consume the dead-letter topic.
+	HasHiddenDetails bool `protobuf:"varint,11,opt,name=has_hidden_details,json=hasHiddenDetails,proto3" json:"has_hidden_details,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GroupStats) Reset() {
 	*x = GroupStats{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +1174,7 @@ func (x *GroupStats) String() string {
 func (*GroupStats) ProtoMessage() {}
 
 func (x *GroupStats) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +1187,7 @@ func (x *GroupStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStats.ProtoReflect.Descriptor instead.
 func (*GroupStats) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GroupStats) GetGroup() string {
@@ -808,12 +1225,301 @@ func (x *GroupStats) GetPaused() bool {
 	return false
 }
 
+func (x *GroupStats) GetStalls() []*GroupStatsStall {
+	if x != nil {
+		return x.Stalls
+	}
+	return nil
+}
+
+func (x *GroupStats) GetLastMinute() *GroupSample {
+	if x != nil {
+		return x.LastMinute
+	}
+	return nil
+}
+
+func (x *GroupStats) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *GroupStats) GetHistory() []*GroupSample {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *GroupStats) GetCauses() []*FailureCause {
+	if x != nil {
+		return x.Causes
+	}
+	return nil
+}
+
+func (x *GroupStats) GetHasHiddenDetails() bool {
+	if x != nil {
+		return x.HasHiddenDetails
+	}
+	return false
+}
+
+// What a consumer group did in some time.
+type GroupSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// End of that time, in milliseconds since the Unix epoch.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Its length.
+	DurationMs int32 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// Queues: records that were acked.
+	Acked int64 `protobuf:"varint,3,opt,name=acked,proto3" json:"acked,omitempty"`
+	// Queues: deliveries that ended with a nack, a reject, an expired lease or a lost member.
+	Failed int64 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Queues: deliveries after a failed one.
+	Redeliveries int64 `protobuf:"varint,5,opt,name=redeliveries,proto3" json:"redeliveries,omitempty"`
+	// Queues: dead letters that were written.
+	DeadLetters int64 `protobuf:"varint,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// LOG: commits that moved the offset of a partition.
+	Commits int64 `protobuf:"varint,7,opt,name=commits,proto3" json:"commits,omitempty"`
+	// GroupStats.lag_records at time_ms. It is an estimate from the records that came and went since. Absent: not known.
+	LagRecords    *int64 `protobuf:"varint,8,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupSample) Reset() {
+	*x = GroupSample{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupSample) ProtoMessage() {}
+
+func (x *GroupSample) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupSample.ProtoReflect.Descriptor instead.
+func (*GroupSample) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *GroupSample) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *GroupSample) GetDurationMs() int32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *GroupSample) GetAcked() int64 {
+	if x != nil {
+		return x.Acked
+	}
+	return 0
+}
+
+func (x *GroupSample) GetFailed() int64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *GroupSample) GetRedeliveries() int64 {
+	if x != nil {
+		return x.Redeliveries
+	}
+	return 0
+}
+
+func (x *GroupSample) GetDeadLetters() int64 {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return 0
+}
+
+func (x *GroupSample) GetCommits() int64 {
+	if x != nil {
+		return x.Commits
+	}
+	return 0
+}
+
+func (x *GroupSample) GetLagRecords() int64 {
+	if x != nil && x.LagRecords != nil {
+		return *x.LagRecords
+	}
+	return 0
+}
+
+// Failures that are alike.
+type FailureCause struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their reason.
+	Reason FailureReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kelda.v1.FailureReason" json:"reason,omitempty"`
+	// The first line of their Settlement.detail, with `…` for numbers, ids and quoted values that differ among them.
+	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	// Their number. It may be too low if there are many other causes.
+	Count int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// When the last one happened, in milliseconds since the Unix epoch.
+	LastTimeMs    int64 `protobuf:"varint,4,opt,name=last_time_ms,json=lastTimeMs,proto3" json:"last_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailureCause) Reset() {
+	*x = FailureCause{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureCause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureCause) ProtoMessage() {}
+
+func (x *FailureCause) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureCause.ProtoReflect.Descriptor instead.
+func (*FailureCause) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *FailureCause) GetReason() FailureReason {
+	if x != nil {
+		return x.Reason
+	}
+	return FailureReason_FAILURE_REASON_UNSPECIFIED
+}
+
+func (x *FailureCause) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *FailureCause) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *FailureCause) GetLastTimeMs() int64 {
+	if x != nil {
+		return x.LastTimeMs
+	}
+	return 0
+}
+
+// The fields of a GroupStall, so that this file builds without those of GroupService.
+type GroupStatsStall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why.
+	Reason GroupStatsStall_StallReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kelda.v1.GroupStatsStall_StallReason" json:"reason,omitempty"`
+	// The same for people, with what to do.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The topic whose records wait. Empty: it concerns the whole consumer group.
+	Topic         string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupStatsStall) Reset() {
+	*x = GroupStatsStall{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupStatsStall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupStatsStall) ProtoMessage() {}
+
+func (x *GroupStatsStall) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupStatsStall.ProtoReflect.Descriptor instead.
+func (*GroupStatsStall) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *GroupStatsStall) GetReason() GroupStatsStall_StallReason {
+	if x != nil {
+		return x.Reason
+	}
+	return GroupStatsStall_STALL_REASON_UNSPECIFIED
+}
+
+func (x *GroupStatsStall) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *GroupStatsStall) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
 var File_kelda_v1_stats_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/stats_service.proto\x12\bkelda.v1\x1a\x1ekelda/v1/cluster_service.proto\"\x18\n" +
-	"\x16GetClusterStatsRequest\"\xca\x02\n" +
+	"\x1ckelda/v1/stats_service.proto\x12\bkelda.v1\x1a\x1ekelda/v1/cluster_service.proto\";\n" +
+	"\x16GetClusterStatsRequest\x12!\n" +
+	"\fwith_history\x18\x01 \x01(\bR\vwithHistory\"\xa7\x04\n" +
 	"\x17GetClusterStatsResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.kelda.v1.NodeStatsR\x05nodes\x12(\n" +
 	"\x10missing_node_ids\x18\x02 \x03(\x04R\x0emissingNodeIds\x12\x1f\n" +
@@ -825,7 +1531,24 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\vlag_records\x18\x06 \x01(\x03R\n" +
 	"lagRecords\x12!\n" +
 	"\fdead_letters\x18\a \x01(\x03R\vdeadLetters\x12+\n" +
-	"\x11groups_incomplete\x18\b \x01(\bR\x10groupsIncomplete\"\xb8\x03\n" +
+	"\x11groups_incomplete\x18\b \x01(\bR\x10groupsIncomplete\x12.\n" +
+	"\x13stalled_group_count\x18\t \x01(\x05R\x11stalledGroupCount\x12;\n" +
+	"\x0estalled_groups\x18\n" +
+	" \x03(\v2\x14.kelda.v1.GroupStatsR\rstalledGroups\x12;\n" +
+	"\x0efailing_groups\x18\v \x03(\v2\x14.kelda.v1.GroupStatsR\rfailingGroups\x121\n" +
+	"\ahistory\x18\f \x03(\v2\x17.kelda.v1.ClusterSampleR\ahistory\"\xd9\x02\n" +
+	"\rClusterSample\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x05R\n" +
+	"durationMs\x12)\n" +
+	"\x10produced_records\x18\x03 \x01(\x03R\x0fproducedRecords\x12%\n" +
+	"\x0eproduced_bytes\x18\x04 \x01(\x03R\rproducedBytes\x12)\n" +
+	"\x10consumed_records\x18\x05 \x01(\x03R\x0fconsumedRecords\x12%\n" +
+	"\x0econsumed_bytes\x18\x06 \x01(\x03R\rconsumedBytes\x124\n" +
+	"\x16produce_latency_counts\x18\a \x03(\x03R\x14produceLatencyCounts\x12$\n" +
+	"\vlag_records\x18\b \x01(\x03H\x00R\n" +
+	"lagRecords\x88\x01\x01B\x0e\n" +
+	"\f_lag_records\"\xb8\x03\n" +
 	"\tNodeStats\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rstart_time_ms\x18\x02 \x01(\x03R\vstartTimeMs\x12\x1b\n" +
@@ -841,12 +1564,13 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\rLatencyBucket\x12)\n" +
 	"\x0eupper_bound_us\x18\x01 \x01(\x03H\x00R\fupperBoundUs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05countB\x11\n" +
-	"\x0f_upper_bound_us\".\n" +
+	"\x0f_upper_bound_us\"Q\n" +
 	"\x14GetTopicStatsRequest\x12\x16\n" +
-	"\x06topics\x18\x01 \x03(\tR\x06topics\"r\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\x12!\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"r\n" +
 	"\x15GetTopicStatsResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.kelda.v1.TopicStatsR\x06topics\x12+\n" +
-	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xcd\x02\n" +
+	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xfe\x02\n" +
 	"\n" +
 	"TopicStats\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
@@ -859,17 +1583,26 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\x0eproduced_bytes\x18\a \x01(\x03R\rproducedBytes\x12\x1f\n" +
 	"\vgroup_count\x18\b \x01(\x05R\n" +
 	"groupCount\x12*\n" +
-	"\x06groups\x18\t \x03(\v2\x12.kelda.v1.GroupLagR\x06groups\"V\n" +
+	"\x06groups\x18\t \x03(\v2\x12.kelda.v1.GroupLagR\x06groups\x12/\n" +
+	"\ahistory\x18\n" +
+	" \x03(\v2\x15.kelda.v1.TopicSampleR\ahistory\"\x99\x01\n" +
+	"\vTopicSample\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x05R\n" +
+	"durationMs\x12)\n" +
+	"\x10produced_records\x18\x03 \x01(\x03R\x0fproducedRecords\x12%\n" +
+	"\x0eproduced_bytes\x18\x04 \x01(\x03R\rproducedBytes\"V\n" +
 	"\bGroupLag\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12$\n" +
 	"\vlag_records\x18\x02 \x01(\x03H\x00R\n" +
 	"lagRecords\x88\x01\x01B\x0e\n" +
-	"\f_lag_records\".\n" +
+	"\f_lag_records\"Q\n" +
 	"\x14GetGroupStatsRequest\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\tR\x06groups\"r\n" +
+	"\x06groups\x18\x01 \x03(\tR\x06groups\x12!\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"r\n" +
 	"\x15GetGroupStatsResponse\x12,\n" +
 	"\x06groups\x18\x01 \x03(\v2\x14.kelda.v1.GroupStatsR\x06groups\x12+\n" +
-	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xcc\x01\n" +
+	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xe0\x03\n" +
 	"\n" +
 	"GroupStats\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12$\n" +
@@ -877,9 +1610,58 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"lagRecords\x88\x01\x01\x12&\n" +
 	"\fdead_letters\x18\x03 \x01(\x03H\x01R\vdeadLetters\x88\x01\x01\x12!\n" +
 	"\fmember_count\x18\x04 \x01(\x05R\vmemberCount\x12\x16\n" +
-	"\x06paused\x18\x05 \x01(\bR\x06pausedB\x0e\n" +
+	"\x06paused\x18\x05 \x01(\bR\x06paused\x121\n" +
+	"\x06stalls\x18\x06 \x03(\v2\x19.kelda.v1.GroupStatsStallR\x06stalls\x126\n" +
+	"\vlast_minute\x18\a \x01(\v2\x15.kelda.v1.GroupSampleR\n" +
+	"lastMinute\x12\x18\n" +
+	"\afailing\x18\b \x01(\bR\afailing\x12/\n" +
+	"\ahistory\x18\t \x03(\v2\x15.kelda.v1.GroupSampleR\ahistory\x12.\n" +
+	"\x06causes\x18\n" +
+	" \x03(\v2\x16.kelda.v1.FailureCauseR\x06causes\x12,\n" +
+	"\x12has_hidden_details\x18\v \x01(\bR\x10hasHiddenDetailsB\x0e\n" +
 	"\f_lag_recordsB\x0f\n" +
-	"\r_dead_letters2\x99\x02\n" +
+	"\r_dead_letters\"\x8c\x02\n" +
+	"\vGroupSample\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x05R\n" +
+	"durationMs\x12\x14\n" +
+	"\x05acked\x18\x03 \x01(\x03R\x05acked\x12\x16\n" +
+	"\x06failed\x18\x04 \x01(\x03R\x06failed\x12\"\n" +
+	"\fredeliveries\x18\x05 \x01(\x03R\fredeliveries\x12!\n" +
+	"\fdead_letters\x18\x06 \x01(\x03R\vdeadLetters\x12\x18\n" +
+	"\acommits\x18\a \x01(\x03R\acommits\x12$\n" +
+	"\vlag_records\x18\b \x01(\x03H\x00R\n" +
+	"lagRecords\x88\x01\x01B\x0e\n" +
+	"\f_lag_records\"\x8f\x01\n" +
+	"\fFailureCause\x12/\n" +
+	"\x06reason\x18\x01 \x01(\x0e2\x17.kelda.v1.FailureReasonR\x06reason\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\x12 \n" +
+	"\flast_time_ms\x18\x04 \x01(\x03R\n" +
+	"lastTimeMs\"\xa0\x03\n" +
+	"\x0fGroupStatsStall\x12=\n" +
+	"\x06reason\x18\x01 \x01(\x0e2%.kelda.v1.GroupStatsStall.StallReasonR\x06reason\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\x9d\x02\n" +
+	"\vStallReason\x12\x1c\n" +
+	"\x18STALL_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13STALL_REASON_FILTER\x10\x01\x12\x18\n" +
+	"\x14STALL_REASON_DAMAGED\x10\x02\x12\x1d\n" +
+	"\x19STALL_REASON_DEAD_LETTERS\x10\x03\x12\x18\n" +
+	"\x14STALL_REASON_BREAKER\x10\x04\x12\x1c\n" +
+	"\x18STALL_REASON_UNAVAILABLE\x10\x05\x12\x16\n" +
+	"\x12STALL_REASON_LIMIT\x10\x06\x12\x17\n" +
+	"\x13STALL_REASON_MEMBER\x10\a\x12\x18\n" +
+	"\x14STALL_REASON_CRASHES\x10\b\x12\x1b\n" +
+	"\x17STALL_REASON_PERMISSION\x10\t*\xe9\x01\n" +
+	"\rFailureReason\x12\x1e\n" +
+	"\x1aFAILURE_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15FAILURE_REASON_NACKED\x10\x01\x12 \n" +
+	"\x1cFAILURE_REASON_LEASE_EXPIRED\x10\x02\x12\x1e\n" +
+	"\x1aFAILURE_REASON_MEMBER_LOST\x10\x03\x12\x1b\n" +
+	"\x17FAILURE_REASON_REJECTED\x10\x04\x12\x1c\n" +
+	"\x18FAILURE_REASON_RETENTION\x10\x05\x12 \n" +
+	"\x1cFAILURE_REASON_FILTER_FAILED\x10\x062\x99\x02\n" +
 	"\fStatsService\x12[\n" +
 	"\x0fGetClusterStats\x12 .kelda.v1.GetClusterStatsRequest\x1a!.kelda.v1.GetClusterStatsResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\rGetTopicStats\x12\x1e.kelda.v1.GetTopicStatsRequest\x1a\x1f.kelda.v1.GetTopicStatsResponse\"\x03\x90\x02\x01\x12U\n" +
@@ -898,39 +1680,57 @@ func file_kelda_v1_stats_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_stats_service_proto_rawDescData
 }
 
-var file_kelda_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_kelda_v1_stats_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kelda_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_kelda_v1_stats_service_proto_goTypes = []any{
-	(*GetClusterStatsRequest)(nil),  // 0: kelda.v1.GetClusterStatsRequest
-	(*GetClusterStatsResponse)(nil), // 1: kelda.v1.GetClusterStatsResponse
-	(*NodeStats)(nil),               // 2: kelda.v1.NodeStats
-	(*LatencyBucket)(nil),           // 3: kelda.v1.LatencyBucket
-	(*GetTopicStatsRequest)(nil),    // 4: kelda.v1.GetTopicStatsRequest
-	(*GetTopicStatsResponse)(nil),   // 5: kelda.v1.GetTopicStatsResponse
-	(*TopicStats)(nil),              // 6: kelda.v1.TopicStats
-	(*GroupLag)(nil),                // 7: kelda.v1.GroupLag
-	(*GetGroupStatsRequest)(nil),    // 8: kelda.v1.GetGroupStatsRequest
-	(*GetGroupStatsResponse)(nil),   // 9: kelda.v1.GetGroupStatsResponse
-	(*GroupStats)(nil),              // 10: kelda.v1.GroupStats
-	(*StorageStatus)(nil),           // 11: kelda.v1.StorageStatus
+	(FailureReason)(0),               // 0: kelda.v1.FailureReason
+	(GroupStatsStall_StallReason)(0), // 1: kelda.v1.GroupStatsStall.StallReason
+	(*GetClusterStatsRequest)(nil),   // 2: kelda.v1.GetClusterStatsRequest
+	(*GetClusterStatsResponse)(nil),  // 3: kelda.v1.GetClusterStatsResponse
+	(*ClusterSample)(nil),            // 4: kelda.v1.ClusterSample
+	(*NodeStats)(nil),                // 5: kelda.v1.NodeStats
+	(*LatencyBucket)(nil),            // 6: kelda.v1.LatencyBucket
+	(*GetTopicStatsRequest)(nil),     // 7: kelda.v1.GetTopicStatsRequest
+	(*GetTopicStatsResponse)(nil),    // 8: kelda.v1.GetTopicStatsResponse
+	(*TopicStats)(nil),               // 9: kelda.v1.TopicStats
+	(*TopicSample)(nil),              // 10: kelda.v1.TopicSample
+	(*GroupLag)(nil),                 // 11: kelda.v1.GroupLag
+	(*GetGroupStatsRequest)(nil),     // 12: kelda.v1.GetGroupStatsRequest
+	(*GetGroupStatsResponse)(nil),    // 13: kelda.v1.GetGroupStatsResponse
+	(*GroupStats)(nil),               // 14: kelda.v1.GroupStats
+	(*GroupSample)(nil),              // 15: kelda.v1.GroupSample
+	(*FailureCause)(nil),             // 16: kelda.v1.FailureCause
+	(*GroupStatsStall)(nil),          // 17: kelda.v1.GroupStatsStall
+	(*StorageStatus)(nil),            // 18: kelda.v1.StorageStatus
 }
 var file_kelda_v1_stats_service_proto_depIdxs = []int32{
-	2,  // 0: kelda.v1.GetClusterStatsResponse.nodes:type_name -> kelda.v1.NodeStats
-	3,  // 1: kelda.v1.NodeStats.produce_latency:type_name -> kelda.v1.LatencyBucket
-	11, // 2: kelda.v1.NodeStats.storage:type_name -> kelda.v1.StorageStatus
-	6,  // 3: kelda.v1.GetTopicStatsResponse.topics:type_name -> kelda.v1.TopicStats
-	7,  // 4: kelda.v1.TopicStats.groups:type_name -> kelda.v1.GroupLag
-	10, // 5: kelda.v1.GetGroupStatsResponse.groups:type_name -> kelda.v1.GroupStats
-	0,  // 6: kelda.v1.StatsService.GetClusterStats:input_type -> kelda.v1.GetClusterStatsRequest
-	4,  // 7: kelda.v1.StatsService.GetTopicStats:input_type -> kelda.v1.GetTopicStatsRequest
-	8,  // 8: kelda.v1.StatsService.GetGroupStats:input_type -> kelda.v1.GetGroupStatsRequest
-	1,  // 9: kelda.v1.StatsService.GetClusterStats:output_type -> kelda.v1.GetClusterStatsResponse
-	5,  // 10: kelda.v1.StatsService.GetTopicStats:output_type -> kelda.v1.GetTopicStatsResponse
-	9,  // 11: kelda.v1.StatsService.GetGroupStats:output_type -> kelda.v1.GetGroupStatsResponse
-	9,  // [9:12] is the sub-list for method output_type
-	6,  // [6:9] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	5,  // 0: kelda.v1.GetClusterStatsResponse.nodes:type_name -> kelda.v1.NodeStats
+	14, // 1: kelda.v1.GetClusterStatsResponse.stalled_groups:type_name -> kelda.v1.GroupStats
+	14, // 2: kelda.v1.GetClusterStatsResponse.failing_groups:type_name -> kelda.v1.GroupStats
+	4,  // 3: kelda.v1.GetClusterStatsResponse.history:type_name -> kelda.v1.ClusterSample
+	6,  // 4: kelda.v1.NodeStats.produce_latency:type_name -> kelda.v1.LatencyBucket
+	18, // 5: kelda.v1.NodeStats.storage:type_name -> kelda.v1.StorageStatus
+	9,  // 6: kelda.v1.GetTopicStatsResponse.topics:type_name -> kelda.v1.TopicStats
+	11, // 7: kelda.v1.TopicStats.groups:type_name -> kelda.v1.GroupLag
+	10, // 8: kelda.v1.TopicStats.history:type_name -> kelda.v1.TopicSample
+	14, // 9: kelda.v1.GetGroupStatsResponse.groups:type_name -> kelda.v1.GroupStats
+	17, // 10: kelda.v1.GroupStats.stalls:type_name -> kelda.v1.GroupStatsStall
+	15, // 11: kelda.v1.GroupStats.last_minute:type_name -> kelda.v1.GroupSample
+	15, // 12: kelda.v1.GroupStats.history:type_name -> kelda.v1.GroupSample
+	16, // 13: kelda.v1.GroupStats.causes:type_name -> kelda.v1.FailureCause
+	0,  // 14: kelda.v1.FailureCause.reason:type_name -> kelda.v1.FailureReason
+	1,  // 15: kelda.v1.GroupStatsStall.reason:type_name -> kelda.v1.GroupStatsStall.StallReason
+	2,  // 16: kelda.v1.StatsService.GetClusterStats:input_type -> kelda.v1.GetClusterStatsRequest
+	7,  // 17: kelda.v1.StatsService.GetTopicStats:input_type -> kelda.v1.GetTopicStatsRequest
+	12, // 18: kelda.v1.StatsService.GetGroupStats:input_type -> kelda.v1.GetGroupStatsRequest
+	3,  // 19: kelda.v1.StatsService.GetClusterStats:output_type -> kelda.v1.GetClusterStatsResponse
+	8,  // 20: kelda.v1.StatsService.GetTopicStats:output_type -> kelda.v1.GetTopicStatsResponse
+	13, // 21: kelda.v1.StatsService.GetGroupStats:output_type -> kelda.v1.GetGroupStatsResponse
+	19, // [19:22] is the sub-list for method output_type
+	16, // [16:19] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_stats_service_proto_init() }
@@ -939,21 +1739,24 @@ func file_kelda_v1_stats_service_proto_init() {
 		return
 	}
 	file_kelda_v1_cluster_service_proto_init()
-	file_kelda_v1_stats_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_kelda_v1_stats_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_kelda_v1_stats_service_proto_msgTypes[10].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[12].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_stats_service_proto_rawDesc), len(file_kelda_v1_stats_service_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   11,
+			NumEnums:      2,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_kelda_v1_stats_service_proto_goTypes,
 		DependencyIndexes: file_kelda_v1_stats_service_proto_depIdxs,
+		EnumInfos:         file_kelda_v1_stats_service_proto_enumTypes,
 		MessageInfos:      file_kelda_v1_stats_service_proto_msgTypes,
 	}.Build()
 	File_kelda_v1_stats_service_proto = out.File

@@ -191,7 +191,8 @@ type SubscribeHello struct {
 	Mode GroupMode `protobuf:"varint,3,opt,name=mode,proto3,enum=kelda.v1.GroupMode" json:"mode,omitempty"`
 	// Where the consumer group starts in the partitions that this hello adds to it. Absent: earliest.
 	Start *StartPosition `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
-	// Queues: changes the configuration of the consumer group, unless this hello has a resume_token.
+	// Queues: changes the configuration of the consumer group, unless this hello has a resume_token. Declared values stay; see
+	// SubscribeWelcome.overrides.
 	Config *QueueConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
 	// Start of the member's id, for operators, such as a host name: [a-zA-Z0-9._-]{0,100}. The broker makes it unique.
 	MemberId string `protobuf:"bytes,6,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -220,10 +221,13 @@ type SubscribeHello struct {
 	// Queues, with resume_token: the last GroupRecords.lease_id that the member has received. Its later leases are sent again.
 	LastLeaseId uint64 `protobuf:"varint,16,opt,name=last_lease_id,json=lastLeaseId,proto3" json:"last_lease_id,omitempty"`
 	// ConsumerGroup.filter of the consumer group that this hello creates. If it exists with another filter, or with none:
-	// GROUP_MISMATCH, unless this hello has a resume_token. Empty: whichever it has.
-	Filter        string `protobuf:"bytes,17,opt,name=filter,proto3" json:"filter,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// GROUP_MISMATCH, unless this hello has a resume_token. Filters are compared by meaning, not by spelling. Empty: whichever it has.
+	Filter string `protobuf:"bytes,17,opt,name=filter,proto3" json:"filter,omitempty"`
+	// If the consumer group has declared another filter, join all the same and get the records that match that one. So old and new
+	// members can run side by side while the filter changes.
+	FollowDeclaredFilter bool `protobuf:"varint,18,opt,name=follow_declared_filter,json=followDeclaredFilter,proto3" json:"follow_declared_filter,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *SubscribeHello) Reset() {
@@ -373,6 +377,13 @@ func (x *SubscribeHello) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *SubscribeHello) GetFollowDeclaredFilter() bool {
+	if x != nil {
+		return x.FollowDeclaredFilter
+	}
+	return false
 }
 
 // Stores offsets. An offset below the stored one is taken, but changes nothing. A commit that comes before the last one is
@@ -797,8 +808,11 @@ type SubscribeWelcome struct {
 	Config *QueueConfig `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
 	// What the broker accepts.
 	Limits *GroupLimits `protobuf:"bytes,9,opt,name=limits,proto3" json:"limits,omitempty"`
-	// ConsumerGroup.filter. A member that names one MUST compare it in its first welcome, since an older node ignores it.
-	Filter        string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
+	// ConsumerGroup.filter, in the hello's spelling if that means the same. A member that names one MUST compare it in its first
+	// welcome, since an older node ignores it, unless `overrides` names "filter".
+	Filter string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
+	// The declared values that differ from those of the hello. A member SHOULD log each as a warning, once.
+	Overrides     []*SettingOverride `protobuf:"bytes,11,rep,name=overrides,proto3" json:"overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -901,6 +915,13 @@ func (x *SubscribeWelcome) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *SubscribeWelcome) GetOverrides() []*SettingOverride {
+	if x != nil {
+		return x.Overrides
+	}
+	return nil
 }
 
 // Limits of consumer groups.
@@ -1430,7 +1451,7 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\vrevoke_done\x18\x05 \x01(\v2\x1d.kelda.v1.SubscribeRevokeDoneH\x00R\n" +
 	"revokeDone\x129\n" +
 	"\theartbeat\x18\x06 \x01(\v2\x19.kelda.v1.MemberHeartbeatH\x00R\theartbeatB\t\n" +
-	"\amessage\"\x99\x05\n" +
+	"\amessage\"\xcf\x05\n" +
 	"\x0eSubscribeHello\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -1450,7 +1471,8 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x0eclient_version\x18\x0e \x01(\tR\rclientVersion\x12!\n" +
 	"\fresume_token\x18\x0f \x01(\tR\vresumeToken\x12\"\n" +
 	"\rlast_lease_id\x18\x10 \x01(\x04R\vlastLeaseId\x12\x16\n" +
-	"\x06filter\x18\x11 \x01(\tR\x06filter\"i\n" +
+	"\x06filter\x18\x11 \x01(\tR\x06filter\x124\n" +
+	"\x16follow_declared_filter\x18\x12 \x01(\bR\x14followDeclaredFilter\"i\n" +
 	"\x0fSubscribeCommit\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12/\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"p\n" +
@@ -1472,7 +1494,7 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x03gap\x18\a \x01(\v2\x12.kelda.v1.GroupGapH\x00R\x03gap\x127\n" +
 	"\tthrottled\x18\b \x01(\v2\x17.kelda.v1.GroupThrottleH\x00R\tthrottled\x120\n" +
 	"\x05drain\x18\t \x01(\v2\x18.kelda.v1.SubscribeDrainH\x00R\x05drainB\a\n" +
-	"\x05event\"\xfb\x02\n" +
+	"\x05event\"\xb4\x03\n" +
 	"\x10SubscribeWelcome\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +
@@ -1484,7 +1506,8 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x06config\x18\b \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12-\n" +
 	"\x06limits\x18\t \x01(\v2\x15.kelda.v1.GroupLimitsR\x06limits\x12\x16\n" +
 	"\x06filter\x18\n" +
-	" \x01(\tR\x06filter\"\xad\x01\n" +
+	" \x01(\tR\x06filter\x127\n" +
+	"\toverrides\x18\v \x03(\v2\x19.kelda.v1.SettingOverrideR\toverrides\"\xad\x01\n" +
 	"\vGroupLimits\x12\x1f\n" +
 	"\vmembers_max\x18\x01 \x01(\x05R\n" +
 	"membersMax\x12%\n" +
@@ -1571,7 +1594,8 @@ var file_kelda_v1_subscribe_proto_goTypes = []any{
 	(*GroupRecords)(nil),        // 24: kelda.v1.GroupRecords
 	(*GroupGap)(nil),            // 25: kelda.v1.GroupGap
 	(*GroupThrottle)(nil),       // 26: kelda.v1.GroupThrottle
-	(*GroupOutcome)(nil),        // 27: kelda.v1.GroupOutcome
+	(*SettingOverride)(nil),     // 27: kelda.v1.SettingOverride
+	(*GroupOutcome)(nil),        // 28: kelda.v1.GroupOutcome
 }
 var file_kelda_v1_subscribe_proto_depIdxs = []int32{
 	1,  // 0: kelda.v1.SubscribeRequest.hello:type_name -> kelda.v1.SubscribeHello
@@ -1600,15 +1624,16 @@ var file_kelda_v1_subscribe_proto_depIdxs = []int32{
 	18, // 23: kelda.v1.SubscribeWelcome.mode:type_name -> kelda.v1.GroupMode
 	20, // 24: kelda.v1.SubscribeWelcome.config:type_name -> kelda.v1.QueueConfig
 	8,  // 25: kelda.v1.SubscribeWelcome.limits:type_name -> kelda.v1.GroupLimits
-	9,  // 26: kelda.v1.SubscribeAssign.partitions:type_name -> kelda.v1.AssignedPartition
-	9,  // 27: kelda.v1.SubscribeRevoke.partitions:type_name -> kelda.v1.AssignedPartition
-	27, // 28: kelda.v1.SubscribeConfirm.outcome:type_name -> kelda.v1.GroupOutcome
-	14, // 29: kelda.v1.SubscribeHeartbeat.positions:type_name -> kelda.v1.GroupPosition
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	27, // 26: kelda.v1.SubscribeWelcome.overrides:type_name -> kelda.v1.SettingOverride
+	9,  // 27: kelda.v1.SubscribeAssign.partitions:type_name -> kelda.v1.AssignedPartition
+	9,  // 28: kelda.v1.SubscribeRevoke.partitions:type_name -> kelda.v1.AssignedPartition
+	28, // 29: kelda.v1.SubscribeConfirm.outcome:type_name -> kelda.v1.GroupOutcome
+	14, // 30: kelda.v1.SubscribeHeartbeat.positions:type_name -> kelda.v1.GroupPosition
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_subscribe_proto_init() }

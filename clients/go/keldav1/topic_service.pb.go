@@ -39,7 +39,9 @@ type CreateTopicRequest struct {
 	// MUST check that the response has Topic.schema. Newer nodes fail with UNIMPLEMENTED until all nodes are upgraded.
 	Schema *Schema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Needs `schema`.
-	SchemaConfig  *SchemaConfig `protobuf:"bytes,7,opt,name=schema_config,json=schemaConfig,proto3" json:"schema_config,omitempty"`
+	SchemaConfig *SchemaConfig `protobuf:"bytes,7,opt,name=schema_config,json=schemaConfig,proto3" json:"schema_config,omitempty"`
+	// If the topic exists, wait until it takes records and return it as it is. An older node ignores this, and fails with TOPIC_EXISTS.
+	IfNotExists   bool `protobuf:"varint,8,opt,name=if_not_exists,json=ifNotExists,proto3" json:"if_not_exists,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,11 +125,20 @@ func (x *CreateTopicRequest) GetSchemaConfig() *SchemaConfig {
 	return nil
 }
 
+func (x *CreateTopicRequest) GetIfNotExists() bool {
+	if x != nil {
+		return x.IfNotExists
+	}
+	return false
+}
+
 // The new topic.
 type CreateTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic with its partitions.
-	Topic         *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only with if_not_exists: the topic was there before this call.
+	Existed       bool `protobuf:"varint,2,opt,name=existed,proto3" json:"existed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +178,13 @@ func (x *CreateTopicResponse) GetTopic() *Topic {
 		return x.Topic
 	}
 	return nil
+}
+
+func (x *CreateTopicResponse) GetExisted() bool {
+	if x != nil {
+		return x.Existed
+	}
+	return false
 }
 
 // Asks for one topic.
@@ -1151,7 +1169,7 @@ var File_kelda_v1_topic_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xbb\x02\n" +
+	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xdf\x02\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\x12-\n" +
@@ -1159,9 +1177,11 @@ const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\x06config\x18\x04 \x01(\v2\x15.kelda.v1.TopicConfigR\x06config\x12#\n" +
 	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12(\n" +
 	"\x06schema\x18\x06 \x01(\v2\x10.kelda.v1.SchemaR\x06schema\x12;\n" +
-	"\rschema_config\x18\a \x01(\v2\x16.kelda.v1.SchemaConfigR\fschemaConfig\"<\n" +
+	"\rschema_config\x18\a \x01(\v2\x16.kelda.v1.SchemaConfigR\fschemaConfig\x12\"\n" +
+	"\rif_not_exists\x18\b \x01(\bR\vifNotExists\"V\n" +
 	"\x13CreateTopicResponse\x12%\n" +
-	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\"R\n" +
+	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\x12\x18\n" +
+	"\aexisted\x18\x02 \x01(\bR\aexisted\"R\n" +
 	"\x0fGetTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +

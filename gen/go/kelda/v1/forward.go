@@ -648,6 +648,10 @@ const ErrorReason_ERROR_REASON_INVALID_FILTER = stubs.ErrorReason_ERROR_REASON_I
 
 const ErrorReason_ERROR_REASON_FILTER_FAILED = stubs.ErrorReason_ERROR_REASON_FILTER_FAILED
 
+const ErrorReason_ERROR_REASON_GROUP_EXISTS = stubs.ErrorReason_ERROR_REASON_GROUP_EXISTS
+
+const ErrorReason_ERROR_REASON_SCHEMA_IN_USE = stubs.ErrorReason_ERROR_REASON_SCHEMA_IN_USE
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -718,6 +722,32 @@ var ThrottleReason_name = stubs.ThrottleReason_name
 
 var ThrottleReason_value = stubs.ThrottleReason_value
 
+type StallReason = stubs.StallReason
+
+const StallReason_STALL_REASON_UNSPECIFIED = stubs.StallReason_STALL_REASON_UNSPECIFIED
+
+const StallReason_STALL_REASON_FILTER = stubs.StallReason_STALL_REASON_FILTER
+
+const StallReason_STALL_REASON_DAMAGED = stubs.StallReason_STALL_REASON_DAMAGED
+
+const StallReason_STALL_REASON_DEAD_LETTERS = stubs.StallReason_STALL_REASON_DEAD_LETTERS
+
+const StallReason_STALL_REASON_BREAKER = stubs.StallReason_STALL_REASON_BREAKER
+
+const StallReason_STALL_REASON_UNAVAILABLE = stubs.StallReason_STALL_REASON_UNAVAILABLE
+
+const StallReason_STALL_REASON_LIMIT = stubs.StallReason_STALL_REASON_LIMIT
+
+const StallReason_STALL_REASON_MEMBER = stubs.StallReason_STALL_REASON_MEMBER
+
+const StallReason_STALL_REASON_CRASHES = stubs.StallReason_STALL_REASON_CRASHES
+
+const StallReason_STALL_REASON_PERMISSION = stubs.StallReason_STALL_REASON_PERMISSION
+
+var StallReason_name = stubs.StallReason_name
+
+var StallReason_value = stubs.StallReason_value
+
 type GroupTopics = stubs.GroupTopics
 
 type QueueConfig = stubs.QueueConfig
@@ -737,6 +767,10 @@ type GroupOffset = stubs.GroupOffset
 type GroupGap = stubs.GroupGap
 
 type GroupThrottle = stubs.GroupThrottle
+
+type SettingOverride = stubs.SettingOverride
+
+type GroupStall = stubs.GroupStall
 
 var File_kelda_v1_group_proto = stubs.File_kelda_v1_group_proto
 
@@ -818,6 +852,10 @@ type CancelScheduledResponse = stubs.CancelScheduledResponse
 
 type ConsumerGroup = stubs.ConsumerGroup
 
+type CreateGroupRequest = stubs.CreateGroupRequest
+
+type CreateGroupResponse = stubs.CreateGroupResponse
+
 type ListGroupsRequest = stubs.ListGroupsRequest
 
 type ListGroupsResponse = stubs.ListGroupsResponse
@@ -891,6 +929,8 @@ const GroupService_Receive_FullMethodName = stubs.GroupService_Receive_FullMetho
 const GroupService_Settle_FullMethodName = stubs.GroupService_Settle_FullMethodName
 
 const GroupService_CancelScheduled_FullMethodName = stubs.GroupService_CancelScheduled_FullMethodName
+
+const GroupService_CreateGroup_FullMethodName = stubs.GroupService_CreateGroup_FullMethodName
 
 const GroupService_ListGroups_FullMethodName = stubs.GroupService_ListGroups_FullMethodName
 
@@ -1168,6 +1208,10 @@ type UpdateSchemaRequest = stubs.UpdateSchemaRequest
 
 type UpdateSchemaResponse = stubs.UpdateSchemaResponse
 
+type SchemaDependents = stubs.SchemaDependents
+
+type SchemaDependent = stubs.SchemaDependent
+
 type SchemaIncompatibility = stubs.SchemaIncompatibility
 
 type GetSchemaRequest = stubs.GetSchemaRequest
@@ -1218,9 +1262,57 @@ var RegisterSchemaServiceServer = stubs.RegisterSchemaServiceServer
 
 var SchemaService_ServiceDesc = stubs.SchemaService_ServiceDesc
 
+type FailureReason = stubs.FailureReason
+
+const FailureReason_FAILURE_REASON_UNSPECIFIED = stubs.FailureReason_FAILURE_REASON_UNSPECIFIED
+
+const FailureReason_FAILURE_REASON_NACKED = stubs.FailureReason_FAILURE_REASON_NACKED
+
+const FailureReason_FAILURE_REASON_LEASE_EXPIRED = stubs.FailureReason_FAILURE_REASON_LEASE_EXPIRED
+
+const FailureReason_FAILURE_REASON_MEMBER_LOST = stubs.FailureReason_FAILURE_REASON_MEMBER_LOST
+
+const FailureReason_FAILURE_REASON_REJECTED = stubs.FailureReason_FAILURE_REASON_REJECTED
+
+const FailureReason_FAILURE_REASON_RETENTION = stubs.FailureReason_FAILURE_REASON_RETENTION
+
+const FailureReason_FAILURE_REASON_FILTER_FAILED = stubs.FailureReason_FAILURE_REASON_FILTER_FAILED
+
+var FailureReason_name = stubs.FailureReason_name
+
+var FailureReason_value = stubs.FailureReason_value
+
+type GroupStatsStall_StallReason = stubs.GroupStatsStall_StallReason
+
+const GroupStatsStall_STALL_REASON_UNSPECIFIED = stubs.GroupStatsStall_STALL_REASON_UNSPECIFIED
+
+const GroupStatsStall_STALL_REASON_FILTER = stubs.GroupStatsStall_STALL_REASON_FILTER
+
+const GroupStatsStall_STALL_REASON_DAMAGED = stubs.GroupStatsStall_STALL_REASON_DAMAGED
+
+const GroupStatsStall_STALL_REASON_DEAD_LETTERS = stubs.GroupStatsStall_STALL_REASON_DEAD_LETTERS
+
+const GroupStatsStall_STALL_REASON_BREAKER = stubs.GroupStatsStall_STALL_REASON_BREAKER
+
+const GroupStatsStall_STALL_REASON_UNAVAILABLE = stubs.GroupStatsStall_STALL_REASON_UNAVAILABLE
+
+const GroupStatsStall_STALL_REASON_LIMIT = stubs.GroupStatsStall_STALL_REASON_LIMIT
+
+const GroupStatsStall_STALL_REASON_MEMBER = stubs.GroupStatsStall_STALL_REASON_MEMBER
+
+const GroupStatsStall_STALL_REASON_CRASHES = stubs.GroupStatsStall_STALL_REASON_CRASHES
+
+const GroupStatsStall_STALL_REASON_PERMISSION = stubs.GroupStatsStall_STALL_REASON_PERMISSION
+
+var GroupStatsStall_StallReason_name = stubs.GroupStatsStall_StallReason_name
+
+var GroupStatsStall_StallReason_value = stubs.GroupStatsStall_StallReason_value
+
 type GetClusterStatsRequest = stubs.GetClusterStatsRequest
 
 type GetClusterStatsResponse = stubs.GetClusterStatsResponse
+
+type ClusterSample = stubs.ClusterSample
 
 type NodeStats = stubs.NodeStats
 
@@ -1232,6 +1324,8 @@ type GetTopicStatsResponse = stubs.GetTopicStatsResponse
 
 type TopicStats = stubs.TopicStats
 
+type TopicSample = stubs.TopicSample
+
 type GroupLag = stubs.GroupLag
 
 type GetGroupStatsRequest = stubs.GetGroupStatsRequest
@@ -1239,6 +1333,12 @@ type GetGroupStatsRequest = stubs.GetGroupStatsRequest
 type GetGroupStatsResponse = stubs.GetGroupStatsResponse
 
 type GroupStats = stubs.GroupStats
+
+type GroupSample = stubs.GroupSample
+
+type FailureCause = stubs.FailureCause
+
+type GroupStatsStall = stubs.GroupStatsStall
 
 var File_kelda_v1_stats_service_proto = stubs.File_kelda_v1_stats_service_proto
 

@@ -23,6 +23,7 @@ __all__ = [
     "ExpectedOffsetMismatchError",
     "FilterFailedError",
     "GroupActiveError",
+    "GroupExistsError",
     "GroupMismatchError",
     "IdempotencyKeyReusedError",
     "IncompatibleSchemaError",
@@ -61,6 +62,7 @@ __all__ = [
     "RecoveryOutdatedError",
     "ReplicaBehindError",
     "ReplicasFullError",
+    "SchemaInUseError",
     "SchemaNotFoundError",
     "SequenceOutOfOrderError",
     "SessionEndedError",
@@ -1211,6 +1213,37 @@ class FilterFailedError(KeldaError):
     """
 
     reason = "FILTER_FAILED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class GroupExistsError(KeldaError):
+    """GROUP_EXISTS.
+
+    A consumer group of this name exists.
+
+    Advice: use it, change it, or choose another name.
+
+    Metadata: `group`.
+    """
+
+    reason = "GROUP_EXISTS"
+    code = StatusCode.ALREADY_EXISTS
+    retryable = False
+
+
+class SchemaInUseError(KeldaError):
+    """SCHEMA_IN_USE.
+
+    The filters of `count` consumer groups would fail with this change of the schema. `groups` names
+    some that the caller may describe.
+
+    Advice: change their filters first, or force the change.
+
+    Metadata: `topic`, `count`, `groups`.
+    """
+
+    reason = "SCHEMA_IN_USE"
     code = StatusCode.FAILED_PRECONDITION
     retryable = False
 

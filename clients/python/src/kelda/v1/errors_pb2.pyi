@@ -204,6 +204,10 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1."""
     ERROR_REASON_FILTER_FAILED: _ErrorReason.ValueType  # 77
     """The filter cannot be evaluated on the record at this offset."""
+    ERROR_REASON_GROUP_EXISTS: _ErrorReason.ValueType  # 78
+    """A consumer group of this name exists."""
+    ERROR_REASON_SCHEMA_IN_USE: _ErrorReason.ValueType  # 79
+    """The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -396,6 +400,10 @@ ERROR_REASON_INVALID_FILTER: ErrorReason.ValueType  # 76
 """The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1."""
 ERROR_REASON_FILTER_FAILED: ErrorReason.ValueType  # 77
 """The filter cannot be evaluated on the record at this offset."""
+ERROR_REASON_GROUP_EXISTS: ErrorReason.ValueType  # 78
+"""A consumer group of this name exists."""
+ERROR_REASON_SCHEMA_IN_USE: ErrorReason.ValueType  # 79
+"""The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

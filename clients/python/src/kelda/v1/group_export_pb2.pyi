@@ -46,6 +46,7 @@ class GroupExport(_message.Message):
     REDRIVEN_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
     CONSUMERS_FIELD_NUMBER: _builtins.int
+    DECLARED_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -90,7 +91,11 @@ class GroupExport(_message.Message):
 
     @_builtins.property
     def consumers(self) -> _containers.RepeatedCompositeFieldContainer[Global___QueueConsumer]:
-        """The last consumers of a queue, oldest first. An import ignores them unless its caller is an administrator."""
+        """Its last consumers, oldest first. An import ignores them unless its caller is an administrator."""
+
+    @_builtins.property
+    def declared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As ConsumerGroup.declared."""
 
     def __init__(
         self,
@@ -111,10 +116,11 @@ class GroupExport(_message.Message):
         redriven: _abc.Iterable[_group_pb2.OffsetRange] | None = ...,
         filter: _builtins.str = ...,
         consumers: _abc.Iterable[Global___QueueConsumer] | None = ...,
+        declared: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "counts", b"counts", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "declared", b"declared", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -122,8 +128,8 @@ Global___GroupExport: _TypeAlias = GroupExport  # noqa: Y015
 
 @_typing.final
 class QueueConsumer(_message.Message):
-    """A principal that has asked a queue for records. While no caller asks, its present grants decide whether the queue may apply its
-    filter and write dead letters.
+    """A principal that has created a queue, chosen its topics or its filter, or asked it for records. While no caller asks, its present
+    grants decide whether the queue may apply its filter and write dead letters.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -131,8 +137,11 @@ class QueueConsumer(_message.Message):
     PRINCIPAL_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
+    ONLY_CHOSE_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
     """The principal."""
+    only_chose: _builtins.bool
+    """Whether it has only chosen topics or the filter. Then the grants that it lacks can stop the queue, but those that it has allow nothing."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Groups that its certificate or JWT named; at most 64. The cluster knows those of a token."""
@@ -147,10 +156,11 @@ class QueueConsumer(_message.Message):
         principal: _builtins.str = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
         topics: _abc.Iterable[_builtins.str] | None = ...,
+        only_chose: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "principal", b"principal", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "only_chose", b"only_chose", "principal", b"principal", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -151,6 +151,58 @@ partitions go on.
 """
 Global___ThrottleReason: _TypeAlias = ThrottleReason  # noqa: Y015
 
+class _StallReason:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _StallReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_StallReason.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    STALL_REASON_UNSPECIFIED: _StallReason.ValueType  # 0
+    """Not known to this client."""
+    STALL_REASON_FILTER: _StallReason.ValueType  # 1
+    """Its filter does not fit a topic's schema, or fails on a record in the mode LOG."""
+    STALL_REASON_DAMAGED: _StallReason.ValueType  # 2
+    """Records are damaged, and no replica has them."""
+    STALL_REASON_DEAD_LETTERS: _StallReason.ValueType  # 3
+    """Dead letters cannot be written."""
+    STALL_REASON_BREAKER: _StallReason.ValueType  # 4
+    """QueueConfig.breaker_percent has paused it."""
+    STALL_REASON_UNAVAILABLE: _StallReason.ValueType  # 5
+    """A partition cannot be read."""
+    STALL_REASON_LIMIT: _StallReason.ValueType  # 6
+    """It has no room for more partitions, or scheduled records fill its budget."""
+    STALL_REASON_MEMBER: _StallReason.ValueType  # 7
+    """A member has let records wait for half of its processing timeout, and no other takes them."""
+    STALL_REASON_CRASHES: _StallReason.ValueType  # 8
+    """Its workers have ended or lost their leases three times without progress, the last time within 15 minutes."""
+    STALL_REASON_PERMISSION: _StallReason.ValueType  # 9
+    """None of its last consumers may consume it and a topic any more."""
+
+class StallReason(_StallReason, metaclass=_StallReasonEnumTypeWrapper):
+    """Why a consumer group cannot go on."""
+
+STALL_REASON_UNSPECIFIED: StallReason.ValueType  # 0
+"""Not known to this client."""
+STALL_REASON_FILTER: StallReason.ValueType  # 1
+"""Its filter does not fit a topic's schema, or fails on a record in the mode LOG."""
+STALL_REASON_DAMAGED: StallReason.ValueType  # 2
+"""Records are damaged, and no replica has them."""
+STALL_REASON_DEAD_LETTERS: StallReason.ValueType  # 3
+"""Dead letters cannot be written."""
+STALL_REASON_BREAKER: StallReason.ValueType  # 4
+"""QueueConfig.breaker_percent has paused it."""
+STALL_REASON_UNAVAILABLE: StallReason.ValueType  # 5
+"""A partition cannot be read."""
+STALL_REASON_LIMIT: StallReason.ValueType  # 6
+"""It has no room for more partitions, or scheduled records fill its budget."""
+STALL_REASON_MEMBER: StallReason.ValueType  # 7
+"""A member has let records wait for half of its processing timeout, and no other takes them."""
+STALL_REASON_CRASHES: StallReason.ValueType  # 8
+"""Its workers have ended or lost their leases three times without progress, the last time within 15 minutes."""
+STALL_REASON_PERMISSION: StallReason.ValueType  # 9
+"""None of its last consumers may consume it and a topic any more."""
+Global___StallReason: _TypeAlias = StallReason  # noqa: Y015
+
 @_typing.final
 class GroupTopics(_message.Message):
     """The topics of a consumer group: names, a prefix, or both.
@@ -590,10 +642,13 @@ class GroupThrottle(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     DAMAGE_FIELD_NUMBER: _builtins.int
+    STALL_FIELD_NUMBER: _builtins.int
     reason: Global___ThrottleReason.ValueType
     """Why."""
     message: _builtins.str
     """The same for people, with the first partition that it concerns, and what to do."""
+    stall: Global___StallReason.ValueType
+    """Set if the records wait until somebody acts. A worker that is to end once it has read everything should end with the message."""
     @_builtins.property
     def damage(self) -> Global___GroupGap:
         """With THROTTLE_REASON_DAMAGED: the records."""
@@ -604,11 +659,72 @@ class GroupThrottle(_message.Message):
         reason: Global___ThrottleReason.ValueType = ...,
         message: _builtins.str = ...,
         damage: Global___GroupGap | None = ...,
+        stall: Global___StallReason.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage", "message", b"message", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage", "message", b"message", "reason", b"reason", "stall", b"stall"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GroupThrottle: _TypeAlias = GroupThrottle  # noqa: Y015
+
+@_typing.final
+class SettingOverride(_message.Message):
+    """A member has asked for another value than the declared one, which holds; see ConsumerGroup.declared."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SETTING_FIELD_NUMBER: _builtins.int
+    REQUESTED_FIELD_NUMBER: _builtins.int
+    DECLARED_FIELD_NUMBER: _builtins.int
+    setting: _builtins.str
+    """Name of a field of QueueConfig, or "filter"."""
+    requested: _builtins.str
+    """What the member has asked for."""
+    declared: _builtins.str
+    """What holds. Empty for "filter": the consumer group has none."""
+    def __init__(
+        self,
+        *,
+        setting: _builtins.str = ...,
+        requested: _builtins.str = ...,
+        declared: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["declared", b"declared", "requested", b"requested", "setting", b"setting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SettingOverride: _TypeAlias = SettingOverride  # noqa: Y015
+
+@_typing.final
+class GroupStall(_message.Message):
+    """Records of a consumer group wait for something that does not pass in the course of its work."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    reason: Global___StallReason.ValueType
+    """Why."""
+    message: _builtins.str
+    """The same for people, with what to do. It names only topics that the caller may describe."""
+    topic: _builtins.str
+    """The topic whose records wait. Empty: it concerns the whole consumer group."""
+    def __init__(
+        self,
+        *,
+        reason: Global___StallReason.ValueType = ...,
+        message: _builtins.str = ...,
+        topic: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GroupStall: _TypeAlias = GroupStall  # noqa: Y015

@@ -146,6 +146,7 @@ class ReceiveRequest(_message.Message):
     RECORDS_MAX_FIELD_NUMBER: _builtins.int
     WAIT_MS_MAX_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    FOLLOW_DECLARED_FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """As SubscribeHello.group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -156,6 +157,8 @@ class ReceiveRequest(_message.Message):
     """How long to wait for the first record: 1 to 60,000. 0: 1,000. A very short wait may end before the log is read."""
     filter: _builtins.str
     """As SubscribeHello.filter."""
+    follow_declared_filter: _builtins.bool
+    """As SubscribeHello.follow_declared_filter."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """As SubscribeHello.topics."""
@@ -179,10 +182,11 @@ class ReceiveRequest(_message.Message):
         records_max: _builtins.int = ...,
         wait_ms_max: _builtins.int = ...,
         filter: _builtins.str = ...,
+        follow_declared_filter: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "filter", b"filter", "group", b"group", "mode", b"mode", "records_max", b"records_max", "start", b"start", "topics", b"topics", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "filter", b"filter", "follow_declared_filter", b"follow_declared_filter", "group", b"group", "mode", b"mode", "records_max", b"records_max", "start", b"start", "topics", b"topics", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -198,8 +202,11 @@ class ReceiveResponse(_message.Message):
     GAPS_FIELD_NUMBER: _builtins.int
     THROTTLES_FIELD_NUMBER: _builtins.int
     FILTERED_FIELD_NUMBER: _builtins.int
+    OVERRIDES_FIELD_NUMBER: _builtins.int
     filtered: _builtins.bool
-    """Whether the request named a filter, and the consumer group has it. An older node ignores the filter, and never sets this."""
+    """Whether the request named a filter, and the consumer group has it or overrides it. An older node ignores the filter, and never
+    sets this.
+    """
     @_builtins.property
     def leases(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupRecords]:
         """The records, by lease."""
@@ -212,6 +219,10 @@ class ReceiveResponse(_message.Message):
     def throttles(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupThrottle]:
         """If there are no records: why any are held back."""
 
+    @_builtins.property
+    def overrides(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.SettingOverride]:
+        """As SubscribeWelcome.overrides."""
+
     def __init__(
         self,
         *,
@@ -219,10 +230,11 @@ class ReceiveResponse(_message.Message):
         gaps: _abc.Iterable[_group_pb2.GroupGap] | None = ...,
         throttles: _abc.Iterable[_group_pb2.GroupThrottle] | None = ...,
         filtered: _builtins.bool = ...,
+        overrides: _abc.Iterable[_group_pb2.SettingOverride] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filtered", b"filtered", "gaps", b"gaps", "leases", b"leases", "throttles", b"throttles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filtered", b"filtered", "gaps", b"gaps", "leases", b"leases", "overrides", b"overrides", "throttles", b"throttles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -352,6 +364,7 @@ class ConsumerGroup(_message.Message):
     ADDED_PREFIXES_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    DECLARED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -384,6 +397,12 @@ class ConsumerGroup(_message.Message):
     def added_prefixes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Prefixes that members have named beside that of `topics`."""
 
+    @_builtins.property
+    def declared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The settings whose values CreateGroup or UpdateGroup has declared: names of fields of QueueConfig, and "filter". No member
+        changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
+        """
+
     def __init__(
         self,
         *,
@@ -396,14 +415,105 @@ class ConsumerGroup(_message.Message):
         added_prefixes: _abc.Iterable[_builtins.str] | None = ...,
         skip_damaged: _builtins.bool = ...,
         filter: _builtins.str = ...,
+        declared: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "filter", b"filter", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "declared", b"declared", "filter", b"filter", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsumerGroup: _TypeAlias = ConsumerGroup  # noqa: Y015
+
+@_typing.final
+class CreateGroupRequest(_message.Message):
+    """Asks for a consumer group to be created."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    CONFIG_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    IF_NOT_EXISTS_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """As SubscribeHello.group."""
+    mode: _group_pb2.GroupMode.ValueType
+    """Its mode. Unspecified: LOG."""
+    filter: _builtins.str
+    """Declares ConsumerGroup.filter; empty declares that it has none."""
+    skip_damaged: _builtins.bool
+    """See ConsumerGroup.skip_damaged."""
+    if_not_exists: _builtins.bool
+    """If it exists, leave it as it is instead of failing. GROUP_MISMATCH if `mode` is given and it has another."""
+    validate_only: _builtins.bool
+    """Check everything, create nothing."""
+    @_builtins.property
+    def topics(self) -> _group_pb2.GroupTopics:
+        """Its topics. They must be given, but need not exist."""
+
+    @_builtins.property
+    def start(self) -> _position_pb2.StartPosition:
+        """Where it starts. Absent: earliest."""
+
+    @_builtins.property
+    def config(self) -> _group_pb2.QueueConfig:
+        """Queues: the fields that are set are declared, and the others have their defaults."""
+
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        topics: _group_pb2.GroupTopics | None = ...,
+        mode: _group_pb2.GroupMode.ValueType = ...,
+        start: _position_pb2.StartPosition | None = ...,
+        config: _group_pb2.QueueConfig | None = ...,
+        filter: _builtins.str | None = ...,
+        skip_damaged: _builtins.bool = ...,
+        if_not_exists: _builtins.bool = ...,
+        validate_only: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "config", b"config", "filter", b"filter", "start", b"start", "topics", b"topics"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "config", b"config", "filter", b"filter", "group", b"group", "if_not_exists", b"if_not_exists", "mode", b"mode", "skip_damaged", b"skip_damaged", "start", b"start", "topics", b"topics", "validate_only", b"validate_only"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__filter: _TypeAlias = _typing.Literal["filter"]  # noqa: Y015
+    _WhichOneofArgType__filter: _TypeAlias = _typing.Literal["_filter", b"_filter"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__filter) -> _WhichOneofReturnType__filter | None: ...
+
+Global___CreateGroupRequest: _TypeAlias = CreateGroupRequest  # noqa: Y015
+
+@_typing.final
+class CreateGroupResponse(_message.Message):
+    """The consumer group exists, or would with validate_only."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    created: _builtins.bool
+    """Whether this call has created it, or would."""
+    @_builtins.property
+    def group(self) -> Global___ConsumerGroup:
+        """As it is now, or would be."""
+
+    def __init__(
+        self,
+        *,
+        group: Global___ConsumerGroup | None = ...,
+        created: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["group", b"group"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "group", b"group"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateGroupResponse: _TypeAlias = CreateGroupResponse  # noqa: Y015
 
 @_typing.final
 class ListGroupsRequest(_message.Message):
@@ -506,6 +616,7 @@ class DescribeGroupResponse(_message.Message):
     COORDINATOR_PARTITION_FIELD_NUMBER: _builtins.int
     COORDINATOR_ID_FIELD_NUMBER: _builtins.int
     HAS_HIDDEN_TOPICS_FIELD_NUMBER: _builtins.int
+    STALLS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Its epoch."""
     coordinator_partition: _builtins.int
@@ -534,6 +645,10 @@ class DescribeGroupResponse(_message.Message):
     def throttles(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupThrottle]:
         """Why records are held back."""
 
+    @_builtins.property
+    def stalls(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupStall]:
+        """Why it cannot go on, if so: at most 8, one for each reason and topic. Those in topics that the caller may not describe are left out."""
+
     def __init__(
         self,
         *,
@@ -546,10 +661,11 @@ class DescribeGroupResponse(_message.Message):
         coordinator_partition: _builtins.int = ...,
         coordinator_id: _builtins.int = ...,
         has_hidden_topics: _builtins.bool = ...,
+        stalls: _abc.Iterable[_group_pb2.GroupStall] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "group", b"group"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_id", b"coordinator_id", "coordinator_partition", b"coordinator_partition", "counts", b"counts", "epoch", b"epoch", "group", b"group", "has_hidden_topics", b"has_hidden_topics", "members", b"members", "partitions", b"partitions", "throttles", b"throttles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinator_id", b"coordinator_id", "coordinator_partition", b"coordinator_partition", "counts", b"counts", "epoch", b"epoch", "group", b"group", "has_hidden_topics", b"has_hidden_topics", "members", b"members", "partitions", b"partitions", "stalls", b"stalls", "throttles", b"throttles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -706,6 +822,7 @@ class GroupPartition(_message.Message):
     LOST_RECORDS_FIELD_NUMBER: _builtins.int
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    STALL_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """LOG: its owner. Empty: it has none."""
     epoch: _builtins.int
@@ -726,6 +843,8 @@ class GroupPartition(_message.Message):
     """Oldest offset that the log still has. If the committed offset is below it, the consumer group goes on here. Absent: not known."""
     topic_id: _builtins.int
     """Id of the topic."""
+    stall: _group_pb2.StallReason.ValueType
+    """Set if it has delivered all that it can, and its other records wait until somebody acts. Not for a stall that a member causes."""
     @_builtins.property
     def position(self) -> _subscribe_pb2.GroupPosition:
         """LOG: the committed offset and its lag. Queues: the oldest unsettled record and its lag. If the partition's leader does not
@@ -746,10 +865,11 @@ class GroupPartition(_message.Message):
         lost_records: _builtins.int = ...,
         log_start_offset: _builtins.int | None = ...,
         topic_id: _builtins.int = ...,
+        stall: _group_pb2.StallReason.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "log_start_offset", b"log_start_offset", "position", b"position"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "blocked_records", b"blocked_records", "delayed_records", b"delayed_records", "epoch", b"epoch", "leased_records", b"leased_records", "log_start_offset", b"log_start_offset", "lost_records", b"lost_records", "member_id", b"member_id", "position", b"position", "revoking", b"revoking", "scheduled_records", b"scheduled_records", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "blocked_records", b"blocked_records", "delayed_records", b"delayed_records", "epoch", b"epoch", "leased_records", b"leased_records", "log_start_offset", b"log_start_offset", "lost_records", b"lost_records", "member_id", b"member_id", "position", b"position", "revoking", b"revoking", "scheduled_records", b"scheduled_records", "stall", b"stall", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__log_start_offset: _TypeAlias = _typing.Literal["log_start_offset"]  # noqa: Y015
     _WhichOneofArgType__log_start_offset: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset"]  # noqa: Y015
@@ -769,6 +889,8 @@ class UpdateGroupRequest(_message.Message):
     PAUSED_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    UNDECLARE_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     paused: _builtins.bool
@@ -776,9 +898,12 @@ class UpdateGroupRequest(_message.Message):
     skip_damaged: _builtins.bool
     """See ConsumerGroup.skip_damaged."""
     filter: _builtins.str
-    """ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. In the mode LOG, the streams end with
-    SESSION_ENDED, and their members resume at the committed offsets.
+    """ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. If the meaning changes, the streams
+    of the mode LOG end with SESSION_ENDED, and their members resume at the committed offsets. In a queue, so do those that have
+    named a filter with follow_declared_filter; they keep their leases.
     """
+    validate_only: _builtins.bool
+    """Check everything, change nothing. An older node ignores this field and makes the change, so ask only a node that has CreateGroup."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
@@ -789,6 +914,10 @@ class UpdateGroupRequest(_message.Message):
     def config(self) -> _group_pb2.QueueConfig:
         """Queues: its configuration."""
 
+    @_builtins.property
+    def undeclare(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names in ConsumerGroup.declared that are to be declared no longer. Their values stay. None may be set in this request too."""
+
     def __init__(
         self,
         *,
@@ -798,10 +927,12 @@ class UpdateGroupRequest(_message.Message):
         paused: _builtins.bool | None = ...,
         skip_damaged: _builtins.bool | None = ...,
         filter: _builtins.str | None = ...,
+        undeclare: _abc.Iterable[_builtins.str] | None = ...,
+        validate_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics", "undeclare", b"undeclare", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__filter: _TypeAlias = _typing.Literal["filter"]  # noqa: Y015
     _WhichOneofArgType__filter: _TypeAlias = _typing.Literal["_filter", b"_filter"]  # noqa: Y015

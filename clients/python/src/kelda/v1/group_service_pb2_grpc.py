@@ -30,8 +30,8 @@ class GroupServiceStub:
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -58,6 +58,11 @@ class GroupServiceStub:
                 '/kelda.v1.GroupService/CancelScheduled',
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.CancelScheduledRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_group__service__pb2.CancelScheduledResponse.FromString,
+                _registered_method=True)
+        self.CreateGroup = channel.unary_unary(
+                '/kelda.v1.GroupService/CreateGroup',
+                request_serializer=kelda_dot_v1_dot_group__service__pb2.CreateGroupRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_group__service__pb2.CreateGroupResponse.FromString,
                 _registered_method=True)
         self.ListGroups = channel.unary_unary(
                 '/kelda.v1.GroupService/ListGroups',
@@ -150,8 +155,8 @@ class GroupServiceServicer:
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -175,6 +180,14 @@ class GroupServiceServicer:
     def CancelScheduled(self, request, context):
         """Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
         time has come. Safe to repeat until then.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateGroup(self, request, context):
+        """Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+        GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -217,7 +230,8 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UpdateGroup(self, request, context):
-        """Changes topics or configuration, pauses or resumes. Members may be active.
+        """Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+        ConsumerGroup.declared.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -332,6 +346,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.CancelScheduledRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_group__service__pb2.CancelScheduledResponse.SerializeToString,
             ),
+            'CreateGroup': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateGroup,
+                    request_deserializer=kelda_dot_v1_dot_group__service__pb2.CreateGroupRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_group__service__pb2.CreateGroupResponse.SerializeToString,
+            ),
             'ListGroups': grpc.unary_unary_rpc_method_handler(
                     servicer.ListGroups,
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.ListGroupsRequest.FromString,
@@ -429,8 +448,8 @@ class GroupService:
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -508,6 +527,33 @@ class GroupService:
             '/kelda.v1.GroupService/CancelScheduled',
             kelda_dot_v1_dot_group__service__pb2.CancelScheduledRequest.SerializeToString,
             kelda_dot_v1_dot_group__service__pb2.CancelScheduledResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateGroup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/CreateGroup',
+            kelda_dot_v1_dot_group__service__pb2.CreateGroupRequest.SerializeToString,
+            kelda_dot_v1_dot_group__service__pb2.CreateGroupResponse.FromString,
             options,
             channel_credentials,
             insecure,

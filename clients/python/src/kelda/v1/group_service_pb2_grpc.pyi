@@ -31,8 +31,8 @@ class GroupServiceStub:
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -51,6 +51,10 @@ class GroupServiceStub:
     """Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
     time has come. Safe to repeat until then.
     """
+    CreateGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.CreateGroupRequest, _group_service_pb2.CreateGroupResponse]
+    """Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+    GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
+    """
     ListGroups: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupsRequest, _group_service_pb2.ListGroupsResponse]
     """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions."""
     DescribeGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]
@@ -64,7 +68,9 @@ class GroupServiceStub:
     PreviewTrim: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]
     """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]
-    """Changes topics or configuration, pauses or resumes. Members may be active."""
+    """Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+    ConsumerGroup.declared.
+    """
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]
     """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
     or dead letters that cannot be written within some seconds.
@@ -114,8 +120,8 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -131,6 +137,10 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
     time has come. Safe to repeat until then.
     """
+    CreateGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.CreateGroupRequest, _group_service_pb2.CreateGroupResponse]  # type: ignore[assignment]
+    """Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+    GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
+    """
     ListGroups: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupsRequest, _group_service_pb2.ListGroupsResponse]  # type: ignore[assignment]
     """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions."""
     DescribeGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]  # type: ignore[assignment]
@@ -144,7 +154,9 @@ class GroupServiceAsyncStub(GroupServiceStub):
     PreviewTrim: _aio.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]  # type: ignore[assignment]
     """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]  # type: ignore[assignment]
-    """Changes topics or configuration, pauses or resumes. Members may be active."""
+    """Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+    ConsumerGroup.declared.
+    """
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
     or dead letters that cannot be written within some seconds.
@@ -193,8 +205,8 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
     stream call ConsumeService.Subscribe.
 
-    Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
-    does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+    CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+    if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
     limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
 
     If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -225,6 +237,16 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_group_service_pb2.CancelScheduledResponse, _abc.Awaitable[_group_service_pb2.CancelScheduledResponse]]:
         """Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
         time has come. Safe to repeat until then.
+        """
+
+    @_abc_1.abstractmethod
+    def CreateGroup(
+        self,
+        request: _group_service_pb2.CreateGroupRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_service_pb2.CreateGroupResponse, _abc.Awaitable[_group_service_pb2.CreateGroupResponse]]:
+        """Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+        GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
         """
 
     @_abc_1.abstractmethod
@@ -275,7 +297,9 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_service_pb2.UpdateGroupRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.UpdateGroupResponse, _abc.Awaitable[_group_service_pb2.UpdateGroupResponse]]:
-        """Changes topics or configuration, pauses or resumes. Members may be active."""
+        """Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+        ConsumerGroup.declared.
+        """
 
     @_abc_1.abstractmethod
     def DeleteGroup(

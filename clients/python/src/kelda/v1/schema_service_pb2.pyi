@@ -33,6 +33,8 @@ class UpdateSchemaRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     REPLACE_FIELD_NUMBER: _builtins.int
     LIST_INCOMPATIBILITIES_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    REVERT_TO_VERSION_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
@@ -45,6 +47,16 @@ class UpdateSchemaRequest(_message.Message):
     """
     list_incompatibilities: _builtins.bool
     """Respond with `incompatibilities` instead of INCOMPATIBLE_SCHEMA, which has room for only ten. Needs validate_only."""
+    force: _builtins.bool
+    """Make the change although filters of consumer groups would fail with it, and list them in `dependents`. Otherwise SCHEMA_IN_USE,
+    or NOT_READY while the change could affect filters and not all of them can be checked. With `replace`, and in DeleteSchema,
+    only a consumer group that has members causes SCHEMA_IN_USE.
+    """
+    revert_to_version: _builtins.int
+    """Take later versions back: add this earlier one again as the newest. The fields, enum values and reservations that they have added
+    stay, without their rules, since stored records may need them. No version is added if the result equals the newest. Not with
+    `schema` or `replace`. 0: none. An older node ignores it, and fails with INVALID_FIELD unless `config` is given.
+    """
     @_builtins.property
     def schema(self) -> _topic_pb2.Schema:
         """The new version; an empty message_name stands for the topic's. Absent: only the configuration changes."""
@@ -63,10 +75,12 @@ class UpdateSchemaRequest(_message.Message):
         validate_only: _builtins.bool = ...,
         replace: _builtins.bool = ...,
         list_incompatibilities: _builtins.bool = ...,
+        force: _builtins.bool = ...,
+        revert_to_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "config", b"config", "schema", b"schema", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "config", b"config", "list_incompatibilities", b"list_incompatibilities", "replace", b"replace", "schema", b"schema", "topic", b"topic", "topic_id", b"topic_id", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "config", b"config", "force", b"force", "list_incompatibilities", b"list_incompatibilities", "replace", b"replace", "revert_to_version", b"revert_to_version", "schema", b"schema", "topic", b"topic", "topic_id", b"topic_id", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -84,10 +98,14 @@ class UpdateSchemaResponse(_message.Message):
     CREATED_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     INCOMPATIBILITIES_FIELD_NUMBER: _builtins.int
+    DEPENDENTS_FIELD_NUMBER: _builtins.int
+    EARLIER_VERSION_FIELD_NUMBER: _builtins.int
     created: _builtins.bool
     """Whether the call added a version."""
     topic_id: _builtins.int
     """Id of the topic."""
+    earlier_version: _builtins.int
+    """With `incompatibilities`: the earlier version that `schema` equals, for revert_to_version. 0: none."""
     @_builtins.property
     def current(self) -> _topic_pb2.SchemaSummary:
         """The schema in force."""
@@ -96,6 +114,12 @@ class UpdateSchemaResponse(_message.Message):
     def incompatibilities(self) -> _containers.RepeatedCompositeFieldContainer[Global___SchemaIncompatibility]:
         """Only with list_incompatibilities; at most 100. If there are any, the update would be refused."""
 
+    @_builtins.property
+    def dependents(self) -> Global___SchemaDependents:
+        """The consumer groups whose filters fail with the change. A change that is made lists them even without `force`: one may have got
+        its filter during the call, or have no members.
+        """
+
     def __init__(
         self,
         *,
@@ -103,14 +127,78 @@ class UpdateSchemaResponse(_message.Message):
         created: _builtins.bool = ...,
         topic_id: _builtins.int = ...,
         incompatibilities: _abc.Iterable[Global___SchemaIncompatibility] | None = ...,
+        dependents: Global___SchemaDependents | None = ...,
+        earlier_version: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["current", b"current"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["current", b"current", "dependents", b"dependents"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "current", b"current", "incompatibilities", b"incompatibilities", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "current", b"current", "dependents", b"dependents", "earlier_version", b"earlier_version", "incompatibilities", b"incompatibilities", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpdateSchemaResponse: _TypeAlias = UpdateSchemaResponse  # noqa: Y015
+
+@_typing.final
+class SchemaDependents(_message.Message):
+    """The consumer groups whose filters fit a topic now, but not after a change of its schema."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    OTHER_COUNT_FIELD_NUMBER: _builtins.int
+    INCOMPLETE_FIELD_NUMBER: _builtins.int
+    other_count: _builtins.int
+    """Number of the others."""
+    incomplete: _builtins.bool
+    """Whether some may be missing, because a coordinator has not answered or the time for the check has run out."""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___SchemaDependent]:
+        """Those that the caller may describe, in order of name; at most 100."""
+
+    def __init__(
+        self,
+        *,
+        groups: _abc.Iterable[Global___SchemaDependent] | None = ...,
+        other_count: _builtins.int = ...,
+        incomplete: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "incomplete", b"incomplete", "other_count", b"other_count"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SchemaDependents: _TypeAlias = SchemaDependents  # noqa: Y015
+
+@_typing.final
+class SchemaDependent(_message.Message):
+    """A consumer group whose filter would fail."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Consumer group."""
+    filter: _builtins.str
+    """As ConsumerGroup.filter."""
+    cause: _builtins.str
+    """Why it would fail. Empty if the filter is hidden."""
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        filter: _builtins.str = ...,
+        cause: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "filter", b"filter", "group", b"group"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SchemaDependent: _TypeAlias = SchemaDependent  # noqa: Y015
 
 @_typing.final
 class SchemaIncompatibility(_message.Message):
@@ -308,19 +396,27 @@ class DeleteSchemaRequest(_message.Message):
 
     TOPIC_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    PROTECT_QUEUES_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
     """See TopicService."""
+    force: _builtins.bool
+    """As UpdateSchemaRequest.force."""
+    protect_queues: _builtins.bool
+    """Without `force`: a queue without members causes SCHEMA_IN_USE too. Workers that call Receive are no members."""
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
         topic_id: _builtins.int | None = ...,
+        force: _builtins.bool = ...,
+        protect_queues: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "force", b"force", "protect_queues", b"protect_queues", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -335,16 +431,22 @@ class DeleteSchemaResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     DELETED_FIELD_NUMBER: _builtins.int
+    DEPENDENTS_FIELD_NUMBER: _builtins.int
     deleted: _builtins.bool
     """Whether it had one until this call."""
+    @_builtins.property
+    def dependents(self) -> Global___SchemaDependents:
+        """As UpdateSchemaResponse.dependents."""
+
     def __init__(
         self,
         *,
         deleted: _builtins.bool = ...,
+        dependents: Global___SchemaDependents | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dependents", b"dependents"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "dependents", b"dependents"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from kelda.v1 import cluster_service_pb2 as kelda_dot_v1_dot_cluster__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/stats_service.proto\x12\x08kelda.v1\x1a\x1ekelda/v1/cluster_service.proto\"\x18\n\x16GetClusterStatsRequest\"\xe0\x01\n\x17GetClusterStatsResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.kelda.v1.NodeStats\x12\x18\n\x10missing_node_ids\x18\x02 \x03(\x04\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x13\n\x0bgroup_count\x18\x05 \x01(\x05\x12\x13\n\x0blag_records\x18\x06 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x07 \x01(\x03\x12\x19\n\x11groups_incomplete\x18\x08 \x01(\x08\"\xa8\x02\n\tNodeStats\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x02 \x01(\x03\x12\x11\n\tuptime_ms\x18\x03 \x01(\x03\x12\x18\n\x10produced_records\x18\x04 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x05 \x01(\x03\x12\x18\n\x10\x63onsumed_records\x18\x06 \x01(\x03\x12\x16\n\x0e\x63onsumed_bytes\x18\x07 \x01(\x03\x12\x30\n\x0fproduce_latency\x18\x08 \x03(\x0b\x32\x17.kelda.v1.LatencyBucket\x12(\n\x07storage\x18\t \x01(\x0b\x32\x17.kelda.v1.StorageStatus\x12 \n\x18\x63luster_key_fingerprints\x18\n \x03(\t\"N\n\rLatencyBucket\x12\x1b\n\x0eupper_bound_us\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x42\x11\n\x0f_upper_bound_us\"&\n\x14GetTopicStatsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"X\n\x15GetTopicStatsResponse\x12$\n\x06topics\x18\x01 \x03(\x0b\x32\x14.kelda.v1.TopicStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\xde\x01\n\nTopicStats\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x03 \x01(\x05\x12\x0f\n\x07records\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x18\n\x10produced_records\x18\x06 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bgroup_count\x18\x08 \x01(\x05\x12\"\n\x06groups\x18\t \x03(\x0b\x32\x12.kelda.v1.GroupLag\"C\n\x08GroupLag\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"&\n\x14GetGroupStatsRequest\x12\x0e\n\x06groups\x18\x01 \x03(\t\"X\n\x15GetGroupStatsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\x97\x01\n\nGroupStats\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x19\n\x0c\x64\x65\x61\x64_letters\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cmember_count\x18\x04 \x01(\x05\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x42\x0e\n\x0c_lag_recordsB\x0f\n\r_dead_letters2\x99\x02\n\x0cStatsService\x12[\n\x0fGetClusterStats\x12 .kelda.v1.GetClusterStatsRequest\x1a!.kelda.v1.GetClusterStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetTopicStats\x12\x1e.kelda.v1.GetTopicStatsRequest\x1a\x1f.kelda.v1.GetTopicStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetGroupStats\x12\x1e.kelda.v1.GetGroupStatsRequest\x1a\x1f.kelda.v1.GetGroupStatsResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/stats_service.proto\x12\x08kelda.v1\x1a\x1ekelda/v1/cluster_service.proto\".\n\x16GetClusterStatsRequest\x12\x14\n\x0cwith_history\x18\x01 \x01(\x08\"\x83\x03\n\x17GetClusterStatsResponse\x12\"\n\x05nodes\x18\x01 \x03(\x0b\x32\x13.kelda.v1.NodeStats\x12\x18\n\x10missing_node_ids\x18\x02 \x03(\x04\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x13\n\x0bgroup_count\x18\x05 \x01(\x05\x12\x13\n\x0blag_records\x18\x06 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x07 \x01(\x03\x12\x19\n\x11groups_incomplete\x18\x08 \x01(\x08\x12\x1b\n\x13stalled_group_count\x18\t \x01(\x05\x12,\n\x0estalled_groups\x18\n \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12,\n\x0e\x66\x61iling_groups\x18\x0b \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12(\n\x07history\x18\x0c \x03(\x0b\x32\x17.kelda.v1.ClusterSample\"\xe3\x01\n\rClusterSample\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\x12\x13\n\x0b\x64uration_ms\x18\x02 \x01(\x05\x12\x18\n\x10produced_records\x18\x03 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x04 \x01(\x03\x12\x18\n\x10\x63onsumed_records\x18\x05 \x01(\x03\x12\x16\n\x0e\x63onsumed_bytes\x18\x06 \x01(\x03\x12\x1e\n\x16produce_latency_counts\x18\x07 \x03(\x03\x12\x18\n\x0blag_records\x18\x08 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"\xa8\x02\n\tNodeStats\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x02 \x01(\x03\x12\x11\n\tuptime_ms\x18\x03 \x01(\x03\x12\x18\n\x10produced_records\x18\x04 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x05 \x01(\x03\x12\x18\n\x10\x63onsumed_records\x18\x06 \x01(\x03\x12\x16\n\x0e\x63onsumed_bytes\x18\x07 \x01(\x03\x12\x30\n\x0fproduce_latency\x18\x08 \x03(\x0b\x32\x17.kelda.v1.LatencyBucket\x12(\n\x07storage\x18\t \x01(\x0b\x32\x17.kelda.v1.StorageStatus\x12 \n\x18\x63luster_key_fingerprints\x18\n \x03(\t\"N\n\rLatencyBucket\x12\x1b\n\x0eupper_bound_us\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x02 \x01(\x03\x42\x11\n\x0f_upper_bound_us\"<\n\x14GetTopicStatsRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\x14\n\x0cwith_history\x18\x02 \x01(\x08\"X\n\x15GetTopicStatsResponse\x12$\n\x06topics\x18\x01 \x03(\x0b\x32\x14.kelda.v1.TopicStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\x86\x02\n\nTopicStats\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x03 \x01(\x05\x12\x0f\n\x07records\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x18\n\x10produced_records\x18\x06 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bgroup_count\x18\x08 \x01(\x05\x12\"\n\x06groups\x18\t \x03(\x0b\x32\x12.kelda.v1.GroupLag\x12&\n\x07history\x18\n \x03(\x0b\x32\x15.kelda.v1.TopicSample\"e\n\x0bTopicSample\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\x12\x13\n\x0b\x64uration_ms\x18\x02 \x01(\x05\x12\x18\n\x10produced_records\x18\x03 \x01(\x03\x12\x16\n\x0eproduced_bytes\x18\x04 \x01(\x03\"C\n\x08GroupLag\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"<\n\x14GetGroupStatsRequest\x12\x0e\n\x06groups\x18\x01 \x03(\t\x12\x14\n\x0cwith_history\x18\x02 \x01(\x08\"X\n\x15GetGroupStatsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.kelda.v1.GroupStats\x12\x19\n\x11groups_incomplete\x18\x02 \x01(\x08\"\xeb\x02\n\nGroupStats\x12\r\n\x05group\x18\x01 \x01(\t\x12\x18\n\x0blag_records\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x19\n\x0c\x64\x65\x61\x64_letters\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cmember_count\x18\x04 \x01(\x05\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x12)\n\x06stalls\x18\x06 \x03(\x0b\x32\x19.kelda.v1.GroupStatsStall\x12*\n\x0blast_minute\x18\x07 \x01(\x0b\x32\x15.kelda.v1.GroupSample\x12\x0f\n\x07\x66\x61iling\x18\x08 \x01(\x08\x12&\n\x07history\x18\t \x03(\x0b\x32\x15.kelda.v1.GroupSample\x12&\n\x06\x63\x61uses\x18\n \x03(\x0b\x32\x16.kelda.v1.FailureCause\x12\x1a\n\x12has_hidden_details\x18\x0b \x01(\x08\x42\x0e\n\x0c_lag_recordsB\x0f\n\r_dead_letters\"\xb9\x01\n\x0bGroupSample\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\x12\x13\n\x0b\x64uration_ms\x18\x02 \x01(\x05\x12\r\n\x05\x61\x63ked\x18\x03 \x01(\x03\x12\x0e\n\x06\x66\x61iled\x18\x04 \x01(\x03\x12\x14\n\x0credeliveries\x18\x05 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x06 \x01(\x03\x12\x0f\n\x07\x63ommits\x18\x07 \x01(\x03\x12\x18\n\x0blag_records\x18\x08 \x01(\x03H\x00\x88\x01\x01\x42\x0e\n\x0c_lag_records\"l\n\x0c\x46\x61ilureCause\x12\'\n\x06reason\x18\x01 \x01(\x0e\x32\x17.kelda.v1.FailureReason\x12\x0e\n\x06\x64\x65tail\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\x12\x14\n\x0clast_time_ms\x18\x04 \x01(\x03\"\x88\x03\n\x0fGroupStatsStall\x12\x35\n\x06reason\x18\x01 \x01(\x0e\x32%.kelda.v1.GroupStatsStall.StallReason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05topic\x18\x03 \x01(\t\"\x9d\x02\n\x0bStallReason\x12\x1c\n\x18STALL_REASON_UNSPECIFIED\x10\x00\x12\x17\n\x13STALL_REASON_FILTER\x10\x01\x12\x18\n\x14STALL_REASON_DAMAGED\x10\x02\x12\x1d\n\x19STALL_REASON_DEAD_LETTERS\x10\x03\x12\x18\n\x14STALL_REASON_BREAKER\x10\x04\x12\x1c\n\x18STALL_REASON_UNAVAILABLE\x10\x05\x12\x16\n\x12STALL_REASON_LIMIT\x10\x06\x12\x17\n\x13STALL_REASON_MEMBER\x10\x07\x12\x18\n\x14STALL_REASON_CRASHES\x10\x08\x12\x1b\n\x17STALL_REASON_PERMISSION\x10\t*\xe9\x01\n\rFailureReason\x12\x1e\n\x1a\x46\x41ILURE_REASON_UNSPECIFIED\x10\x00\x12\x19\n\x15\x46\x41ILURE_REASON_NACKED\x10\x01\x12 \n\x1c\x46\x41ILURE_REASON_LEASE_EXPIRED\x10\x02\x12\x1e\n\x1a\x46\x41ILURE_REASON_MEMBER_LOST\x10\x03\x12\x1b\n\x17\x46\x41ILURE_REASON_REJECTED\x10\x04\x12\x1c\n\x18\x46\x41ILURE_REASON_RETENTION\x10\x05\x12 \n\x1c\x46\x41ILURE_REASON_FILTER_FAILED\x10\x06\x32\x99\x02\n\x0cStatsService\x12[\n\x0fGetClusterStats\x12 .kelda.v1.GetClusterStatsRequest\x1a!.kelda.v1.GetClusterStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetTopicStats\x12\x1e.kelda.v1.GetTopicStatsRequest\x1a\x1f.kelda.v1.GetTopicStatsResponse\"\x03\x90\x02\x01\x12U\n\rGetGroupStats\x12\x1e.kelda.v1.GetGroupStatsRequest\x1a\x1f.kelda.v1.GetGroupStatsResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,28 +39,42 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STATSSERVICE'].methods_by_name['GetTopicStats']._serialized_options = b'\220\002\001'
   _globals['_STATSSERVICE'].methods_by_name['GetGroupStats']._loaded_options = None
   _globals['_STATSSERVICE'].methods_by_name['GetGroupStats']._serialized_options = b'\220\002\001'
+  _globals['_FAILUREREASON']._serialized_start=2922
+  _globals['_FAILUREREASON']._serialized_end=3155
   _globals['_GETCLUSTERSTATSREQUEST']._serialized_start=74
-  _globals['_GETCLUSTERSTATSREQUEST']._serialized_end=98
-  _globals['_GETCLUSTERSTATSRESPONSE']._serialized_start=101
-  _globals['_GETCLUSTERSTATSRESPONSE']._serialized_end=325
-  _globals['_NODESTATS']._serialized_start=328
-  _globals['_NODESTATS']._serialized_end=624
-  _globals['_LATENCYBUCKET']._serialized_start=626
-  _globals['_LATENCYBUCKET']._serialized_end=704
-  _globals['_GETTOPICSTATSREQUEST']._serialized_start=706
-  _globals['_GETTOPICSTATSREQUEST']._serialized_end=744
-  _globals['_GETTOPICSTATSRESPONSE']._serialized_start=746
-  _globals['_GETTOPICSTATSRESPONSE']._serialized_end=834
-  _globals['_TOPICSTATS']._serialized_start=837
-  _globals['_TOPICSTATS']._serialized_end=1059
-  _globals['_GROUPLAG']._serialized_start=1061
-  _globals['_GROUPLAG']._serialized_end=1128
-  _globals['_GETGROUPSTATSREQUEST']._serialized_start=1130
-  _globals['_GETGROUPSTATSREQUEST']._serialized_end=1168
-  _globals['_GETGROUPSTATSRESPONSE']._serialized_start=1170
-  _globals['_GETGROUPSTATSRESPONSE']._serialized_end=1258
-  _globals['_GROUPSTATS']._serialized_start=1261
-  _globals['_GROUPSTATS']._serialized_end=1412
-  _globals['_STATSSERVICE']._serialized_start=1415
-  _globals['_STATSSERVICE']._serialized_end=1696
+  _globals['_GETCLUSTERSTATSREQUEST']._serialized_end=120
+  _globals['_GETCLUSTERSTATSRESPONSE']._serialized_start=123
+  _globals['_GETCLUSTERSTATSRESPONSE']._serialized_end=510
+  _globals['_CLUSTERSAMPLE']._serialized_start=513
+  _globals['_CLUSTERSAMPLE']._serialized_end=740
+  _globals['_NODESTATS']._serialized_start=743
+  _globals['_NODESTATS']._serialized_end=1039
+  _globals['_LATENCYBUCKET']._serialized_start=1041
+  _globals['_LATENCYBUCKET']._serialized_end=1119
+  _globals['_GETTOPICSTATSREQUEST']._serialized_start=1121
+  _globals['_GETTOPICSTATSREQUEST']._serialized_end=1181
+  _globals['_GETTOPICSTATSRESPONSE']._serialized_start=1183
+  _globals['_GETTOPICSTATSRESPONSE']._serialized_end=1271
+  _globals['_TOPICSTATS']._serialized_start=1274
+  _globals['_TOPICSTATS']._serialized_end=1536
+  _globals['_TOPICSAMPLE']._serialized_start=1538
+  _globals['_TOPICSAMPLE']._serialized_end=1639
+  _globals['_GROUPLAG']._serialized_start=1641
+  _globals['_GROUPLAG']._serialized_end=1708
+  _globals['_GETGROUPSTATSREQUEST']._serialized_start=1710
+  _globals['_GETGROUPSTATSREQUEST']._serialized_end=1770
+  _globals['_GETGROUPSTATSRESPONSE']._serialized_start=1772
+  _globals['_GETGROUPSTATSRESPONSE']._serialized_end=1860
+  _globals['_GROUPSTATS']._serialized_start=1863
+  _globals['_GROUPSTATS']._serialized_end=2226
+  _globals['_GROUPSAMPLE']._serialized_start=2229
+  _globals['_GROUPSAMPLE']._serialized_end=2414
+  _globals['_FAILURECAUSE']._serialized_start=2416
+  _globals['_FAILURECAUSE']._serialized_end=2524
+  _globals['_GROUPSTATSSTALL']._serialized_start=2527
+  _globals['_GROUPSTATSSTALL']._serialized_end=2919
+  _globals['_GROUPSTATSSTALL_STALLREASON']._serialized_start=2634
+  _globals['_GROUPSTATSSTALL_STALLREASON']._serialized_end=2919
+  _globals['_STATSSERVICE']._serialized_start=3158
+  _globals['_STATSSERVICE']._serialized_end=3439
 # @@protoc_insertion_point(module_scope)

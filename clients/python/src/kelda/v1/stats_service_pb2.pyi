@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from kelda.v1 import cluster_service_pb2 as _cluster_service_pb2
 import builtins as _builtins
 import sys
@@ -19,18 +20,63 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _FailureReason:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FailureReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FailureReason.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FAILURE_REASON_UNSPECIFIED: _FailureReason.ValueType  # 0
+    """Not known to this client."""
+    FAILURE_REASON_NACKED: _FailureReason.ValueType  # 1
+    """It was nacked."""
+    FAILURE_REASON_LEASE_EXPIRED: _FailureReason.ValueType  # 2
+    """Its lease ran out."""
+    FAILURE_REASON_MEMBER_LOST: _FailureReason.ValueType  # 3
+    """Its member was lost."""
+    FAILURE_REASON_REJECTED: _FailureReason.ValueType  # 4
+    """It was rejected."""
+    FAILURE_REASON_RETENTION: _FailureReason.ValueType  # 5
+    """Retention was about to delete it."""
+    FAILURE_REASON_FILTER_FAILED: _FailureReason.ValueType  # 6
+    """ConsumerGroup.filter failed on it."""
+
+class FailureReason(_FailureReason, metaclass=_FailureReasonEnumTypeWrapper):
+    """Why a delivery failed, or a record was given up."""
+
+FAILURE_REASON_UNSPECIFIED: FailureReason.ValueType  # 0
+"""Not known to this client."""
+FAILURE_REASON_NACKED: FailureReason.ValueType  # 1
+"""It was nacked."""
+FAILURE_REASON_LEASE_EXPIRED: FailureReason.ValueType  # 2
+"""Its lease ran out."""
+FAILURE_REASON_MEMBER_LOST: FailureReason.ValueType  # 3
+"""Its member was lost."""
+FAILURE_REASON_REJECTED: FailureReason.ValueType  # 4
+"""It was rejected."""
+FAILURE_REASON_RETENTION: FailureReason.ValueType  # 5
+"""Retention was about to delete it."""
+FAILURE_REASON_FILTER_FAILED: FailureReason.ValueType  # 6
+"""ConsumerGroup.filter failed on it."""
+Global___FailureReason: _TypeAlias = FailureReason  # noqa: Y015
+
 @_typing.final
 class GetClusterStatsRequest(_message.Message):
     """Asks for the counters of all nodes."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    WITH_HISTORY_FIELD_NUMBER: _builtins.int
+    with_history: _builtins.bool
+    """Whether to return `history`."""
     def __init__(
         self,
+        *,
+        with_history: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_history", b"with_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -50,6 +96,10 @@ class GetClusterStatsResponse(_message.Message):
     LAG_RECORDS_FIELD_NUMBER: _builtins.int
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     GROUPS_INCOMPLETE_FIELD_NUMBER: _builtins.int
+    STALLED_GROUP_COUNT_FIELD_NUMBER: _builtins.int
+    STALLED_GROUPS_FIELD_NUMBER: _builtins.int
+    FAILING_GROUPS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     topic_count: _builtins.int
     """Number of topics, as in GetStatusResponse."""
     partition_count: _builtins.int
@@ -62,6 +112,8 @@ class GetClusterStatsResponse(_message.Message):
     """Sum of their GroupStats.dead_letters."""
     groups_incomplete: _builtins.bool
     """Whether these three may be too low, because a coordinator or the leader of a partition has not answered."""
+    stalled_group_count: _builtins.int
+    """Number of stalled consumer groups."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeStats]:
         """The nodes that have answered, in ascending order of id."""
@@ -69,6 +121,20 @@ class GetClusterStatsResponse(_message.Message):
     @_builtins.property
     def missing_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The others, ascending: they are down, slow, or run a version without this service."""
+
+    @_builtins.property
+    def stalled_groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupStats]:
+        """Up to 100 of them that the caller may describe, in order of name. They have no counts of records unless it may describe all topics."""
+
+    @_builtins.property
+    def failing_groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupStats]:
+        """Consumer groups that are failing; see GroupStats.failing. At most 20 of those whose counts the caller may see, with the most
+        failures first.
+        """
+
+    @_builtins.property
+    def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClusterSample]:
+        """With with_history: the last minutes."""
 
     def __init__(
         self,
@@ -81,14 +147,72 @@ class GetClusterStatsResponse(_message.Message):
         lag_records: _builtins.int = ...,
         dead_letters: _builtins.int = ...,
         groups_incomplete: _builtins.bool = ...,
+        stalled_group_count: _builtins.int = ...,
+        stalled_groups: _abc.Iterable[Global___GroupStats] | None = ...,
+        failing_groups: _abc.Iterable[Global___GroupStats] | None = ...,
+        history: _abc.Iterable[Global___ClusterSample] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dead_letters", b"dead_letters", "group_count", b"group_count", "groups_incomplete", b"groups_incomplete", "lag_records", b"lag_records", "missing_node_ids", b"missing_node_ids", "nodes", b"nodes", "partition_count", b"partition_count", "topic_count", b"topic_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dead_letters", b"dead_letters", "failing_groups", b"failing_groups", "group_count", b"group_count", "groups_incomplete", b"groups_incomplete", "history", b"history", "lag_records", b"lag_records", "missing_node_ids", b"missing_node_ids", "nodes", b"nodes", "partition_count", b"partition_count", "stalled_group_count", b"stalled_group_count", "stalled_groups", b"stalled_groups", "topic_count", b"topic_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetClusterStatsResponse: _TypeAlias = GetClusterStatsResponse  # noqa: Y015
+
+@_typing.final
+class ClusterSample(_message.Message):
+    """What the clients of all nodes did in a few seconds."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TIME_MS_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    PRODUCED_RECORDS_FIELD_NUMBER: _builtins.int
+    PRODUCED_BYTES_FIELD_NUMBER: _builtins.int
+    CONSUMED_RECORDS_FIELD_NUMBER: _builtins.int
+    CONSUMED_BYTES_FIELD_NUMBER: _builtins.int
+    PRODUCE_LATENCY_COUNTS_FIELD_NUMBER: _builtins.int
+    LAG_RECORDS_FIELD_NUMBER: _builtins.int
+    time_ms: _builtins.int
+    """End of that time, in milliseconds since the Unix epoch."""
+    duration_ms: _builtins.int
+    """Its length."""
+    produced_records: _builtins.int
+    """Records acknowledged to producers."""
+    produced_bytes: _builtins.int
+    """Their payload bytes."""
+    consumed_records: _builtins.int
+    """Records sent to consumers."""
+    consumed_bytes: _builtins.int
+    """Their payload bytes."""
+    lag_records: _builtins.int
+    """Sum of GroupSample.lag_records. Absent: not known."""
+    @_builtins.property
+    def produce_latency_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Produces in each bucket of NodeStats.produce_latency."""
+
+    def __init__(
+        self,
+        *,
+        time_ms: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+        produced_records: _builtins.int = ...,
+        produced_bytes: _builtins.int = ...,
+        consumed_records: _builtins.int = ...,
+        consumed_bytes: _builtins.int = ...,
+        produce_latency_counts: _abc.Iterable[_builtins.int] | None = ...,
+        lag_records: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records", "lag_records", b"lag_records"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records", "consumed_bytes", b"consumed_bytes", "consumed_records", b"consumed_records", "duration_ms", b"duration_ms", "lag_records", b"lag_records", "produce_latency_counts", b"produce_latency_counts", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "time_ms", b"time_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__lag_records: _TypeAlias = _typing.Literal["lag_records"]  # noqa: Y015
+    _WhichOneofArgType__lag_records: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
+
+Global___ClusterSample: _TypeAlias = ClusterSample  # noqa: Y015
 
 @_typing.final
 class NodeStats(_message.Message):
@@ -191,6 +315,9 @@ class GetTopicStatsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPICS_FIELD_NUMBER: _builtins.int
+    WITH_HISTORY_FIELD_NUMBER: _builtins.int
+    with_history: _builtins.bool
+    """Whether to return TopicStats.history."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Their names, at most 100."""
@@ -199,10 +326,11 @@ class GetTopicStatsRequest(_message.Message):
         self,
         *,
         topics: _abc.Iterable[_builtins.str] | None = ...,
+        with_history: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics", "with_history", b"with_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -251,6 +379,7 @@ class TopicStats(_message.Message):
     PRODUCED_BYTES_FIELD_NUMBER: _builtins.int
     GROUP_COUNT_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name."""
     topic_id: _builtins.int
@@ -271,6 +400,10 @@ class TopicStats(_message.Message):
     def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupLag]:
         """The 20 of them that lag most, in that order."""
 
+    @_builtins.property
+    def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicSample]:
+        """With with_history: the last minutes."""
+
     def __init__(
         self,
         *,
@@ -283,14 +416,49 @@ class TopicStats(_message.Message):
         produced_bytes: _builtins.int = ...,
         group_count: _builtins.int = ...,
         groups: _abc.Iterable[Global___GroupLag] | None = ...,
+        history: _abc.Iterable[Global___TopicSample] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_count", b"group_count", "groups", b"groups", "missing_partition_count", b"missing_partition_count", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "records", b"records", "size_bytes", b"size_bytes", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_count", b"group_count", "groups", b"groups", "history", b"history", "missing_partition_count", b"missing_partition_count", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "records", b"records", "size_bytes", b"size_bytes", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TopicStats: _TypeAlias = TopicStats  # noqa: Y015
+
+@_typing.final
+class TopicSample(_message.Message):
+    """What a topic took in a few seconds."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TIME_MS_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    PRODUCED_RECORDS_FIELD_NUMBER: _builtins.int
+    PRODUCED_BYTES_FIELD_NUMBER: _builtins.int
+    time_ms: _builtins.int
+    """End of that time, in milliseconds since the Unix epoch."""
+    duration_ms: _builtins.int
+    """Its length."""
+    produced_records: _builtins.int
+    """Records."""
+    produced_bytes: _builtins.int
+    """Their payload bytes."""
+    def __init__(
+        self,
+        *,
+        time_ms: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+        produced_records: _builtins.int = ...,
+        produced_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms", b"duration_ms", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "time_ms", b"time_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicSample: _TypeAlias = TopicSample  # noqa: Y015
 
 @_typing.final
 class GroupLag(_message.Message):
@@ -327,18 +495,22 @@ class GetGroupStatsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     GROUPS_FIELD_NUMBER: _builtins.int
+    WITH_HISTORY_FIELD_NUMBER: _builtins.int
+    with_history: _builtins.bool
+    """Whether to return GroupStats.history and GroupStats.causes."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Their names, at most 1,000."""
+        """Their names, at most 1,000; with with_history, at most 100."""
 
     def __init__(
         self,
         *,
         groups: _abc.Iterable[_builtins.str] | None = ...,
+        with_history: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "with_history", b"with_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -374,7 +546,7 @@ Global___GetGroupStatsResponse: _TypeAlias = GetGroupStatsResponse  # noqa: Y015
 
 @_typing.final
 class GroupStats(_message.Message):
-    """Totals of a consumer group over all its topics. lag_records and dead_letters are absent unless the caller may describe all of these."""
+    """Totals of a consumer group over all its topics. Counts of records and their causes are absent unless the caller may describe all of these."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -383,6 +555,12 @@ class GroupStats(_message.Message):
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     MEMBER_COUNT_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    STALLS_FIELD_NUMBER: _builtins.int
+    LAST_MINUTE_FIELD_NUMBER: _builtins.int
+    FAILING_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    CAUSES_FIELD_NUMBER: _builtins.int
+    HAS_HIDDEN_DETAILS_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name."""
     lag_records: _builtins.int
@@ -395,6 +573,26 @@ class GroupStats(_message.Message):
     """As ConsumerGroup.member_count."""
     paused: _builtins.bool
     """As ConsumerGroup.paused."""
+    failing: _builtins.bool
+    """Whether in that time it had dead letters, or at least one delivery in ten failed."""
+    has_hidden_details: _builtins.bool
+    """Whether the causes lack their details, because the caller may not consume the dead-letter topic."""
+    @_builtins.property
+    def stalls(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupStatsStall]:
+        """As DescribeGroupResponse.stalls. The messages have no details unless the caller may describe all topics of the cluster."""
+
+    @_builtins.property
+    def last_minute(self) -> Global___GroupSample:
+        """What it did in about the last minute, without lag_records. Absent: not known."""
+
+    @_builtins.property
+    def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupSample]:
+        """With with_history: the last minutes."""
+
+    @_builtins.property
+    def causes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FailureCause]:
+        """With with_history: why records failed or were given up in about the last 5 minutes. At most 10, the commonest first."""
+
     def __init__(
         self,
         *,
@@ -403,10 +601,16 @@ class GroupStats(_message.Message):
         dead_letters: _builtins.int | None = ...,
         member_count: _builtins.int = ...,
         paused: _builtins.bool = ...,
+        stalls: _abc.Iterable[Global___GroupStatsStall] | None = ...,
+        last_minute: Global___GroupSample | None = ...,
+        failing: _builtins.bool = ...,
+        history: _abc.Iterable[Global___GroupSample] | None = ...,
+        causes: _abc.Iterable[Global___FailureCause] | None = ...,
+        has_hidden_details: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dead_letters", b"_dead_letters", "_lag_records", b"_lag_records", "dead_letters", b"dead_letters", "lag_records", b"lag_records"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dead_letters", b"_dead_letters", "_lag_records", b"_lag_records", "dead_letters", b"dead_letters", "lag_records", b"lag_records", "last_minute", b"last_minute"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_letters", b"_dead_letters", "_lag_records", b"_lag_records", "dead_letters", b"dead_letters", "group", b"group", "lag_records", b"lag_records", "member_count", b"member_count", "paused", b"paused"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dead_letters", b"_dead_letters", "_lag_records", b"_lag_records", "causes", b"causes", "dead_letters", b"dead_letters", "failing", b"failing", "group", b"group", "has_hidden_details", b"has_hidden_details", "history", b"history", "lag_records", b"lag_records", "last_minute", b"last_minute", "member_count", b"member_count", "paused", b"paused", "stalls", b"stalls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dead_letters: _TypeAlias = _typing.Literal["dead_letters"]  # noqa: Y015
     _WhichOneofArgType__dead_letters: _TypeAlias = _typing.Literal["_dead_letters", b"_dead_letters"]  # noqa: Y015
@@ -418,3 +622,170 @@ class GroupStats(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
 
 Global___GroupStats: _TypeAlias = GroupStats  # noqa: Y015
+
+@_typing.final
+class GroupSample(_message.Message):
+    """What a consumer group did in some time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TIME_MS_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    ACKED_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_FIELD_NUMBER: _builtins.int
+    DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    COMMITS_FIELD_NUMBER: _builtins.int
+    LAG_RECORDS_FIELD_NUMBER: _builtins.int
+    time_ms: _builtins.int
+    """End of that time, in milliseconds since the Unix epoch."""
+    duration_ms: _builtins.int
+    """Its length."""
+    acked: _builtins.int
+    """Queues: records that were acked."""
+    failed: _builtins.int
+    """Queues: deliveries that ended with a nack, a reject, an expired lease or a lost member."""
+    redeliveries: _builtins.int
+    """Queues: deliveries after a failed one."""
+    dead_letters: _builtins.int
+    """Queues: dead letters that were written."""
+    commits: _builtins.int
+    """LOG: commits that moved the offset of a partition."""
+    lag_records: _builtins.int
+    """GroupStats.lag_records at time_ms. It is an estimate from the records that came and went since. Absent: not known."""
+    def __init__(
+        self,
+        *,
+        time_ms: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+        acked: _builtins.int = ...,
+        failed: _builtins.int = ...,
+        redeliveries: _builtins.int = ...,
+        dead_letters: _builtins.int = ...,
+        commits: _builtins.int = ...,
+        lag_records: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records", "lag_records", b"lag_records"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records", "acked", b"acked", "commits", b"commits", "dead_letters", b"dead_letters", "duration_ms", b"duration_ms", "failed", b"failed", "lag_records", b"lag_records", "redeliveries", b"redeliveries", "time_ms", b"time_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__lag_records: _TypeAlias = _typing.Literal["lag_records"]  # noqa: Y015
+    _WhichOneofArgType__lag_records: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
+
+Global___GroupSample: _TypeAlias = GroupSample  # noqa: Y015
+
+@_typing.final
+class FailureCause(_message.Message):
+    """Failures that are alike."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    DETAIL_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    LAST_TIME_MS_FIELD_NUMBER: _builtins.int
+    reason: Global___FailureReason.ValueType
+    """Their reason."""
+    detail: _builtins.str
+    """The first line of their Settlement.detail, with `…` for numbers, ids and quoted values that differ among them."""
+    count: _builtins.int
+    """Their number. It may be too low if there are many other causes."""
+    last_time_ms: _builtins.int
+    """When the last one happened, in milliseconds since the Unix epoch."""
+    def __init__(
+        self,
+        *,
+        reason: Global___FailureReason.ValueType = ...,
+        detail: _builtins.str = ...,
+        count: _builtins.int = ...,
+        last_time_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "detail", b"detail", "last_time_ms", b"last_time_ms", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FailureCause: _TypeAlias = FailureCause  # noqa: Y015
+
+@_typing.final
+class GroupStatsStall(_message.Message):
+    """The fields of a GroupStall, so that this file builds without those of GroupService."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    class _StallReason:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _StallReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[GroupStatsStall._StallReason.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        STALL_REASON_UNSPECIFIED: GroupStatsStall._StallReason.ValueType  # 0
+        """See kelda.v1.StallReason."""
+        STALL_REASON_FILTER: GroupStatsStall._StallReason.ValueType  # 1
+        """See kelda.v1.StallReason."""
+        STALL_REASON_DAMAGED: GroupStatsStall._StallReason.ValueType  # 2
+        """See kelda.v1.StallReason."""
+        STALL_REASON_DEAD_LETTERS: GroupStatsStall._StallReason.ValueType  # 3
+        """See kelda.v1.StallReason."""
+        STALL_REASON_BREAKER: GroupStatsStall._StallReason.ValueType  # 4
+        """See kelda.v1.StallReason."""
+        STALL_REASON_UNAVAILABLE: GroupStatsStall._StallReason.ValueType  # 5
+        """See kelda.v1.StallReason."""
+        STALL_REASON_LIMIT: GroupStatsStall._StallReason.ValueType  # 6
+        """See kelda.v1.StallReason."""
+        STALL_REASON_MEMBER: GroupStatsStall._StallReason.ValueType  # 7
+        """See kelda.v1.StallReason."""
+        STALL_REASON_CRASHES: GroupStatsStall._StallReason.ValueType  # 8
+        """See kelda.v1.StallReason."""
+        STALL_REASON_PERMISSION: GroupStatsStall._StallReason.ValueType  # 9
+        """See kelda.v1.StallReason."""
+
+    class StallReason(_StallReason, metaclass=_StallReasonEnumTypeWrapper):
+        """The values of kelda.v1.StallReason."""
+
+    STALL_REASON_UNSPECIFIED: GroupStatsStall.StallReason.ValueType  # 0
+    """See kelda.v1.StallReason."""
+    STALL_REASON_FILTER: GroupStatsStall.StallReason.ValueType  # 1
+    """See kelda.v1.StallReason."""
+    STALL_REASON_DAMAGED: GroupStatsStall.StallReason.ValueType  # 2
+    """See kelda.v1.StallReason."""
+    STALL_REASON_DEAD_LETTERS: GroupStatsStall.StallReason.ValueType  # 3
+    """See kelda.v1.StallReason."""
+    STALL_REASON_BREAKER: GroupStatsStall.StallReason.ValueType  # 4
+    """See kelda.v1.StallReason."""
+    STALL_REASON_UNAVAILABLE: GroupStatsStall.StallReason.ValueType  # 5
+    """See kelda.v1.StallReason."""
+    STALL_REASON_LIMIT: GroupStatsStall.StallReason.ValueType  # 6
+    """See kelda.v1.StallReason."""
+    STALL_REASON_MEMBER: GroupStatsStall.StallReason.ValueType  # 7
+    """See kelda.v1.StallReason."""
+    STALL_REASON_CRASHES: GroupStatsStall.StallReason.ValueType  # 8
+    """See kelda.v1.StallReason."""
+    STALL_REASON_PERMISSION: GroupStatsStall.StallReason.ValueType  # 9
+    """See kelda.v1.StallReason."""
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    reason: Global___GroupStatsStall.StallReason.ValueType
+    """Why."""
+    message: _builtins.str
+    """The same for people, with what to do."""
+    topic: _builtins.str
+    """The topic whose records wait. Empty: it concerns the whole consumer group."""
+    def __init__(
+        self,
+        *,
+        reason: Global___GroupStatsStall.StallReason.ValueType = ...,
+        message: _builtins.str = ...,
+        topic: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GroupStatsStall: _TypeAlias = GroupStatsStall  # noqa: Y015

@@ -30,7 +30,10 @@ class StatsServiceStub:
 
     No call wakes a quiet partition or loads an idle consumer group. A node that does not answer within a second is left out,
     and the response says what is missing. Leaders answer without asking their followers, so a figure may be a moment old.
-    Nodes keep no history: a rate is the difference between two responses.
+
+    With `with_history`, a response also has the last 5 minutes as samples, oldest first. A sample covers 5 s, and the newest one up
+    to 10 s. Nodes keep history only in memory, so it begins anew after a restart or a change of the coordinator, and a node of
+    release 0.3 has none. A time without a sample is not known; it is no zero.
 
     Figures of consumer groups are measured at most once a second, and less often if there are many: about every 10 s for
     1,000 consumer groups on a node.
@@ -64,7 +67,10 @@ class StatsServiceServicer:
 
     No call wakes a quiet partition or loads an idle consumer group. A node that does not answer within a second is left out,
     and the response says what is missing. Leaders answer without asking their followers, so a figure may be a moment old.
-    Nodes keep no history: a rate is the difference between two responses.
+
+    With `with_history`, a response also has the last 5 minutes as samples, oldest first. A sample covers 5 s, and the newest one up
+    to 10 s. Nodes keep history only in memory, so it begins anew after a restart or a change of the coordinator, and a node of
+    release 0.3 has none. A time without a sample is not known; it is no zero.
 
     Figures of consumer groups are measured at most once a second, and less often if there are many: about every 10 s for
     1,000 consumer groups on a node.
@@ -122,7 +128,10 @@ class StatsService:
 
     No call wakes a quiet partition or loads an idle consumer group. A node that does not answer within a second is left out,
     and the response says what is missing. Leaders answer without asking their followers, so a figure may be a moment old.
-    Nodes keep no history: a rate is the difference between two responses.
+
+    With `with_history`, a response also has the last 5 minutes as samples, oldest first. A sample covers 5 s, and the newest one up
+    to 10 s. Nodes keep history only in memory, so it begins anew after a restart or a change of the coordinator, and a node of
+    release 0.3 has none. A time without a sample is not known; it is no zero.
 
     Figures of consumer groups are measured at most once a second, and less often if there are many: about every 10 s for
     1,000 consumer groups on a node.

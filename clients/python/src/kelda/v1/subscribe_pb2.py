@@ -27,7 +27,7 @@ from kelda.v1 import position_pb2 as kelda_dot_v1_dot_position__pb2
 from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18kelda/v1/subscribe.proto\x12\x08kelda.v1\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\"\xac\x02\n\x10SubscribeRequest\x12)\n\x05hello\x18\x01 \x01(\x0b\x32\x18.kelda.v1.SubscribeHelloH\x00\x12\"\n\x06\x63redit\x18\x02 \x01(\x0b\x32\x10.kelda.v1.CreditH\x00\x12+\n\x06\x63ommit\x18\x03 \x01(\x0b\x32\x19.kelda.v1.SubscribeCommitH\x00\x12+\n\x06settle\x18\x04 \x01(\x0b\x32\x19.kelda.v1.SubscribeSettleH\x00\x12\x34\n\x0brevoke_done\x18\x05 \x01(\x0b\x32\x1d.kelda.v1.SubscribeRevokeDoneH\x00\x12.\n\theartbeat\x18\x06 \x01(\x0b\x32\x19.kelda.v1.MemberHeartbeatH\x00\x42\t\n\x07message\"\xd9\x03\n\x0eSubscribeHello\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12!\n\x04mode\x18\x03 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12&\n\x05start\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x11\n\tmember_id\x18\x06 \x01(\t\x12\x13\n\x0binstance_id\x18\x07 \x01(\t\x12\x1a\n\x12session_timeout_ms\x18\x08 \x01(\x05\x12\x1d\n\x15processing_timeout_ms\x18\t \x01(\x05\x12\x19\n\x11revoke_timeout_ms\x18\n \x01(\x05\x12\x16\n\x0epartitions_max\x18\x0b \x01(\x05\x12\x0c\n\x04rack\x18\x0c \x01(\t\x12&\n\x06\x66ormat\x18\r \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x16\n\x0e\x63lient_version\x18\x0e \x01(\t\x12\x14\n\x0cresume_token\x18\x0f \x01(\t\x12\x15\n\rlast_lease_id\x18\x10 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x11 \x01(\t\"Q\n\x0fSubscribeCommit\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12&\n\x07offsets\x18\x02 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"T\n\x0fSubscribeSettle\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12)\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x14.kelda.v1.Settlement\"F\n\x13SubscribeRevokeDone\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\"\x11\n\x0fMemberHeartbeat\"\xae\x03\n\x11SubscribeResponse\x12-\n\x07welcome\x18\x01 \x01(\x0b\x32\x1a.kelda.v1.SubscribeWelcomeH\x00\x12)\n\x07records\x18\x02 \x01(\x0b\x32\x16.kelda.v1.GroupRecordsH\x00\x12+\n\x06\x61ssign\x18\x03 \x01(\x0b\x32\x19.kelda.v1.SubscribeAssignH\x00\x12+\n\x06revoke\x18\x04 \x01(\x0b\x32\x19.kelda.v1.SubscribeRevokeH\x00\x12-\n\x07\x63onfirm\x18\x05 \x01(\x0b\x32\x1a.kelda.v1.SubscribeConfirmH\x00\x12\x31\n\theartbeat\x18\x06 \x01(\x0b\x32\x1c.kelda.v1.SubscribeHeartbeatH\x00\x12!\n\x03gap\x18\x07 \x01(\x0b\x32\x12.kelda.v1.GroupGapH\x00\x12,\n\tthrottled\x18\x08 \x01(\x0b\x32\x17.kelda.v1.GroupThrottleH\x00\x12)\n\x05\x64rain\x18\t \x01(\x0b\x32\x18.kelda.v1.SubscribeDrainH\x00\x42\x07\n\x05\x65vent\"\x93\x02\n\x10SubscribeWelcome\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x14\n\x0cresume_token\x18\x03 \x01(\t\x12\x0f\n\x07resumed\x18\x04 \x01(\x08\x12!\n\x04mode\x18\x05 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12\x1d\n\x15heartbeat_interval_ms\x18\x06 \x01(\x05\x12\x16\n\x0esilence_ms_max\x18\x07 \x01(\x05\x12%\n\x06\x63onfig\x18\x08 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12%\n\x06limits\x18\t \x01(\x0b\x32\x15.kelda.v1.GroupLimits\x12\x0e\n\x06\x66ilter\x18\n \x01(\t\"p\n\x0bGroupLimits\x12\x13\n\x0bmembers_max\x18\x01 \x01(\x05\x12\x16\n\x0epartitions_max\x18\x02 \x01(\x05\x12\x19\n\x11request_bytes_max\x18\x03 \x01(\x05\x12\x19\n\x11request_items_max\x18\x04 \x01(\x05\"\x88\x01\n\x11\x41ssignedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x13\n\x06offset\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x10\n\x08topic_id\x18\x06 \x01(\x04\x42\t\n\x07_offset\"B\n\x0fSubscribeAssign\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\"V\n\x0fSubscribeRevoke\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\x12\x12\n\ntimeout_ms\x18\x02 \x01(\x03\"S\n\x10SubscribeConfirm\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\'\n\x07outcome\x18\x02 \x01(\x0b\x32\x16.kelda.v1.GroupOutcome\"n\n\x12SubscribeHeartbeat\x12*\n\tpositions\x18\x01 \x03(\x0b\x32\x17.kelda.v1.GroupPosition\x12\x1a\n\rlease_left_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x10\n\x0e_lease_left_ms\"\x8a\x01\n\rGroupPosition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x13\n\x0blag_records\x18\x05 \x01(\x03\x12\x13\n\x06lag_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x42\t\n\x07_lag_ms\"(\n\x0eSubscribeDrain\x12\x16\n\x0eretry_after_ms\x18\x01 \x01(\x03\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18kelda/v1/subscribe.proto\x12\x08kelda.v1\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\"\xac\x02\n\x10SubscribeRequest\x12)\n\x05hello\x18\x01 \x01(\x0b\x32\x18.kelda.v1.SubscribeHelloH\x00\x12\"\n\x06\x63redit\x18\x02 \x01(\x0b\x32\x10.kelda.v1.CreditH\x00\x12+\n\x06\x63ommit\x18\x03 \x01(\x0b\x32\x19.kelda.v1.SubscribeCommitH\x00\x12+\n\x06settle\x18\x04 \x01(\x0b\x32\x19.kelda.v1.SubscribeSettleH\x00\x12\x34\n\x0brevoke_done\x18\x05 \x01(\x0b\x32\x1d.kelda.v1.SubscribeRevokeDoneH\x00\x12.\n\theartbeat\x18\x06 \x01(\x0b\x32\x19.kelda.v1.MemberHeartbeatH\x00\x42\t\n\x07message\"\xf9\x03\n\x0eSubscribeHello\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12!\n\x04mode\x18\x03 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12&\n\x05start\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x11\n\tmember_id\x18\x06 \x01(\t\x12\x13\n\x0binstance_id\x18\x07 \x01(\t\x12\x1a\n\x12session_timeout_ms\x18\x08 \x01(\x05\x12\x1d\n\x15processing_timeout_ms\x18\t \x01(\x05\x12\x19\n\x11revoke_timeout_ms\x18\n \x01(\x05\x12\x16\n\x0epartitions_max\x18\x0b \x01(\x05\x12\x0c\n\x04rack\x18\x0c \x01(\t\x12&\n\x06\x66ormat\x18\r \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x16\n\x0e\x63lient_version\x18\x0e \x01(\t\x12\x14\n\x0cresume_token\x18\x0f \x01(\t\x12\x15\n\rlast_lease_id\x18\x10 \x01(\x04\x12\x0e\n\x06\x66ilter\x18\x11 \x01(\t\x12\x1e\n\x16\x66ollow_declared_filter\x18\x12 \x01(\x08\"Q\n\x0fSubscribeCommit\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12&\n\x07offsets\x18\x02 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"T\n\x0fSubscribeSettle\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12)\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x14.kelda.v1.Settlement\"F\n\x13SubscribeRevokeDone\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\"\x11\n\x0fMemberHeartbeat\"\xae\x03\n\x11SubscribeResponse\x12-\n\x07welcome\x18\x01 \x01(\x0b\x32\x1a.kelda.v1.SubscribeWelcomeH\x00\x12)\n\x07records\x18\x02 \x01(\x0b\x32\x16.kelda.v1.GroupRecordsH\x00\x12+\n\x06\x61ssign\x18\x03 \x01(\x0b\x32\x19.kelda.v1.SubscribeAssignH\x00\x12+\n\x06revoke\x18\x04 \x01(\x0b\x32\x19.kelda.v1.SubscribeRevokeH\x00\x12-\n\x07\x63onfirm\x18\x05 \x01(\x0b\x32\x1a.kelda.v1.SubscribeConfirmH\x00\x12\x31\n\theartbeat\x18\x06 \x01(\x0b\x32\x1c.kelda.v1.SubscribeHeartbeatH\x00\x12!\n\x03gap\x18\x07 \x01(\x0b\x32\x12.kelda.v1.GroupGapH\x00\x12,\n\tthrottled\x18\x08 \x01(\x0b\x32\x17.kelda.v1.GroupThrottleH\x00\x12)\n\x05\x64rain\x18\t \x01(\x0b\x32\x18.kelda.v1.SubscribeDrainH\x00\x42\x07\n\x05\x65vent\"\xc1\x02\n\x10SubscribeWelcome\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x14\n\x0cresume_token\x18\x03 \x01(\t\x12\x0f\n\x07resumed\x18\x04 \x01(\x08\x12!\n\x04mode\x18\x05 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12\x1d\n\x15heartbeat_interval_ms\x18\x06 \x01(\x05\x12\x16\n\x0esilence_ms_max\x18\x07 \x01(\x05\x12%\n\x06\x63onfig\x18\x08 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12%\n\x06limits\x18\t \x01(\x0b\x32\x15.kelda.v1.GroupLimits\x12\x0e\n\x06\x66ilter\x18\n \x01(\t\x12,\n\toverrides\x18\x0b \x03(\x0b\x32\x19.kelda.v1.SettingOverride\"p\n\x0bGroupLimits\x12\x13\n\x0bmembers_max\x18\x01 \x01(\x05\x12\x16\n\x0epartitions_max\x18\x02 \x01(\x05\x12\x19\n\x11request_bytes_max\x18\x03 \x01(\x05\x12\x19\n\x11request_items_max\x18\x04 \x01(\x05\"\x88\x01\n\x11\x41ssignedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x13\n\x06offset\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x10\n\x08topic_id\x18\x06 \x01(\x04\x42\t\n\x07_offset\"B\n\x0fSubscribeAssign\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\"V\n\x0fSubscribeRevoke\x12/\n\npartitions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.AssignedPartition\x12\x12\n\ntimeout_ms\x18\x02 \x01(\x03\"S\n\x10SubscribeConfirm\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\'\n\x07outcome\x18\x02 \x01(\x0b\x32\x16.kelda.v1.GroupOutcome\"n\n\x12SubscribeHeartbeat\x12*\n\tpositions\x18\x01 \x03(\x0b\x32\x17.kelda.v1.GroupPosition\x12\x1a\n\rlease_left_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x10\n\x0e_lease_left_ms\"\x8a\x01\n\rGroupPosition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x13\n\x0blag_records\x18\x05 \x01(\x03\x12\x13\n\x06lag_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x42\t\n\x07_lag_ms\"(\n\x0eSubscribeDrain\x12\x16\n\x0eretry_after_ms\x18\x01 \x01(\x03\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,33 +38,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SUBSCRIBEREQUEST']._serialized_start=109
   _globals['_SUBSCRIBEREQUEST']._serialized_end=409
   _globals['_SUBSCRIBEHELLO']._serialized_start=412
-  _globals['_SUBSCRIBEHELLO']._serialized_end=885
-  _globals['_SUBSCRIBECOMMIT']._serialized_start=887
-  _globals['_SUBSCRIBECOMMIT']._serialized_end=968
-  _globals['_SUBSCRIBESETTLE']._serialized_start=970
-  _globals['_SUBSCRIBESETTLE']._serialized_end=1054
-  _globals['_SUBSCRIBEREVOKEDONE']._serialized_start=1056
-  _globals['_SUBSCRIBEREVOKEDONE']._serialized_end=1126
-  _globals['_MEMBERHEARTBEAT']._serialized_start=1128
-  _globals['_MEMBERHEARTBEAT']._serialized_end=1145
-  _globals['_SUBSCRIBERESPONSE']._serialized_start=1148
-  _globals['_SUBSCRIBERESPONSE']._serialized_end=1578
-  _globals['_SUBSCRIBEWELCOME']._serialized_start=1581
-  _globals['_SUBSCRIBEWELCOME']._serialized_end=1856
-  _globals['_GROUPLIMITS']._serialized_start=1858
-  _globals['_GROUPLIMITS']._serialized_end=1970
-  _globals['_ASSIGNEDPARTITION']._serialized_start=1973
-  _globals['_ASSIGNEDPARTITION']._serialized_end=2109
-  _globals['_SUBSCRIBEASSIGN']._serialized_start=2111
-  _globals['_SUBSCRIBEASSIGN']._serialized_end=2177
-  _globals['_SUBSCRIBEREVOKE']._serialized_start=2179
-  _globals['_SUBSCRIBEREVOKE']._serialized_end=2265
-  _globals['_SUBSCRIBECONFIRM']._serialized_start=2267
-  _globals['_SUBSCRIBECONFIRM']._serialized_end=2350
-  _globals['_SUBSCRIBEHEARTBEAT']._serialized_start=2352
-  _globals['_SUBSCRIBEHEARTBEAT']._serialized_end=2462
-  _globals['_GROUPPOSITION']._serialized_start=2465
-  _globals['_GROUPPOSITION']._serialized_end=2603
-  _globals['_SUBSCRIBEDRAIN']._serialized_start=2605
-  _globals['_SUBSCRIBEDRAIN']._serialized_end=2645
+  _globals['_SUBSCRIBEHELLO']._serialized_end=917
+  _globals['_SUBSCRIBECOMMIT']._serialized_start=919
+  _globals['_SUBSCRIBECOMMIT']._serialized_end=1000
+  _globals['_SUBSCRIBESETTLE']._serialized_start=1002
+  _globals['_SUBSCRIBESETTLE']._serialized_end=1086
+  _globals['_SUBSCRIBEREVOKEDONE']._serialized_start=1088
+  _globals['_SUBSCRIBEREVOKEDONE']._serialized_end=1158
+  _globals['_MEMBERHEARTBEAT']._serialized_start=1160
+  _globals['_MEMBERHEARTBEAT']._serialized_end=1177
+  _globals['_SUBSCRIBERESPONSE']._serialized_start=1180
+  _globals['_SUBSCRIBERESPONSE']._serialized_end=1610
+  _globals['_SUBSCRIBEWELCOME']._serialized_start=1613
+  _globals['_SUBSCRIBEWELCOME']._serialized_end=1934
+  _globals['_GROUPLIMITS']._serialized_start=1936
+  _globals['_GROUPLIMITS']._serialized_end=2048
+  _globals['_ASSIGNEDPARTITION']._serialized_start=2051
+  _globals['_ASSIGNEDPARTITION']._serialized_end=2187
+  _globals['_SUBSCRIBEASSIGN']._serialized_start=2189
+  _globals['_SUBSCRIBEASSIGN']._serialized_end=2255
+  _globals['_SUBSCRIBEREVOKE']._serialized_start=2257
+  _globals['_SUBSCRIBEREVOKE']._serialized_end=2343
+  _globals['_SUBSCRIBECONFIRM']._serialized_start=2345
+  _globals['_SUBSCRIBECONFIRM']._serialized_end=2428
+  _globals['_SUBSCRIBEHEARTBEAT']._serialized_start=2430
+  _globals['_SUBSCRIBEHEARTBEAT']._serialized_end=2540
+  _globals['_GROUPPOSITION']._serialized_start=2543
+  _globals['_GROUPPOSITION']._serialized_end=2681
+  _globals['_SUBSCRIBEDRAIN']._serialized_start=2683
+  _globals['_SUBSCRIBEDRAIN']._serialized_end=2723
 # @@protoc_insertion_point(module_scope)

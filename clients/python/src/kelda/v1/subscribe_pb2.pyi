@@ -104,6 +104,7 @@ class SubscribeHello(_message.Message):
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     LAST_LEASE_ID_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    FOLLOW_DECLARED_FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group: [a-zA-Z0-9._-]{1,200}."""
     mode: _group_pb2.GroupMode.ValueType
@@ -139,7 +140,11 @@ class SubscribeHello(_message.Message):
     """Queues, with resume_token: the last GroupRecords.lease_id that the member has received. Its later leases are sent again."""
     filter: _builtins.str
     """ConsumerGroup.filter of the consumer group that this hello creates. If it exists with another filter, or with none:
-    GROUP_MISMATCH, unless this hello has a resume_token. Empty: whichever it has.
+    GROUP_MISMATCH, unless this hello has a resume_token. Filters are compared by meaning, not by spelling. Empty: whichever it has.
+    """
+    follow_declared_filter: _builtins.bool
+    """If the consumer group has declared another filter, join all the same and get the records that match that one. So old and new
+    members can run side by side while the filter changes.
     """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
@@ -153,7 +158,9 @@ class SubscribeHello(_message.Message):
 
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
-        """Queues: changes the configuration of the consumer group, unless this hello has a resume_token."""
+        """Queues: changes the configuration of the consumer group, unless this hello has a resume_token. Declared values stay; see
+        SubscribeWelcome.overrides.
+        """
 
     def __init__(
         self,
@@ -175,10 +182,11 @@ class SubscribeHello(_message.Message):
         resume_token: _builtins.str = ...,
         last_lease_id: _builtins.int = ...,
         filter: _builtins.str = ...,
+        follow_declared_filter: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_version", b"client_version", "config", b"config", "filter", b"filter", "format", b"format", "group", b"group", "instance_id", b"instance_id", "last_lease_id", b"last_lease_id", "member_id", b"member_id", "mode", b"mode", "partitions_max", b"partitions_max", "processing_timeout_ms", b"processing_timeout_ms", "rack", b"rack", "resume_token", b"resume_token", "revoke_timeout_ms", b"revoke_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "start", b"start", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_version", b"client_version", "config", b"config", "filter", b"filter", "follow_declared_filter", b"follow_declared_filter", "format", b"format", "group", b"group", "instance_id", b"instance_id", "last_lease_id", b"last_lease_id", "member_id", b"member_id", "mode", b"mode", "partitions_max", b"partitions_max", "processing_timeout_ms", b"processing_timeout_ms", "rack", b"rack", "resume_token", b"resume_token", "revoke_timeout_ms", b"revoke_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -373,6 +381,7 @@ class SubscribeWelcome(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     LIMITS_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    OVERRIDES_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """Id of the member."""
     epoch: _builtins.int
@@ -390,7 +399,9 @@ class SubscribeWelcome(_message.Message):
     silence_ms_max: _builtins.int
     """After so long without a message, the broker ends the stream, and the member MUST open a new one. At most 9,000."""
     filter: _builtins.str
-    """ConsumerGroup.filter. A member that names one MUST compare it in its first welcome, since an older node ignores it."""
+    """ConsumerGroup.filter, in the hello's spelling if that means the same. A member that names one MUST compare it in its first
+    welcome, since an older node ignores it, unless `overrides` names "filter".
+    """
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
         """Queues: the configuration, with defaults filled in."""
@@ -398,6 +409,10 @@ class SubscribeWelcome(_message.Message):
     @_builtins.property
     def limits(self) -> Global___GroupLimits:
         """What the broker accepts."""
+
+    @_builtins.property
+    def overrides(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.SettingOverride]:
+        """The declared values that differ from those of the hello. A member SHOULD log each as a warning, once."""
 
     def __init__(
         self,
@@ -412,10 +427,11 @@ class SubscribeWelcome(_message.Message):
         config: _group_pb2.QueueConfig | None = ...,
         limits: Global___GroupLimits | None = ...,
         filter: _builtins.str = ...,
+        overrides: _abc.Iterable[_group_pb2.SettingOverride] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "limits", b"limits"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "epoch", b"epoch", "filter", b"filter", "heartbeat_interval_ms", b"heartbeat_interval_ms", "limits", b"limits", "member_id", b"member_id", "mode", b"mode", "resume_token", b"resume_token", "resumed", b"resumed", "silence_ms_max", b"silence_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "epoch", b"epoch", "filter", b"filter", "heartbeat_interval_ms", b"heartbeat_interval_ms", "limits", b"limits", "member_id", b"member_id", "mode", b"mode", "overrides", b"overrides", "resume_token", b"resume_token", "resumed", b"resumed", "silence_ms_max", b"silence_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,7 +27,7 @@ from kelda.v1 import position_pb2 as kelda_dot_v1_dot_position__pb2
 from kelda.v1 import topic_pb2 as kelda_dot_v1_dot_topic__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/topic_service.proto\x12\x08kelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xe6\x01\n\x12\x43reateTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x12%\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12\x15\n\rvalidate_only\x18\x05 \x01(\x08\x12 \n\x06schema\x18\x06 \x01(\x0b\x32\x10.kelda.v1.Schema\x12-\n\rschema_config\x18\x07 \x01(\x0b\x32\x16.kelda.v1.SchemaConfig\"5\n\x13\x43reateTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"C\n\x0fGetTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"2\n\x10GetTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"J\n\x11ListTopicsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"N\n\x12ListTopicsResponse\x12\x1f\n\x06topics\x18\x01 \x03(\x0b\x32\x0f.kelda.v1.Topic\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xd3\x01\n\x12UpdateTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12%\n\x06\x63onfig\x18\x02 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12/\n\x0bupdate_mask\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.FieldMask\x12\x1a\n\x12replication_factor\x18\x04 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"5\n\x13UpdateTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"F\n\x12\x44\x65leteTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x15\n\x13\x44\x65leteTopicResponse\"a\n\x14\x41\x64\x64PartitionsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"7\n\x15\x41\x64\x64PartitionsResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"\x86\x01\n\x12ListOffsetsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x03(\x05\x12)\n\x08position\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x15\n\x08topic_id\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"S\n\x13ListOffsetsResponse\x12*\n\x07offsets\x18\x01 \x03(\x0b\x32\x19.kelda.v1.PartitionOffset\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\"b\n\x0fPartitionOffset\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x03\x12\x12\n\nend_offset\x18\x04 \x01(\x03\"v\n\x14\x44\x65leteRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12+\n\npartitions\x18\x02 \x03(\x0b\x32\x17.kelda.v1.PartitionTrim\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"U\n\rPartitionTrim\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x17\n\rbefore_offset\x18\x02 \x01(\x03H\x00\x12\r\n\x03\x61ll\x18\x03 \x01(\x08H\x00\x42\t\n\x07records\"U\n\x15\x44\x65leteRecordsResponse\x12*\n\x07offsets\x18\x01 \x03(\x0b\x32\x19.kelda.v1.PartitionOffset\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x32\xee\x04\n\x0cTopicService\x12J\n\x0b\x43reateTopic\x12\x1c.kelda.v1.CreateTopicRequest\x1a\x1d.kelda.v1.CreateTopicResponse\x12\x41\n\x08GetTopic\x12\x19.kelda.v1.GetTopicRequest\x1a\x1a.kelda.v1.GetTopicResponse\x12G\n\nListTopics\x12\x1b.kelda.v1.ListTopicsRequest\x1a\x1c.kelda.v1.ListTopicsResponse\x12J\n\x0bUpdateTopic\x12\x1c.kelda.v1.UpdateTopicRequest\x1a\x1d.kelda.v1.UpdateTopicResponse\x12J\n\x0b\x44\x65leteTopic\x12\x1c.kelda.v1.DeleteTopicRequest\x1a\x1d.kelda.v1.DeleteTopicResponse\x12P\n\rAddPartitions\x12\x1e.kelda.v1.AddPartitionsRequest\x1a\x1f.kelda.v1.AddPartitionsResponse\x12J\n\x0bListOffsets\x12\x1c.kelda.v1.ListOffsetsRequest\x1a\x1d.kelda.v1.ListOffsetsResponse\x12P\n\rDeleteRecords\x12\x1e.kelda.v1.DeleteRecordsRequest\x1a\x1f.kelda.v1.DeleteRecordsResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/topic_service.proto\x12\x08kelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xfd\x01\n\x12\x43reateTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x12%\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12\x15\n\rvalidate_only\x18\x05 \x01(\x08\x12 \n\x06schema\x18\x06 \x01(\x0b\x32\x10.kelda.v1.Schema\x12-\n\rschema_config\x18\x07 \x01(\x0b\x32\x16.kelda.v1.SchemaConfig\x12\x15\n\rif_not_exists\x18\x08 \x01(\x08\"F\n\x13\x43reateTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\x12\x0f\n\x07\x65xisted\x18\x02 \x01(\x08\"C\n\x0fGetTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"2\n\x10GetTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"J\n\x11ListTopicsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"N\n\x12ListTopicsResponse\x12\x1f\n\x06topics\x18\x01 \x03(\x0b\x32\x0f.kelda.v1.Topic\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xd3\x01\n\x12UpdateTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12%\n\x06\x63onfig\x18\x02 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12/\n\x0bupdate_mask\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.FieldMask\x12\x1a\n\x12replication_factor\x18\x04 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"5\n\x13UpdateTopicResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"F\n\x12\x44\x65leteTopicRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x15\n\x13\x44\x65leteTopicResponse\"a\n\x14\x41\x64\x64PartitionsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x17\n\x0fpartition_count\x18\x02 \x01(\x05\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"7\n\x15\x41\x64\x64PartitionsResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"\x86\x01\n\x12ListOffsetsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x03(\x05\x12)\n\x08position\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x15\n\x08topic_id\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"S\n\x13ListOffsetsResponse\x12*\n\x07offsets\x18\x01 \x03(\x0b\x32\x19.kelda.v1.PartitionOffset\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\"b\n\x0fPartitionOffset\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x03\x12\x12\n\nend_offset\x18\x04 \x01(\x03\"v\n\x14\x44\x65leteRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12+\n\npartitions\x18\x02 \x03(\x0b\x32\x17.kelda.v1.PartitionTrim\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"U\n\rPartitionTrim\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x17\n\rbefore_offset\x18\x02 \x01(\x03H\x00\x12\r\n\x03\x61ll\x18\x03 \x01(\x08H\x00\x42\t\n\x07records\"U\n\x15\x44\x65leteRecordsResponse\x12*\n\x07offsets\x18\x01 \x03(\x0b\x32\x19.kelda.v1.PartitionOffset\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x32\xee\x04\n\x0cTopicService\x12J\n\x0b\x43reateTopic\x12\x1c.kelda.v1.CreateTopicRequest\x1a\x1d.kelda.v1.CreateTopicResponse\x12\x41\n\x08GetTopic\x12\x19.kelda.v1.GetTopicRequest\x1a\x1a.kelda.v1.GetTopicResponse\x12G\n\nListTopics\x12\x1b.kelda.v1.ListTopicsRequest\x1a\x1c.kelda.v1.ListTopicsResponse\x12J\n\x0bUpdateTopic\x12\x1c.kelda.v1.UpdateTopicRequest\x1a\x1d.kelda.v1.UpdateTopicResponse\x12J\n\x0b\x44\x65leteTopic\x12\x1c.kelda.v1.DeleteTopicRequest\x1a\x1d.kelda.v1.DeleteTopicResponse\x12P\n\rAddPartitions\x12\x1e.kelda.v1.AddPartitionsRequest\x1a\x1f.kelda.v1.AddPartitionsResponse\x12J\n\x0bListOffsets\x12\x1c.kelda.v1.ListOffsetsRequest\x1a\x1d.kelda.v1.ListOffsetsResponse\x12P\n\rDeleteRecords\x12\x1e.kelda.v1.DeleteRecordsRequest\x1a\x1f.kelda.v1.DeleteRecordsResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,41 +36,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
   _globals['_CREATETOPICREQUEST']._serialized_start=124
-  _globals['_CREATETOPICREQUEST']._serialized_end=354
-  _globals['_CREATETOPICRESPONSE']._serialized_start=356
-  _globals['_CREATETOPICRESPONSE']._serialized_end=409
-  _globals['_GETTOPICREQUEST']._serialized_start=411
-  _globals['_GETTOPICREQUEST']._serialized_end=478
-  _globals['_GETTOPICRESPONSE']._serialized_start=480
-  _globals['_GETTOPICRESPONSE']._serialized_end=530
-  _globals['_LISTTOPICSREQUEST']._serialized_start=532
-  _globals['_LISTTOPICSREQUEST']._serialized_end=606
-  _globals['_LISTTOPICSRESPONSE']._serialized_start=608
-  _globals['_LISTTOPICSRESPONSE']._serialized_end=686
-  _globals['_UPDATETOPICREQUEST']._serialized_start=689
-  _globals['_UPDATETOPICREQUEST']._serialized_end=900
-  _globals['_UPDATETOPICRESPONSE']._serialized_start=902
-  _globals['_UPDATETOPICRESPONSE']._serialized_end=955
-  _globals['_DELETETOPICREQUEST']._serialized_start=957
-  _globals['_DELETETOPICREQUEST']._serialized_end=1027
-  _globals['_DELETETOPICRESPONSE']._serialized_start=1029
-  _globals['_DELETETOPICRESPONSE']._serialized_end=1050
-  _globals['_ADDPARTITIONSREQUEST']._serialized_start=1052
-  _globals['_ADDPARTITIONSREQUEST']._serialized_end=1149
-  _globals['_ADDPARTITIONSRESPONSE']._serialized_start=1151
-  _globals['_ADDPARTITIONSRESPONSE']._serialized_end=1206
-  _globals['_LISTOFFSETSREQUEST']._serialized_start=1209
-  _globals['_LISTOFFSETSREQUEST']._serialized_end=1343
-  _globals['_LISTOFFSETSRESPONSE']._serialized_start=1345
-  _globals['_LISTOFFSETSRESPONSE']._serialized_end=1428
-  _globals['_PARTITIONOFFSET']._serialized_start=1430
-  _globals['_PARTITIONOFFSET']._serialized_end=1528
-  _globals['_DELETERECORDSREQUEST']._serialized_start=1530
-  _globals['_DELETERECORDSREQUEST']._serialized_end=1648
-  _globals['_PARTITIONTRIM']._serialized_start=1650
-  _globals['_PARTITIONTRIM']._serialized_end=1735
-  _globals['_DELETERECORDSRESPONSE']._serialized_start=1737
-  _globals['_DELETERECORDSRESPONSE']._serialized_end=1822
-  _globals['_TOPICSERVICE']._serialized_start=1825
-  _globals['_TOPICSERVICE']._serialized_end=2447
+  _globals['_CREATETOPICREQUEST']._serialized_end=377
+  _globals['_CREATETOPICRESPONSE']._serialized_start=379
+  _globals['_CREATETOPICRESPONSE']._serialized_end=449
+  _globals['_GETTOPICREQUEST']._serialized_start=451
+  _globals['_GETTOPICREQUEST']._serialized_end=518
+  _globals['_GETTOPICRESPONSE']._serialized_start=520
+  _globals['_GETTOPICRESPONSE']._serialized_end=570
+  _globals['_LISTTOPICSREQUEST']._serialized_start=572
+  _globals['_LISTTOPICSREQUEST']._serialized_end=646
+  _globals['_LISTTOPICSRESPONSE']._serialized_start=648
+  _globals['_LISTTOPICSRESPONSE']._serialized_end=726
+  _globals['_UPDATETOPICREQUEST']._serialized_start=729
+  _globals['_UPDATETOPICREQUEST']._serialized_end=940
+  _globals['_UPDATETOPICRESPONSE']._serialized_start=942
+  _globals['_UPDATETOPICRESPONSE']._serialized_end=995
+  _globals['_DELETETOPICREQUEST']._serialized_start=997
+  _globals['_DELETETOPICREQUEST']._serialized_end=1067
+  _globals['_DELETETOPICRESPONSE']._serialized_start=1069
+  _globals['_DELETETOPICRESPONSE']._serialized_end=1090
+  _globals['_ADDPARTITIONSREQUEST']._serialized_start=1092
+  _globals['_ADDPARTITIONSREQUEST']._serialized_end=1189
+  _globals['_ADDPARTITIONSRESPONSE']._serialized_start=1191
+  _globals['_ADDPARTITIONSRESPONSE']._serialized_end=1246
+  _globals['_LISTOFFSETSREQUEST']._serialized_start=1249
+  _globals['_LISTOFFSETSREQUEST']._serialized_end=1383
+  _globals['_LISTOFFSETSRESPONSE']._serialized_start=1385
+  _globals['_LISTOFFSETSRESPONSE']._serialized_end=1468
+  _globals['_PARTITIONOFFSET']._serialized_start=1470
+  _globals['_PARTITIONOFFSET']._serialized_end=1568
+  _globals['_DELETERECORDSREQUEST']._serialized_start=1570
+  _globals['_DELETERECORDSREQUEST']._serialized_end=1688
+  _globals['_PARTITIONTRIM']._serialized_start=1690
+  _globals['_PARTITIONTRIM']._serialized_end=1775
+  _globals['_DELETERECORDSRESPONSE']._serialized_start=1777
+  _globals['_DELETERECORDSRESPONSE']._serialized_end=1862
+  _globals['_TOPICSERVICE']._serialized_start=1865
+  _globals['_TOPICSERVICE']._serialized_end=2487
 # @@protoc_insertion_point(module_scope)

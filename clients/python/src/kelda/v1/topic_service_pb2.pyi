@@ -34,6 +34,7 @@ class CreateTopicRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     SCHEMA_FIELD_NUMBER: _builtins.int
     SCHEMA_CONFIG_FIELD_NUMBER: _builtins.int
+    IF_NOT_EXISTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     partition_count: _builtins.int
@@ -42,6 +43,8 @@ class CreateTopicRequest(_message.Message):
     """Replicas of each partition: 1, 3 or 5. 0: 3, or 1 in a cluster of fewer nodes."""
     validate_only: _builtins.bool
     """Check everything, create nothing."""
+    if_not_exists: _builtins.bool
+    """If the topic exists, wait until it takes records and return it as it is. An older node ignores this, and fails with TOPIC_EXISTS."""
     @_builtins.property
     def config(self) -> _topic_pb2.TopicConfig:
         """Configuration."""
@@ -66,10 +69,11 @@ class CreateTopicRequest(_message.Message):
         validate_only: _builtins.bool = ...,
         schema: _topic_pb2.Schema | None = ...,
         schema_config: _topic_pb2.SchemaConfig | None = ...,
+        if_not_exists: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "schema", b"schema", "schema_config", b"schema_config"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor", "schema", b"schema", "schema_config", b"schema_config", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "if_not_exists", b"if_not_exists", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor", "schema", b"schema", "schema_config", b"schema_config", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -82,6 +86,9 @@ class CreateTopicResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPIC_FIELD_NUMBER: _builtins.int
+    EXISTED_FIELD_NUMBER: _builtins.int
+    existed: _builtins.bool
+    """Only with if_not_exists: the topic was there before this call."""
     @_builtins.property
     def topic(self) -> _topic_pb2.Topic:
         """The topic with its partitions."""
@@ -90,10 +97,11 @@ class CreateTopicResponse(_message.Message):
         self,
         *,
         topic: _topic_pb2.Topic | None = ...,
+        existed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["existed", b"existed", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group.proto.
  */
 export const file_kelda_v1_group: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCKyAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdBIWCg5zY2hlbWFfdmVyc2lvbhgLIAEoBRIQCgh0b3BpY19pZBgMIAEoBCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyL1AQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJEhkKDGJhdGNoX2ZhaWxlZBgIIAEoCEgBiAEBQg4KDF9kdXJhdGlvbl9tc0IPCg1fYmF0Y2hfZmFpbGVkImIKDEdyb3VwT3V0Y29tZRIWCg5hY2NlcHRlZF9jb3VudBgBIAEoAxIXCg9yZWZ1c2VkX2luZGV4ZXMYAiADKAUSIQoFZXJyb3IYAyABKAsyEi5nb29nbGUucnBjLlN0YXR1cyKEAQoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJlCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDEg8KB2RhbWFnZWQYBSABKAgibgoNR3JvdXBUaHJvdHRsZRIoCgZyZWFzb24YASABKA4yGC5rZWxkYS52MS5UaHJvdHRsZVJlYXNvbhIPCgdtZXNzYWdlGAIgASgJEiIKBmRhbWFnZRgDIAEoCzISLmtlbGRhLnYxLkdyb3VwR2FwKm4KCUdyb3VwTW9kZRIaChZHUk9VUF9NT0RFX1VOU1BFQ0lGSUVEEAASEgoOR1JPVVBfTU9ERV9MT0cQARIUChBHUk9VUF9NT0RFX1FVRVVFEAISGwoXR1JPVVBfTU9ERV9RVUVVRV9CWV9LRVkQAyqrAQoMU2V0dGxlQWN0aW9uEh0KGVNFVFRMRV9BQ1RJT05fVU5TUEVDSUZJRUQQABIVChFTRVRUTEVfQUNUSU9OX0FDSxABEhYKElNFVFRMRV9BQ1RJT05fTkFDSxACEhgKFFNFVFRMRV9BQ1RJT05fRVhURU5EEAMSGQoVU0VUVExFX0FDVElPTl9SRUxFQVNFEAQSGAoUU0VUVExFX0FDVElPTl9SRUpFQ1QQBSrOAgoOVGhyb3R0bGVSZWFzb24SHwobVEhST1RUTEVfUkVBU09OX1VOU1BFQ0lGSUVEEAASGQoVVEhST1RUTEVfUkVBU09OX1FVT1RBEAESHwobVEhST1RUTEVfUkVBU09OX1dJTkRPV19GVUxMEAISGgoWVEhST1RUTEVfUkVBU09OX1BBVVNFRBADEhsKF1RIUk9UVExFX1JFQVNPTl9CUkVBS0VSEAQSHwobVEhST1RUTEVfUkVBU09OX1VOQVZBSUxBQkxFEAUSIwofVEhST1RUTEVfUkVBU09OX1BBUlRJVElPTl9MSU1JVBAGEh8KG1RIUk9UVExFX1JFQVNPTl9CVURHRVRfRlVMTBAHEiIKHlRIUk9UVExFX1JFQVNPTl9NRU1CRVJfRkFJTElORxAIEhsKF1RIUk9UVExFX1JFQVNPTl9EQU1BR0VEEAlCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_rpc_status, file_kelda_v1_record]);
+  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCKyAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdBIWCg5zY2hlbWFfdmVyc2lvbhgLIAEoBRIQCgh0b3BpY19pZBgMIAEoBCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyL1AQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJEhkKDGJhdGNoX2ZhaWxlZBgIIAEoCEgBiAEBQg4KDF9kdXJhdGlvbl9tc0IPCg1fYmF0Y2hfZmFpbGVkImIKDEdyb3VwT3V0Y29tZRIWCg5hY2NlcHRlZF9jb3VudBgBIAEoAxIXCg9yZWZ1c2VkX2luZGV4ZXMYAiADKAUSIQoFZXJyb3IYAyABKAsyEi5nb29nbGUucnBjLlN0YXR1cyKEAQoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJlCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDEg8KB2RhbWFnZWQYBSABKAgilAEKDUdyb3VwVGhyb3R0bGUSKAoGcmVhc29uGAEgASgOMhgua2VsZGEudjEuVGhyb3R0bGVSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRIiCgZkYW1hZ2UYAyABKAsyEi5rZWxkYS52MS5Hcm91cEdhcBIkCgVzdGFsbBgEIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uIkcKD1NldHRpbmdPdmVycmlkZRIPCgdzZXR0aW5nGAEgASgJEhEKCXJlcXVlc3RlZBgCIAEoCRIQCghkZWNsYXJlZBgDIAEoCSJTCgpHcm91cFN0YWxsEiUKBnJlYXNvbhgBIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uEg8KB21lc3NhZ2UYAiABKAkSDQoFdG9waWMYAyABKAkqbgoJR3JvdXBNb2RlEhoKFkdST1VQX01PREVfVU5TUEVDSUZJRUQQABISCg5HUk9VUF9NT0RFX0xPRxABEhQKEEdST1VQX01PREVfUVVFVUUQAhIbChdHUk9VUF9NT0RFX1FVRVVFX0JZX0tFWRADKqsBCgxTZXR0bGVBY3Rpb24SHQoZU0VUVExFX0FDVElPTl9VTlNQRUNJRklFRBAAEhUKEVNFVFRMRV9BQ1RJT05fQUNLEAESFgoSU0VUVExFX0FDVElPTl9OQUNLEAISGAoUU0VUVExFX0FDVElPTl9FWFRFTkQQAxIZChVTRVRUTEVfQUNUSU9OX1JFTEVBU0UQBBIYChRTRVRUTEVfQUNUSU9OX1JFSkVDVBAFKs4CCg5UaHJvdHRsZVJlYXNvbhIfChtUSFJPVFRMRV9SRUFTT05fVU5TUEVDSUZJRUQQABIZChVUSFJPVFRMRV9SRUFTT05fUVVPVEEQARIfChtUSFJPVFRMRV9SRUFTT05fV0lORE9XX0ZVTEwQAhIaChZUSFJPVFRMRV9SRUFTT05fUEFVU0VEEAMSGwoXVEhST1RUTEVfUkVBU09OX0JSRUFLRVIQBBIfChtUSFJPVFRMRV9SRUFTT05fVU5BVkFJTEFCTEUQBRIjCh9USFJPVFRMRV9SRUFTT05fUEFSVElUSU9OX0xJTUlUEAYSHwobVEhST1RUTEVfUkVBU09OX0JVREdFVF9GVUxMEAcSIgoeVEhST1RUTEVfUkVBU09OX01FTUJFUl9GQUlMSU5HEAgSGwoXVEhST1RUTEVfUkVBU09OX0RBTUFHRUQQCSqdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_record]);
 
 /**
  * The topics of a consumer group: names, a prefix, or both.
@@ -520,6 +520,13 @@ export type GroupThrottle = Message<"kelda.v1.GroupThrottle"> & {
    * @generated from field: kelda.v1.GroupGap damage = 3;
    */
   damage?: GroupGap | undefined;
+
+  /**
+   * Set if the records wait until somebody acts. A worker that is to end once it has read everything should end with the message.
+   *
+   * @generated from field: kelda.v1.StallReason stall = 4;
+   */
+  stall: StallReason;
 };
 
 /**
@@ -528,6 +535,76 @@ export type GroupThrottle = Message<"kelda.v1.GroupThrottle"> & {
  */
 export const GroupThrottleSchema: GenMessage<GroupThrottle> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group, 9);
+
+/**
+ * A member has asked for another value than the declared one, which holds; see ConsumerGroup.declared.
+ *
+ * @generated from message kelda.v1.SettingOverride
+ */
+export type SettingOverride = Message<"kelda.v1.SettingOverride"> & {
+  /**
+   * Name of a field of QueueConfig, or "filter".
+   *
+   * @generated from field: string setting = 1;
+   */
+  setting: string;
+
+  /**
+   * What the member has asked for.
+   *
+   * @generated from field: string requested = 2;
+   */
+  requested: string;
+
+  /**
+   * What holds. Empty for "filter": the consumer group has none.
+   *
+   * @generated from field: string declared = 3;
+   */
+  declared: string;
+};
+
+/**
+ * Describes the message kelda.v1.SettingOverride.
+ * Use `create(SettingOverrideSchema)` to create a new message.
+ */
+export const SettingOverrideSchema: GenMessage<SettingOverride> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group, 10);
+
+/**
+ * Records of a consumer group wait for something that does not pass in the course of its work.
+ *
+ * @generated from message kelda.v1.GroupStall
+ */
+export type GroupStall = Message<"kelda.v1.GroupStall"> & {
+  /**
+   * Why.
+   *
+   * @generated from field: kelda.v1.StallReason reason = 1;
+   */
+  reason: StallReason;
+
+  /**
+   * The same for people, with what to do. It names only topics that the caller may describe.
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+
+  /**
+   * The topic whose records wait. Empty: it concerns the whole consumer group.
+   *
+   * @generated from field: string topic = 3;
+   */
+  topic: string;
+};
+
+/**
+ * Describes the message kelda.v1.GroupStall.
+ * Use `create(GroupStallSchema)` to create a new message.
+ */
+export const GroupStallSchema: GenMessage<GroupStall> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group, 11);
 
 /**
  * How the members of a consumer group share records. A consumer group keeps the mode that it was created with; a call that
@@ -711,4 +788,87 @@ export enum ThrottleReason {
  */
 export const ThrottleReasonSchema: GenEnum<ThrottleReason> = /*@__PURE__*/
   enumDesc(file_kelda_v1_group, 2);
+
+/**
+ * Why a consumer group cannot go on.
+ *
+ * @generated from enum kelda.v1.StallReason
+ */
+export enum StallReason {
+  /**
+   * Not known to this client.
+   *
+   * @generated from enum value: STALL_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Its filter does not fit a topic's schema, or fails on a record in the mode LOG.
+   *
+   * @generated from enum value: STALL_REASON_FILTER = 1;
+   */
+  FILTER = 1,
+
+  /**
+   * Records are damaged, and no replica has them.
+   *
+   * @generated from enum value: STALL_REASON_DAMAGED = 2;
+   */
+  DAMAGED = 2,
+
+  /**
+   * Dead letters cannot be written.
+   *
+   * @generated from enum value: STALL_REASON_DEAD_LETTERS = 3;
+   */
+  DEAD_LETTERS = 3,
+
+  /**
+   * QueueConfig.breaker_percent has paused it.
+   *
+   * @generated from enum value: STALL_REASON_BREAKER = 4;
+   */
+  BREAKER = 4,
+
+  /**
+   * A partition cannot be read.
+   *
+   * @generated from enum value: STALL_REASON_UNAVAILABLE = 5;
+   */
+  UNAVAILABLE = 5,
+
+  /**
+   * It has no room for more partitions, or scheduled records fill its budget.
+   *
+   * @generated from enum value: STALL_REASON_LIMIT = 6;
+   */
+  LIMIT = 6,
+
+  /**
+   * A member has let records wait for half of its processing timeout, and no other takes them.
+   *
+   * @generated from enum value: STALL_REASON_MEMBER = 7;
+   */
+  MEMBER = 7,
+
+  /**
+   * Its workers have ended or lost their leases three times without progress, the last time within 15 minutes.
+   *
+   * @generated from enum value: STALL_REASON_CRASHES = 8;
+   */
+  CRASHES = 8,
+
+  /**
+   * None of its last consumers may consume it and a topic any more.
+   *
+   * @generated from enum value: STALL_REASON_PERMISSION = 9;
+   */
+  PERMISSION = 9,
+}
+
+/**
+ * Describes the enum kelda.v1.StallReason.
+ */
+export const StallReasonSchema: GenEnum<StallReason> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_group, 3);
 

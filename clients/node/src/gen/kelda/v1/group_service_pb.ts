@@ -6,7 +6,7 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { DeadLetter, DiscardDeadLetterRequestSchema, DiscardDeadLetterResponseSchema, ListDeadLettersRequestSchema, ListDeadLettersResponseSchema, PeekDeadLetterRequestSchema, PeekDeadLetterResponseSchema, PurgeDeadLettersRequestSchema, PurgeDeadLettersResponseSchema, RedriveDeadLettersRequestSchema, RedriveDeadLettersResponseSchema, RetryDeadLettersRequestSchema, RetryDeadLettersResponseSchema } from "./dead_letter_pb.js";
 import { file_kelda_v1_dead_letter } from "./dead_letter_pb.js";
-import type { GroupGap, GroupMode, GroupOffset, GroupOutcome, GroupRecords, GroupThrottle, GroupTopics, QueueConfig, Settlement } from "./group_pb.js";
+import type { GroupGap, GroupMode, GroupOffset, GroupOutcome, GroupRecords, GroupStall, GroupThrottle, GroupTopics, QueueConfig, SettingOverride, Settlement, StallReason } from "./group_pb.js";
 import { file_kelda_v1_group } from "./group_pb.js";
 import type { StartPosition } from "./position_pb.js";
 import { file_kelda_v1_position } from "./position_pb.js";
@@ -20,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group_service.proto.
  */
 export const file_kelda_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLyAQoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUSDgoGZmlsdGVyGAggASgJIpkBCg9SZWNlaXZlUmVzcG9uc2USJgoGbGVhc2VzGAEgAygLMhYua2VsZGEudjEuR3JvdXBSZWNvcmRzEiAKBGdhcHMYAiADKAsyEi5rZWxkYS52MS5Hcm91cEdhcBIqCgl0aHJvdHRsZXMYAyADKAsyFy5rZWxkYS52MS5Hcm91cFRocm90dGxlEhAKCGZpbHRlcmVkGAQgASgIIkkKDVNldHRsZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSKQoLc2V0dGxlbWVudHMYAiADKAsyFC5rZWxkYS52MS5TZXR0bGVtZW50IjkKDlNldHRsZVJlc3BvbnNlEicKB291dGNvbWUYASABKAsyFi5rZWxkYS52MS5Hcm91cE91dGNvbWUifQoWQ2FuY2VsU2NoZWR1bGVkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDEhUKCHRvcGljX2lkGAUgASgESACIAQFCCwoJX3RvcGljX2lkIhkKF0NhbmNlbFNjaGVkdWxlZFJlc3BvbnNlIvIBCg1Db25zdW1lckdyb3VwEgwKBG5hbWUYASABKAkSIQoEbW9kZRgCIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRIlCgZ0b3BpY3MYAyABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxIUCgxtZW1iZXJfY291bnQYBSABKAUSDgoGcGF1c2VkGAYgASgIEhYKDmFkZGVkX3ByZWZpeGVzGAcgAygJEhQKDHNraXBfZGFtYWdlZBgIIAEoCBIOCgZmaWx0ZXIYCSABKAkiSgoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJInIKEkxpc3RHcm91cHNSZXNwb25zZRInCgZncm91cHMYASADKAsyFy5rZWxkYS52MS5Db25zdW1lckdyb3VwEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIaChJkYW1hZ2VkX3BhcnRpdGlvbnMYAyADKAUiJQoURGVzY3JpYmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkiyQIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXASDQoFZXBvY2gYAiABKAQSJgoHbWVtYmVycxgDIAMoCzIVLmtlbGRhLnYxLkdyb3VwTWVtYmVyEiwKCnBhcnRpdGlvbnMYBCADKAsyGC5rZWxkYS52MS5Hcm91cFBhcnRpdGlvbhIlCgZjb3VudHMYBSABKAsyFS5rZWxkYS52MS5Hcm91cENvdW50cxIqCgl0aHJvdHRsZXMYBiADKAsyFy5rZWxkYS52MS5Hcm91cFRocm90dGxlEh0KFWNvb3JkaW5hdG9yX3BhcnRpdGlvbhgHIAEoBRIWCg5jb29yZGluYXRvcl9pZBgIIAEoBBIZChFoYXNfaGlkZGVuX3RvcGljcxgJIAEoCCLTAgoLR3JvdXBDb3VudHMSEgoKcmViYWxhbmNlcxgBIAEoAxINCgVhY2tlZBgCIAEoAxIUCgxyZWRlbGl2ZXJpZXMYAyABKAMSFAoMZGVhZF9sZXR0ZXJzGAQgASgDEg8KB2V4cGlyZWQYBSABKAMSDwoHc2tpcHBlZBgGIAEoAxIPCgdkcm9wcGVkGAcgASgDEhsKE3JlZGVsaXZlcmllc19uYWNrZWQYCCABKAMSIgoacmVkZWxpdmVyaWVzX2xlYXNlX2V4cGlyZWQYCSABKAMSIAoYcmVkZWxpdmVyaWVzX21lbWJlcl9sb3N0GAogASgDEh0KFXJlZGVsaXZlcmllc19yZWxlYXNlZBgLIAEoAxIdChVyZWRlbGl2ZXJpZXNfcmVkcml2ZW4YDCABKAMSDwoHZGFtYWdlZBgNIAEoAxIQCghmaWx0ZXJlZBgOIAEoAyKAAgoLR3JvdXBNZW1iZXISEQoJbWVtYmVyX2lkGAEgASgJEhEKCWlzX3N0YXRpYxgCIAEoCBIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLk1lbWJlclN0YXRlEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEhYKDmNsaWVudF92ZXJzaW9uGAUgASgJEgwKBHJhY2sYBiABKAkSDwoHbm9kZV9pZBgHIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYCCABKAUSFgoObGVhc2VkX3JlY29yZHMYCSABKAMSJQoGdG9waWNzGAogASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MisAIKDkdyb3VwUGFydGl0aW9uEikKCHBvc2l0aW9uGAEgASgLMhcua2VsZGEudjEuR3JvdXBQb3NpdGlvbhIRCgltZW1iZXJfaWQYAiABKAkSDQoFZXBvY2gYAyABKAQSEAoIcmV2b2tpbmcYBCABKAgSFgoObGVhc2VkX3JlY29yZHMYBSABKAMSFwoPZGVsYXllZF9yZWNvcmRzGAYgASgDEhkKEXNjaGVkdWxlZF9yZWNvcmRzGAcgASgDEhcKD2Jsb2NrZWRfcmVjb3JkcxgIIAEoAxIUCgxsb3N0X3JlY29yZHMYCSABKAMSHQoQbG9nX3N0YXJ0X29mZnNldBgKIAEoA0gAiAEBEhAKCHRvcGljX2lkGAsgASgEQhMKEV9sb2dfc3RhcnRfb2Zmc2V0It0BChJVcGRhdGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSJQoGY29uZmlnGAMgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoGcGF1c2VkGAQgASgISACIAQESGQoMc2tpcF9kYW1hZ2VkGAUgASgISAGIAQESEwoGZmlsdGVyGAYgASgJSAKIAQFCCQoHX3BhdXNlZEIPCg1fc2tpcF9kYW1hZ2VkQgkKB19maWx0ZXIiPQoTVXBkYXRlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXAiIwoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiTQoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSJgoHb2Zmc2V0cxgCIAMoCzIVLmtlbGRhLnYxLkdyb3VwT2Zmc2V0IhcKFUNvbW1pdE9mZnNldHNSZXNwb25zZSIzChNGZXRjaE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJIj4KFEZldGNoT2Zmc2V0c1Jlc3BvbnNlEiYKB29mZnNldHMYASADKAsyFS5rZWxkYS52MS5Hcm91cE9mZnNldCL+AQoTUmVzZXRPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRISCgpwYXJ0aXRpb25zGAMgAygFEisKCHBvc2l0aW9uGAQgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbkgAEhAKBmFnb19tcxgFIAEoA0gAEg8KB2RyeV9ydW4YBiABKAgSDQoFZm9yY2UYByABKAgSFQoIdG9waWNfaWQYCCABKARIAYgBARIoCglwcmV2aWV3ZWQYCSADKAsyFS5rZWxkYS52MS5PZmZzZXRSZXNldEIICgZ0YXJnZXRCCwoJX3RvcGljX2lkIj0KFFJlc2V0T2Zmc2V0c1Jlc3BvbnNlEiUKBnJlc2V0cxgBIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJlc2V0IrwBCgtPZmZzZXRSZXNldBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGAoLZnJvbV9vZmZzZXQYAyABKANIAIgBARIRCgl0b19vZmZzZXQYBCABKAMSFwoPZHJvcHBlZF9yZWNvcmRzGAUgASgDEh8KF2Ryb3BwZWRfd2FpdGluZ19yZWNvcmRzGAYgASgDEhQKDGtlcHRfcmVjb3JkcxgHIAEoA0IOCgxfZnJvbV9vZmZzZXQifAoVRGVzY3JpYmVSZWNvcmRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSFQoIdG9waWNfaWQYBSABKARIAIgBAUILCglfdG9waWNfaWQi/QEKFkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USJAoFc3RhdGUYASABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIQCghhdHRlbXB0cxgCIAEoBRItCgpsYXN0X2NhdXNlGAMgASgOMhkua2VsZGEudjEuUmVkZWxpdmVyeUNhdXNlEhEKCW1lbWJlcl9pZBgEIAEoCRIaCg11bnRpbF90aW1lX21zGAUgASgDSACIAQESEAoIaXNvbGF0ZWQYBiABKAgSKQoLZGVhZF9sZXR0ZXIYByABKAsyFC5rZWxkYS52MS5EZWFkTGV0dGVyQhAKDl91bnRpbF90aW1lX21zInUKF0xpc3RHcm91cFJlY29yZHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEiQKBXN0YXRlGAIgASgOMhUua2VsZGEudjEuUmVjb3JkU3RhdGUSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiWwoYTGlzdEdyb3VwUmVjb3Jkc1Jlc3BvbnNlEiYKB3JlY29yZHMYASADKAsyFS5rZWxkYS52MS5Hcm91cFJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkinAEKC0dyb3VwUmVjb3JkEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxI1CgtkZXNjcmlwdGlvbhgGIAEoCzIgLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2UiewoSUHJldmlld1RyaW1SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5rZWxkYS52MS5QYXJ0aXRpb25UcmltUHJldmlldxIVCgh0b3BpY19pZBgDIAEoBEgAiAEBQgsKCV90b3BpY19pZCJcChRQYXJ0aXRpb25UcmltUHJldmlldxIRCglwYXJ0aXRpb24YASABKAUSFwoNYmVmb3JlX29mZnNldBgCIAEoA0gAEg0KA2FsbBgDIAEoCEgAQgkKB3JlY29yZHMiOgoTUHJldmlld1RyaW1SZXNwb25zZRIjCgZsb3NzZXMYASADKAsyEy5rZWxkYS52MS5Hcm91cExvc3MiRAoJR3JvdXBMb3NzEg0KBWdyb3VwGAEgASgJEg8KB3JlY29yZHMYAiABKAMSFwoPd2FpdGluZ19yZWNvcmRzGAMgASgDIkMKG1Jlc2V0R3JvdXBzUGFydGl0aW9uUmVxdWVzdBIWCglwYXJ0aXRpb24YASABKAVIAIgBAUIMCgpfcGFydGl0aW9uIh4KHFJlc2V0R3JvdXBzUGFydGl0aW9uUmVzcG9uc2UqfQoLTWVtYmVyU3RhdGUSHAoYTUVNQkVSX1NUQVRFX1VOU1BFQ0lGSUVEEAASFwoTTUVNQkVSX1NUQVRFX0FDVElWRRABEh0KGU1FTUJFUl9TVEFURV9ESVNDT05ORUNURUQQAhIYChRNRU1CRVJfU1RBVEVfU1RBTExFRBADKrADCgtSZWNvcmRTdGF0ZRIcChhSRUNPUkRfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRSRUNPUkRfU1RBVEVfUEVORElORxABEhoKFlJFQ09SRF9TVEFURV9TQ0hFRFVMRUQQAhIYChRSRUNPUkRfU1RBVEVfQkxPQ0tFRBADEhYKElJFQ09SRF9TVEFURV9SRUFEWRAEEhcKE1JFQ09SRF9TVEFURV9MRUFTRUQQBRIYChRSRUNPUkRfU1RBVEVfREVMQVlFRBAGEhUKEVJFQ09SRF9TVEFURV9ET05FEAcSHAoYUkVDT1JEX1NUQVRFX0RFQURfTEVUVEVSEAgSGAoUUkVDT1JEX1NUQVRFX0VYUElSRUQQCRIaChZSRUNPUkRfU1RBVEVfQ0FOQ0VMTEVEEAoSFQoRUkVDT1JEX1NUQVRFX0xPU1QQCxIYChRSRUNPUkRfU1RBVEVfRFJPUFBFRBAMEhcKE1JFQ09SRF9TVEFURV9QQVNTRUQQDRIYChRSRUNPUkRfU1RBVEVfREFNQUdFRBAOEhkKFVJFQ09SRF9TVEFURV9GSUxURVJFRBAPMpANCgxHcm91cFNlcnZpY2USPgoHUmVjZWl2ZRIYLmtlbGRhLnYxLlJlY2VpdmVSZXF1ZXN0Ghkua2VsZGEudjEuUmVjZWl2ZVJlc3BvbnNlEjsKBlNldHRsZRIXLmtlbGRhLnYxLlNldHRsZVJlcXVlc3QaGC5rZWxkYS52MS5TZXR0bGVSZXNwb25zZRJWCg9DYW5jZWxTY2hlZHVsZWQSIC5rZWxkYS52MS5DYW5jZWxTY2hlZHVsZWRSZXF1ZXN0GiEua2VsZGEudjEuQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2USRwoKTGlzdEdyb3VwcxIbLmtlbGRhLnYxLkxpc3RHcm91cHNSZXF1ZXN0Ghwua2VsZGEudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlElAKDURlc2NyaWJlR3JvdXASHi5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZRJTCg5EZXNjcmliZVJlY29yZBIfLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVxdWVzdBogLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USXgoQTGlzdEdyb3VwUmVjb3JkcxIhLmtlbGRhLnYxLkxpc3RHcm91cFJlY29yZHNSZXF1ZXN0GiIua2VsZGEudjEuTGlzdEdyb3VwUmVjb3Jkc1Jlc3BvbnNlIgOQAgESSgoLUHJldmlld1RyaW0SHC5rZWxkYS52MS5QcmV2aWV3VHJpbVJlcXVlc3QaHS5rZWxkYS52MS5QcmV2aWV3VHJpbVJlc3BvbnNlEkoKC1VwZGF0ZUdyb3VwEhwua2VsZGEudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuVXBkYXRlR3JvdXBSZXNwb25zZRJKCgtEZWxldGVHcm91cBIcLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USZQoUUmVzZXRHcm91cHNQYXJ0aXRpb24SJS5rZWxkYS52MS5SZXNldEdyb3Vwc1BhcnRpdGlvblJlcXVlc3QaJi5rZWxkYS52MS5SZXNldEdyb3Vwc1BhcnRpdGlvblJlc3BvbnNlElAKDUNvbW1pdE9mZnNldHMSHi5rZWxkYS52MS5Db21taXRPZmZzZXRzUmVxdWVzdBofLmtlbGRhLnYxLkNvbW1pdE9mZnNldHNSZXNwb25zZRJNCgxGZXRjaE9mZnNldHMSHS5rZWxkYS52MS5GZXRjaE9mZnNldHNSZXF1ZXN0Gh4ua2VsZGEudjEuRmV0Y2hPZmZzZXRzUmVzcG9uc2USTQoMUmVzZXRPZmZzZXRzEh0ua2VsZGEudjEuUmVzZXRPZmZzZXRzUmVxdWVzdBoeLmtlbGRhLnYxLlJlc2V0T2Zmc2V0c1Jlc3BvbnNlElYKD0xpc3REZWFkTGV0dGVycxIgLmtlbGRhLnYxLkxpc3REZWFkTGV0dGVyc1JlcXVlc3QaIS5rZWxkYS52MS5MaXN0RGVhZExldHRlcnNSZXNwb25zZRJTCg5QZWVrRGVhZExldHRlchIfLmtlbGRhLnYxLlBlZWtEZWFkTGV0dGVyUmVxdWVzdBogLmtlbGRhLnYxLlBlZWtEZWFkTGV0dGVyUmVzcG9uc2USWQoQUmV0cnlEZWFkTGV0dGVycxIhLmtlbGRhLnYxLlJldHJ5RGVhZExldHRlcnNSZXF1ZXN0GiIua2VsZGEudjEuUmV0cnlEZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLmtlbGRhLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC5rZWxkYS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJZChBQdXJnZURlYWRMZXR0ZXJzEiEua2VsZGEudjEuUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QaIi5rZWxkYS52MS5QdXJnZURlYWRMZXR0ZXJzUmVzcG9uc2USXAoRRGlzY2FyZERlYWRMZXR0ZXISIi5rZWxkYS52MS5EaXNjYXJkRGVhZExldHRlclJlcXVlc3QaIy5rZWxkYS52MS5EaXNjYXJkRGVhZExldHRlclJlc3BvbnNlQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
+  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSKSAgoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUSDgoGZmlsdGVyGAggASgJEh4KFmZvbGxvd19kZWNsYXJlZF9maWx0ZXIYCSABKAgixwEKD1JlY2VpdmVSZXNwb25zZRImCgZsZWFzZXMYASADKAsyFi5rZWxkYS52MS5Hcm91cFJlY29yZHMSIAoEZ2FwcxgCIAMoCzISLmtlbGRhLnYxLkdyb3VwR2FwEioKCXRocm90dGxlcxgDIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSEAoIZmlsdGVyZWQYBCABKAgSLAoJb3ZlcnJpZGVzGAUgAygLMhkua2VsZGEudjEuU2V0dGluZ092ZXJyaWRlIkkKDVNldHRsZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSKQoLc2V0dGxlbWVudHMYAiADKAsyFC5rZWxkYS52MS5TZXR0bGVtZW50IjkKDlNldHRsZVJlc3BvbnNlEicKB291dGNvbWUYASABKAsyFi5rZWxkYS52MS5Hcm91cE91dGNvbWUifQoWQ2FuY2VsU2NoZWR1bGVkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDEhUKCHRvcGljX2lkGAUgASgESACIAQFCCwoJX3RvcGljX2lkIhkKF0NhbmNlbFNjaGVkdWxlZFJlc3BvbnNlIoQCCg1Db25zdW1lckdyb3VwEgwKBG5hbWUYASABKAkSIQoEbW9kZRgCIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRIlCgZ0b3BpY3MYAyABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxIUCgxtZW1iZXJfY291bnQYBSABKAUSDgoGcGF1c2VkGAYgASgIEhYKDmFkZGVkX3ByZWZpeGVzGAcgAygJEhQKDHNraXBfZGFtYWdlZBgIIAEoCBIOCgZmaWx0ZXIYCSABKAkSEAoIZGVjbGFyZWQYCiADKAkioAIKEkNyZWF0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIlCgZ0b3BpY3MYAiABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiYKBXN0YXJ0GAQgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxITCgZmaWx0ZXIYBiABKAlIAIgBARIUCgxza2lwX2RhbWFnZWQYByABKAgSFQoNaWZfbm90X2V4aXN0cxgIIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAkgASgIQgkKB19maWx0ZXIiTgoTQ3JlYXRlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXASDwoHY3JlYXRlZBgCIAEoCCJKChFMaXN0R3JvdXBzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgFEhIKCnBhZ2VfdG9rZW4YAyABKAkicgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEicKBmdyb3VwcxgBIAMoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAMoBSIlChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCSLvAgoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBINCgVlcG9jaBgCIAEoBBImCgdtZW1iZXJzGAMgAygLMhUua2VsZGEudjEuR3JvdXBNZW1iZXISLAoKcGFydGl0aW9ucxgEIAMoCzIYLmtlbGRhLnYxLkdyb3VwUGFydGl0aW9uEiUKBmNvdW50cxgFIAEoCzIVLmtlbGRhLnYxLkdyb3VwQ291bnRzEioKCXRocm90dGxlcxgGIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSHQoVY29vcmRpbmF0b3JfcGFydGl0aW9uGAcgASgFEhYKDmNvb3JkaW5hdG9yX2lkGAggASgEEhkKEWhhc19oaWRkZW5fdG9waWNzGAkgASgIEiQKBnN0YWxscxgKIAMoCzIULmtlbGRhLnYxLkdyb3VwU3RhbGwi0wIKC0dyb3VwQ291bnRzEhIKCnJlYmFsYW5jZXMYASABKAMSDQoFYWNrZWQYAiABKAMSFAoMcmVkZWxpdmVyaWVzGAMgASgDEhQKDGRlYWRfbGV0dGVycxgEIAEoAxIPCgdleHBpcmVkGAUgASgDEg8KB3NraXBwZWQYBiABKAMSDwoHZHJvcHBlZBgHIAEoAxIbChNyZWRlbGl2ZXJpZXNfbmFja2VkGAggASgDEiIKGnJlZGVsaXZlcmllc19sZWFzZV9leHBpcmVkGAkgASgDEiAKGHJlZGVsaXZlcmllc19tZW1iZXJfbG9zdBgKIAEoAxIdChVyZWRlbGl2ZXJpZXNfcmVsZWFzZWQYCyABKAMSHQoVcmVkZWxpdmVyaWVzX3JlZHJpdmVuGAwgASgDEg8KB2RhbWFnZWQYDSABKAMSEAoIZmlsdGVyZWQYDiABKAMigAIKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRIRCglpc19zdGF0aWMYAiABKAgSJAoFc3RhdGUYAyABKA4yFS5rZWxkYS52MS5NZW1iZXJTdGF0ZRIWCg5jbGllbnRfYWRkcmVzcxgEIAEoCRIWCg5jbGllbnRfdmVyc2lvbhgFIAEoCRIMCgRyYWNrGAYgASgJEg8KB25vZGVfaWQYByABKAQSFwoPcGFydGl0aW9uX2NvdW50GAggASgFEhYKDmxlYXNlZF9yZWNvcmRzGAkgASgDEiUKBnRvcGljcxgKIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzItYCCg5Hcm91cFBhcnRpdGlvbhIpCghwb3NpdGlvbhgBIAEoCzIXLmtlbGRhLnYxLkdyb3VwUG9zaXRpb24SEQoJbWVtYmVyX2lkGAIgASgJEg0KBWVwb2NoGAMgASgEEhAKCHJldm9raW5nGAQgASgIEhYKDmxlYXNlZF9yZWNvcmRzGAUgASgDEhcKD2RlbGF5ZWRfcmVjb3JkcxgGIAEoAxIZChFzY2hlZHVsZWRfcmVjb3JkcxgHIAEoAxIXCg9ibG9ja2VkX3JlY29yZHMYCCABKAMSFAoMbG9zdF9yZWNvcmRzGAkgASgDEh0KEGxvZ19zdGFydF9vZmZzZXQYCiABKANIAIgBARIQCgh0b3BpY19pZBgLIAEoBBIkCgVzdGFsbBgMIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uQhMKEV9sb2dfc3RhcnRfb2Zmc2V0IocCChJVcGRhdGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSJQoGY29uZmlnGAMgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoGcGF1c2VkGAQgASgISACIAQESGQoMc2tpcF9kYW1hZ2VkGAUgASgISAGIAQESEwoGZmlsdGVyGAYgASgJSAKIAQESEQoJdW5kZWNsYXJlGAcgAygJEhUKDXZhbGlkYXRlX29ubHkYCCABKAhCCQoHX3BhdXNlZEIPCg1fc2tpcF9kYW1hZ2VkQgkKB19maWx0ZXIiPQoTVXBkYXRlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXAiIwoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiTQoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSJgoHb2Zmc2V0cxgCIAMoCzIVLmtlbGRhLnYxLkdyb3VwT2Zmc2V0IhcKFUNvbW1pdE9mZnNldHNSZXNwb25zZSIzChNGZXRjaE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJIj4KFEZldGNoT2Zmc2V0c1Jlc3BvbnNlEiYKB29mZnNldHMYASADKAsyFS5rZWxkYS52MS5Hcm91cE9mZnNldCL+AQoTUmVzZXRPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRISCgpwYXJ0aXRpb25zGAMgAygFEisKCHBvc2l0aW9uGAQgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbkgAEhAKBmFnb19tcxgFIAEoA0gAEg8KB2RyeV9ydW4YBiABKAgSDQoFZm9yY2UYByABKAgSFQoIdG9waWNfaWQYCCABKARIAYgBARIoCglwcmV2aWV3ZWQYCSADKAsyFS5rZWxkYS52MS5PZmZzZXRSZXNldEIICgZ0YXJnZXRCCwoJX3RvcGljX2lkIj0KFFJlc2V0T2Zmc2V0c1Jlc3BvbnNlEiUKBnJlc2V0cxgBIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJlc2V0IrwBCgtPZmZzZXRSZXNldBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGAoLZnJvbV9vZmZzZXQYAyABKANIAIgBARIRCgl0b19vZmZzZXQYBCABKAMSFwoPZHJvcHBlZF9yZWNvcmRzGAUgASgDEh8KF2Ryb3BwZWRfd2FpdGluZ19yZWNvcmRzGAYgASgDEhQKDGtlcHRfcmVjb3JkcxgHIAEoA0IOCgxfZnJvbV9vZmZzZXQifAoVRGVzY3JpYmVSZWNvcmRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSFQoIdG9waWNfaWQYBSABKARIAIgBAUILCglfdG9waWNfaWQi/QEKFkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USJAoFc3RhdGUYASABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIQCghhdHRlbXB0cxgCIAEoBRItCgpsYXN0X2NhdXNlGAMgASgOMhkua2VsZGEudjEuUmVkZWxpdmVyeUNhdXNlEhEKCW1lbWJlcl9pZBgEIAEoCRIaCg11bnRpbF90aW1lX21zGAUgASgDSACIAQESEAoIaXNvbGF0ZWQYBiABKAgSKQoLZGVhZF9sZXR0ZXIYByABKAsyFC5rZWxkYS52MS5EZWFkTGV0dGVyQhAKDl91bnRpbF90aW1lX21zInUKF0xpc3RHcm91cFJlY29yZHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEiQKBXN0YXRlGAIgASgOMhUua2VsZGEudjEuUmVjb3JkU3RhdGUSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiWwoYTGlzdEdyb3VwUmVjb3Jkc1Jlc3BvbnNlEiYKB3JlY29yZHMYASADKAsyFS5rZWxkYS52MS5Hcm91cFJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkinAEKC0dyb3VwUmVjb3JkEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxI1CgtkZXNjcmlwdGlvbhgGIAEoCzIgLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2UiewoSUHJldmlld1RyaW1SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5rZWxkYS52MS5QYXJ0aXRpb25UcmltUHJldmlldxIVCgh0b3BpY19pZBgDIAEoBEgAiAEBQgsKCV90b3BpY19pZCJcChRQYXJ0aXRpb25UcmltUHJldmlldxIRCglwYXJ0aXRpb24YASABKAUSFwoNYmVmb3JlX29mZnNldBgCIAEoA0gAEg0KA2FsbBgDIAEoCEgAQgkKB3JlY29yZHMiOgoTUHJldmlld1RyaW1SZXNwb25zZRIjCgZsb3NzZXMYASADKAsyEy5rZWxkYS52MS5Hcm91cExvc3MiRAoJR3JvdXBMb3NzEg0KBWdyb3VwGAEgASgJEg8KB3JlY29yZHMYAiABKAMSFwoPd2FpdGluZ19yZWNvcmRzGAMgASgDIkMKG1Jlc2V0R3JvdXBzUGFydGl0aW9uUmVxdWVzdBIWCglwYXJ0aXRpb24YASABKAVIAIgBAUIMCgpfcGFydGl0aW9uIh4KHFJlc2V0R3JvdXBzUGFydGl0aW9uUmVzcG9uc2UqfQoLTWVtYmVyU3RhdGUSHAoYTUVNQkVSX1NUQVRFX1VOU1BFQ0lGSUVEEAASFwoTTUVNQkVSX1NUQVRFX0FDVElWRRABEh0KGU1FTUJFUl9TVEFURV9ESVNDT05ORUNURUQQAhIYChRNRU1CRVJfU1RBVEVfU1RBTExFRBADKrADCgtSZWNvcmRTdGF0ZRIcChhSRUNPUkRfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRSRUNPUkRfU1RBVEVfUEVORElORxABEhoKFlJFQ09SRF9TVEFURV9TQ0hFRFVMRUQQAhIYChRSRUNPUkRfU1RBVEVfQkxPQ0tFRBADEhYKElJFQ09SRF9TVEFURV9SRUFEWRAEEhcKE1JFQ09SRF9TVEFURV9MRUFTRUQQBRIYChRSRUNPUkRfU1RBVEVfREVMQVlFRBAGEhUKEVJFQ09SRF9TVEFURV9ET05FEAcSHAoYUkVDT1JEX1NUQVRFX0RFQURfTEVUVEVSEAgSGAoUUkVDT1JEX1NUQVRFX0VYUElSRUQQCRIaChZSRUNPUkRfU1RBVEVfQ0FOQ0VMTEVEEAoSFQoRUkVDT1JEX1NUQVRFX0xPU1QQCxIYChRSRUNPUkRfU1RBVEVfRFJPUFBFRBAMEhcKE1JFQ09SRF9TVEFURV9QQVNTRUQQDRIYChRSRUNPUkRfU1RBVEVfREFNQUdFRBAOEhkKFVJFQ09SRF9TVEFURV9GSUxURVJFRBAPMtwNCgxHcm91cFNlcnZpY2USPgoHUmVjZWl2ZRIYLmtlbGRhLnYxLlJlY2VpdmVSZXF1ZXN0Ghkua2VsZGEudjEuUmVjZWl2ZVJlc3BvbnNlEjsKBlNldHRsZRIXLmtlbGRhLnYxLlNldHRsZVJlcXVlc3QaGC5rZWxkYS52MS5TZXR0bGVSZXNwb25zZRJWCg9DYW5jZWxTY2hlZHVsZWQSIC5rZWxkYS52MS5DYW5jZWxTY2hlZHVsZWRSZXF1ZXN0GiEua2VsZGEudjEuQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2USSgoLQ3JlYXRlR3JvdXASHC5rZWxkYS52MS5DcmVhdGVHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5DcmVhdGVHcm91cFJlc3BvbnNlEkcKCkxpc3RHcm91cHMSGy5rZWxkYS52MS5MaXN0R3JvdXBzUmVxdWVzdBocLmtlbGRhLnYxLkxpc3RHcm91cHNSZXNwb25zZRJQCg1EZXNjcmliZUdyb3VwEh4ua2VsZGEudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaHy5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2USUwoORGVzY3JpYmVSZWNvcmQSHy5rZWxkYS52MS5EZXNjcmliZVJlY29yZFJlcXVlc3QaIC5rZWxkYS52MS5EZXNjcmliZVJlY29yZFJlc3BvbnNlEl4KEExpc3RHcm91cFJlY29yZHMSIS5rZWxkYS52MS5MaXN0R3JvdXBSZWNvcmRzUmVxdWVzdBoiLmtlbGRhLnYxLkxpc3RHcm91cFJlY29yZHNSZXNwb25zZSIDkAIBEkoKC1ByZXZpZXdUcmltEhwua2VsZGEudjEuUHJldmlld1RyaW1SZXF1ZXN0Gh0ua2VsZGEudjEuUHJldmlld1RyaW1SZXNwb25zZRJKCgtVcGRhdGVHcm91cBIcLmtlbGRhLnYxLlVwZGF0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USSgoLRGVsZXRlR3JvdXASHC5rZWxkYS52MS5EZWxldGVHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5EZWxldGVHcm91cFJlc3BvbnNlEmUKFFJlc2V0R3JvdXBzUGFydGl0aW9uEiUua2VsZGEudjEuUmVzZXRHcm91cHNQYXJ0aXRpb25SZXF1ZXN0GiYua2VsZGEudjEuUmVzZXRHcm91cHNQYXJ0aXRpb25SZXNwb25zZRJQCg1Db21taXRPZmZzZXRzEh4ua2VsZGEudjEuQ29tbWl0T2Zmc2V0c1JlcXVlc3QaHy5rZWxkYS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USTQoMRmV0Y2hPZmZzZXRzEh0ua2VsZGEudjEuRmV0Y2hPZmZzZXRzUmVxdWVzdBoeLmtlbGRhLnYxLkZldGNoT2Zmc2V0c1Jlc3BvbnNlEk0KDFJlc2V0T2Zmc2V0cxIdLmtlbGRhLnYxLlJlc2V0T2Zmc2V0c1JlcXVlc3QaHi5rZWxkYS52MS5SZXNldE9mZnNldHNSZXNwb25zZRJWCg9MaXN0RGVhZExldHRlcnMSIC5rZWxkYS52MS5MaXN0RGVhZExldHRlcnNSZXF1ZXN0GiEua2VsZGEudjEuTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USUwoOUGVla0RlYWRMZXR0ZXISHy5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlcXVlc3QaIC5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlc3BvbnNlElkKEFJldHJ5RGVhZExldHRlcnMSIS5rZWxkYS52MS5SZXRyeURlYWRMZXR0ZXJzUmVxdWVzdBoiLmtlbGRhLnYxLlJldHJ5RGVhZExldHRlcnNSZXNwb25zZRJfChJSZWRyaXZlRGVhZExldHRlcnMSIy5rZWxkYS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0GiQua2VsZGEudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USWQoQUHVyZ2VEZWFkTGV0dGVycxIhLmtlbGRhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0GiIua2VsZGEudjEuUHVyZ2VEZWFkTGV0dGVyc1Jlc3BvbnNlElwKEURpc2NhcmREZWFkTGV0dGVyEiIua2VsZGEudjEuRGlzY2FyZERlYWRMZXR0ZXJSZXF1ZXN0GiMua2VsZGEudjEuRGlzY2FyZERlYWRMZXR0ZXJSZXNwb25zZUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
 
 /**
  * Asks for records of a queue.
@@ -83,6 +83,13 @@ export type ReceiveRequest = Message<"kelda.v1.ReceiveRequest"> & {
    * @generated from field: string filter = 8;
    */
   filter: string;
+
+  /**
+   * As SubscribeHello.follow_declared_filter.
+   *
+   * @generated from field: bool follow_declared_filter = 9;
+   */
+  followDeclaredFilter: boolean;
 };
 
 /**
@@ -120,11 +127,19 @@ export type ReceiveResponse = Message<"kelda.v1.ReceiveResponse"> & {
   throttles: GroupThrottle[];
 
   /**
-   * Whether the request named a filter, and the consumer group has it. An older node ignores the filter, and never sets this.
+   * Whether the request named a filter, and the consumer group has it or overrides it. An older node ignores the filter, and never
+   * sets this.
    *
    * @generated from field: bool filtered = 4;
    */
   filtered: boolean;
+
+  /**
+   * As SubscribeWelcome.overrides.
+   *
+   * @generated from field: repeated kelda.v1.SettingOverride overrides = 5;
+   */
+  overrides: SettingOverride[];
 };
 
 /**
@@ -321,6 +336,14 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
    * @generated from field: string filter = 9;
    */
   filter: string;
+
+  /**
+   * The settings whose values CreateGroup or UpdateGroup has declared: names of fields of QueueConfig, and "filter". No member
+   * changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
+   *
+   * @generated from field: repeated string declared = 10;
+   */
+  declared: string[];
 };
 
 /**
@@ -329,6 +352,111 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
  */
 export const ConsumerGroupSchema: GenMessage<ConsumerGroup> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group_service, 6);
+
+/**
+ * Asks for a consumer group to be created.
+ *
+ * @generated from message kelda.v1.CreateGroupRequest
+ */
+export type CreateGroupRequest = Message<"kelda.v1.CreateGroupRequest"> & {
+  /**
+   * As SubscribeHello.group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * Its topics. They must be given, but need not exist.
+   *
+   * @generated from field: kelda.v1.GroupTopics topics = 2;
+   */
+  topics?: GroupTopics | undefined;
+
+  /**
+   * Its mode. Unspecified: LOG.
+   *
+   * @generated from field: kelda.v1.GroupMode mode = 3;
+   */
+  mode: GroupMode;
+
+  /**
+   * Where it starts. Absent: earliest.
+   *
+   * @generated from field: kelda.v1.StartPosition start = 4;
+   */
+  start?: StartPosition | undefined;
+
+  /**
+   * Queues: the fields that are set are declared, and the others have their defaults.
+   *
+   * @generated from field: kelda.v1.QueueConfig config = 5;
+   */
+  config?: QueueConfig | undefined;
+
+  /**
+   * Declares ConsumerGroup.filter; empty declares that it has none.
+   *
+   * @generated from field: optional string filter = 6;
+   */
+  filter?: string | undefined;
+
+  /**
+   * See ConsumerGroup.skip_damaged.
+   *
+   * @generated from field: bool skip_damaged = 7;
+   */
+  skipDamaged: boolean;
+
+  /**
+   * If it exists, leave it as it is instead of failing. GROUP_MISMATCH if `mode` is given and it has another.
+   *
+   * @generated from field: bool if_not_exists = 8;
+   */
+  ifNotExists: boolean;
+
+  /**
+   * Check everything, create nothing.
+   *
+   * @generated from field: bool validate_only = 9;
+   */
+  validateOnly: boolean;
+};
+
+/**
+ * Describes the message kelda.v1.CreateGroupRequest.
+ * Use `create(CreateGroupRequestSchema)` to create a new message.
+ */
+export const CreateGroupRequestSchema: GenMessage<CreateGroupRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 7);
+
+/**
+ * The consumer group exists, or would with validate_only.
+ *
+ * @generated from message kelda.v1.CreateGroupResponse
+ */
+export type CreateGroupResponse = Message<"kelda.v1.CreateGroupResponse"> & {
+  /**
+   * As it is now, or would be.
+   *
+   * @generated from field: kelda.v1.ConsumerGroup group = 1;
+   */
+  group?: ConsumerGroup | undefined;
+
+  /**
+   * Whether this call has created it, or would.
+   *
+   * @generated from field: bool created = 2;
+   */
+  created: boolean;
+};
+
+/**
+ * Describes the message kelda.v1.CreateGroupResponse.
+ * Use `create(CreateGroupResponseSchema)` to create a new message.
+ */
+export const CreateGroupResponseSchema: GenMessage<CreateGroupResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 8);
 
 /**
  * Asks for a page of consumer groups.
@@ -363,7 +491,7 @@ export type ListGroupsRequest = Message<"kelda.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 7);
+  messageDesc(file_kelda_v1_group_service, 9);
 
 /**
  * A page of consumer groups.
@@ -398,7 +526,7 @@ export type ListGroupsResponse = Message<"kelda.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 8);
+  messageDesc(file_kelda_v1_group_service, 10);
 
 /**
  * Asks about a consumer group.
@@ -419,7 +547,7 @@ export type DescribeGroupRequest = Message<"kelda.v1.DescribeGroupRequest"> & {
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 9);
+  messageDesc(file_kelda_v1_group_service, 11);
 
 /**
  * State of a consumer group.
@@ -489,6 +617,13 @@ export type DescribeGroupResponse = Message<"kelda.v1.DescribeGroupResponse"> & 
    * @generated from field: bool has_hidden_topics = 9;
    */
   hasHiddenTopics: boolean;
+
+  /**
+   * Why it cannot go on, if so: at most 8, one for each reason and topic. Those in topics that the caller may not describe are left out.
+   *
+   * @generated from field: repeated kelda.v1.GroupStall stalls = 10;
+   */
+  stalls: GroupStall[];
 };
 
 /**
@@ -496,7 +631,7 @@ export type DescribeGroupResponse = Message<"kelda.v1.DescribeGroupResponse"> & 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 10);
+  messageDesc(file_kelda_v1_group_service, 12);
 
 /**
  * What has happened in a consumer group.
@@ -608,7 +743,7 @@ export type GroupCounts = Message<"kelda.v1.GroupCounts"> & {
  * Use `create(GroupCountsSchema)` to create a new message.
  */
 export const GroupCountsSchema: GenMessage<GroupCounts> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 11);
+  messageDesc(file_kelda_v1_group_service, 13);
 
 /**
  * A member of a consumer group.
@@ -692,7 +827,7 @@ export type GroupMember = Message<"kelda.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 12);
+  messageDesc(file_kelda_v1_group_service, 14);
 
 /**
  * A partition of a consumer group.
@@ -777,6 +912,13 @@ export type GroupPartition = Message<"kelda.v1.GroupPartition"> & {
    * @generated from field: uint64 topic_id = 11;
    */
   topicId: bigint;
+
+  /**
+   * Set if it has delivered all that it can, and its other records wait until somebody acts. Not for a stall that a member causes.
+   *
+   * @generated from field: kelda.v1.StallReason stall = 12;
+   */
+  stall: StallReason;
 };
 
 /**
@@ -784,7 +926,7 @@ export type GroupPartition = Message<"kelda.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 13);
+  messageDesc(file_kelda_v1_group_service, 15);
 
 /**
  * Changes a consumer group. Absent fields stay as they are.
@@ -829,12 +971,27 @@ export type UpdateGroupRequest = Message<"kelda.v1.UpdateGroupRequest"> & {
   skipDamaged?: boolean | undefined;
 
   /**
-   * ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. In the mode LOG, the streams end with
-   * SESSION_ENDED, and their members resume at the committed offsets.
+   * ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. If the meaning changes, the streams
+   * of the mode LOG end with SESSION_ENDED, and their members resume at the committed offsets. In a queue, so do those that have
+   * named a filter with follow_declared_filter; they keep their leases.
    *
    * @generated from field: optional string filter = 6;
    */
   filter?: string | undefined;
+
+  /**
+   * Names in ConsumerGroup.declared that are to be declared no longer. Their values stay. None may be set in this request too.
+   *
+   * @generated from field: repeated string undeclare = 7;
+   */
+  undeclare: string[];
+
+  /**
+   * Check everything, change nothing. An older node ignores this field and makes the change, so ask only a node that has CreateGroup.
+   *
+   * @generated from field: bool validate_only = 8;
+   */
+  validateOnly: boolean;
 };
 
 /**
@@ -842,7 +999,7 @@ export type UpdateGroupRequest = Message<"kelda.v1.UpdateGroupRequest"> & {
  * Use `create(UpdateGroupRequestSchema)` to create a new message.
  */
 export const UpdateGroupRequestSchema: GenMessage<UpdateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 14);
+  messageDesc(file_kelda_v1_group_service, 16);
 
 /**
  * The consumer group is changed.
@@ -863,7 +1020,7 @@ export type UpdateGroupResponse = Message<"kelda.v1.UpdateGroupResponse"> & {
  * Use `create(UpdateGroupResponseSchema)` to create a new message.
  */
 export const UpdateGroupResponseSchema: GenMessage<UpdateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 15);
+  messageDesc(file_kelda_v1_group_service, 17);
 
 /**
  * Asks to delete a consumer group.
@@ -884,7 +1041,7 @@ export type DeleteGroupRequest = Message<"kelda.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 16);
+  messageDesc(file_kelda_v1_group_service, 18);
 
 /**
  * The consumer group is deleted.
@@ -899,7 +1056,7 @@ export type DeleteGroupResponse = Message<"kelda.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 17);
+  messageDesc(file_kelda_v1_group_service, 19);
 
 /**
  * Stores offsets.
@@ -927,7 +1084,7 @@ export type CommitOffsetsRequest = Message<"kelda.v1.CommitOffsetsRequest"> & {
  * Use `create(CommitOffsetsRequestSchema)` to create a new message.
  */
 export const CommitOffsetsRequestSchema: GenMessage<CommitOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 18);
+  messageDesc(file_kelda_v1_group_service, 20);
 
 /**
  * The offsets are fsynced on a quorum.
@@ -942,7 +1099,7 @@ export type CommitOffsetsResponse = Message<"kelda.v1.CommitOffsetsResponse"> & 
  * Use `create(CommitOffsetsResponseSchema)` to create a new message.
  */
 export const CommitOffsetsResponseSchema: GenMessage<CommitOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 19);
+  messageDesc(file_kelda_v1_group_service, 21);
 
 /**
  * Asks for stored offsets.
@@ -970,7 +1127,7 @@ export type FetchOffsetsRequest = Message<"kelda.v1.FetchOffsetsRequest"> & {
  * Use `create(FetchOffsetsRequestSchema)` to create a new message.
  */
 export const FetchOffsetsRequestSchema: GenMessage<FetchOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 20);
+  messageDesc(file_kelda_v1_group_service, 22);
 
 /**
  * Stored offsets.
@@ -992,7 +1149,7 @@ export type FetchOffsetsResponse = Message<"kelda.v1.FetchOffsetsResponse"> & {
  * Use `create(FetchOffsetsResponseSchema)` to create a new message.
  */
 export const FetchOffsetsResponseSchema: GenMessage<FetchOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 21);
+  messageDesc(file_kelda_v1_group_service, 23);
 
 /**
  * Moves a consumer group.
@@ -1079,7 +1236,7 @@ export type ResetOffsetsRequest = Message<"kelda.v1.ResetOffsetsRequest"> & {
  * Use `create(ResetOffsetsRequestSchema)` to create a new message.
  */
 export const ResetOffsetsRequestSchema: GenMessage<ResetOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 22);
+  messageDesc(file_kelda_v1_group_service, 24);
 
 /**
  * What a reset has changed, or would change.
@@ -1100,7 +1257,7 @@ export type ResetOffsetsResponse = Message<"kelda.v1.ResetOffsetsResponse"> & {
  * Use `create(ResetOffsetsResponseSchema)` to create a new message.
  */
 export const ResetOffsetsResponseSchema: GenMessage<ResetOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 23);
+  messageDesc(file_kelda_v1_group_service, 25);
 
 /**
  * The reset of one partition.
@@ -1163,7 +1320,7 @@ export type OffsetReset = Message<"kelda.v1.OffsetReset"> & {
  * Use `create(OffsetResetSchema)` to create a new message.
  */
 export const OffsetResetSchema: GenMessage<OffsetReset> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 24);
+  messageDesc(file_kelda_v1_group_service, 26);
 
 /**
  * Names a record.
@@ -1212,7 +1369,7 @@ export type DescribeRecordRequest = Message<"kelda.v1.DescribeRecordRequest"> & 
  * Use `create(DescribeRecordRequestSchema)` to create a new message.
  */
 export const DescribeRecordRequestSchema: GenMessage<DescribeRecordRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 25);
+  messageDesc(file_kelda_v1_group_service, 27);
 
 /**
  * What became of a record.
@@ -1275,7 +1432,7 @@ export type DescribeRecordResponse = Message<"kelda.v1.DescribeRecordResponse"> 
  * Use `create(DescribeRecordResponseSchema)` to create a new message.
  */
 export const DescribeRecordResponseSchema: GenMessage<DescribeRecordResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 26);
+  messageDesc(file_kelda_v1_group_service, 28);
 
 /**
  * Asks for a page of the records of a consumer group.
@@ -1318,7 +1475,7 @@ export type ListGroupRecordsRequest = Message<"kelda.v1.ListGroupRecordsRequest"
  * Use `create(ListGroupRecordsRequestSchema)` to create a new message.
  */
 export const ListGroupRecordsRequestSchema: GenMessage<ListGroupRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 27);
+  messageDesc(file_kelda_v1_group_service, 29);
 
 /**
  * A page of records, without those of topics that the caller may not describe.
@@ -1346,7 +1503,7 @@ export type ListGroupRecordsResponse = Message<"kelda.v1.ListGroupRecordsRespons
  * Use `create(ListGroupRecordsResponseSchema)` to create a new message.
  */
 export const ListGroupRecordsResponseSchema: GenMessage<ListGroupRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 28);
+  messageDesc(file_kelda_v1_group_service, 30);
 
 /**
  * An unsettled record, or consecutive records that ended in the same way.
@@ -1402,7 +1559,7 @@ export type GroupRecord = Message<"kelda.v1.GroupRecord"> & {
  * Use `create(GroupRecordSchema)` to create a new message.
  */
 export const GroupRecordSchema: GenMessage<GroupRecord> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 29);
+  messageDesc(file_kelda_v1_group_service, 31);
 
 /**
  * The fields of a DeleteRecordsRequest.
@@ -1437,7 +1594,7 @@ export type PreviewTrimRequest = Message<"kelda.v1.PreviewTrimRequest"> & {
  * Use `create(PreviewTrimRequestSchema)` to create a new message.
  */
 export const PreviewTrimRequestSchema: GenMessage<PreviewTrimRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 30);
+  messageDesc(file_kelda_v1_group_service, 32);
 
 /**
  * The fields of a PartitionTrim, so that this file builds without those of TopicService.
@@ -1481,7 +1638,7 @@ export type PartitionTrimPreview = Message<"kelda.v1.PartitionTrimPreview"> & {
  * Use `create(PartitionTrimPreviewSchema)` to create a new message.
  */
 export const PartitionTrimPreviewSchema: GenMessage<PartitionTrimPreview> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 31);
+  messageDesc(file_kelda_v1_group_service, 33);
 
 /**
  * What a DeleteRecords would cost.
@@ -1502,7 +1659,7 @@ export type PreviewTrimResponse = Message<"kelda.v1.PreviewTrimResponse"> & {
  * Use `create(PreviewTrimResponseSchema)` to create a new message.
  */
 export const PreviewTrimResponseSchema: GenMessage<PreviewTrimResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 32);
+  messageDesc(file_kelda_v1_group_service, 34);
 
 /**
  * The records that one consumer group would lose.
@@ -1537,7 +1694,7 @@ export type GroupLoss = Message<"kelda.v1.GroupLoss"> & {
  * Use `create(GroupLossSchema)` to create a new message.
  */
 export const GroupLossSchema: GenMessage<GroupLoss> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 33);
+  messageDesc(file_kelda_v1_group_service, 35);
 
 /**
  * Names a damaged partition of the topic "__groups".
@@ -1558,7 +1715,7 @@ export type ResetGroupsPartitionRequest = Message<"kelda.v1.ResetGroupsPartition
  * Use `create(ResetGroupsPartitionRequestSchema)` to create a new message.
  */
 export const ResetGroupsPartitionRequestSchema: GenMessage<ResetGroupsPartitionRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 34);
+  messageDesc(file_kelda_v1_group_service, 36);
 
 /**
  * The partition is empty, and takes consumer groups again.
@@ -1573,7 +1730,7 @@ export type ResetGroupsPartitionResponse = Message<"kelda.v1.ResetGroupsPartitio
  * Use `create(ResetGroupsPartitionResponseSchema)` to create a new message.
  */
 export const ResetGroupsPartitionResponseSchema: GenMessage<ResetGroupsPartitionResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 35);
+  messageDesc(file_kelda_v1_group_service, 37);
 
 /**
  * State of a member.
@@ -1746,8 +1903,8 @@ export const RecordStateSchema: GenEnum<RecordState> = /*@__PURE__*/
  * Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
  * stream call ConsumeService.Subscribe.
  *
- * Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP if it
- * does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
+ * CreateGroup, Subscribe, Receive and CommitOffsets create a consumer group; all other calls that name one fail with UNKNOWN_GROUP
+ * if it does not exist. It stays until it is deleted. A call that is not for its mode fails with GROUP_MISMATCH. Requests have the
  * limits of a SubscribeRequest; a larger one gets BATCH_TOO_LARGE.
  *
  * If the coordinator changes during a call, the broker makes it again: then a DeleteGroup that took
@@ -1786,6 +1943,17 @@ export const GroupService: GenService<{
     methodKind: "unary";
     input: typeof CancelScheduledRequestSchema;
     output: typeof CancelScheduledResponseSchema;
+  },
+  /**
+   * Creates a consumer group without taking a record, and declares the values that it names; see ConsumerGroup.declared.
+   * GROUP_EXISTS if there is one, even with only offsets. UNIMPLEMENTED until all nodes are upgraded from a version without this call.
+   *
+   * @generated from rpc kelda.v1.GroupService.CreateGroup
+   */
+  createGroup: {
+    methodKind: "unary";
+    input: typeof CreateGroupRequestSchema;
+    output: typeof CreateGroupResponseSchema;
   },
   /**
    * Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
@@ -1839,7 +2007,8 @@ export const GroupService: GenService<{
     output: typeof PreviewTrimResponseSchema;
   },
   /**
-   * Changes topics or configuration, pauses or resumes. Members may be active.
+   * Changes topics or configuration, pauses or resumes. Members may be active. It declares the values that it names; see
+   * ConsumerGroup.declared.
    *
    * @generated from rpc kelda.v1.GroupService.UpdateGroup
    */

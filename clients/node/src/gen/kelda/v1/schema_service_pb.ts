@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/schema_service.proto.
  */
 export const file_kelda_v1_schema_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch1rZWxkYS92MS9zY2hlbWFfc2VydmljZS5wcm90bxIIa2VsZGEudjEi2gEKE1VwZGF0ZVNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBARIgCgZzY2hlbWEYAyABKAsyEC5rZWxkYS52MS5TY2hlbWESJgoGY29uZmlnGAQgASgLMhYua2VsZGEudjEuU2NoZW1hQ29uZmlnEhUKDXZhbGlkYXRlX29ubHkYBSABKAgSDwoHcmVwbGFjZRgGIAEoCBIeChZsaXN0X2luY29tcGF0aWJpbGl0aWVzGAcgASgIQgsKCV90b3BpY19pZCKfAQoUVXBkYXRlU2NoZW1hUmVzcG9uc2USKAoHY3VycmVudBgBIAEoCzIXLmtlbGRhLnYxLlNjaGVtYVN1bW1hcnkSDwoHY3JlYXRlZBgCIAEoCBIQCgh0b3BpY19pZBgDIAEoBBI6ChFpbmNvbXBhdGliaWxpdGllcxgEIAMoCzIfLmtlbGRhLnYxLlNjaGVtYUluY29tcGF0aWJpbGl0eSJTChVTY2hlbWFJbmNvbXBhdGliaWxpdHkSDwoHdmVyc2lvbhgBIAEoBRIMCgRwYXRoGAIgASgJEgwKBHJ1bGUYAyABKAkSDQoFY2F1c2UYBCABKAkilAEKEEdldFNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBARIPCgd2ZXJzaW9uGAMgASgFEhEKCXdpdGhfdGV4dBgEIAEoCBIVCg13aXRoX3RlbXBsYXRlGAUgASgIEhIKCndpdGhfc3RhdHMYBiABKAhCCwoJX3RvcGljX2lkIsgBChFHZXRTY2hlbWFSZXNwb25zZRIoCgd2ZXJzaW9uGAEgASgLMhcua2VsZGEudjEuU2NoZW1hVmVyc2lvbhIoCgdjdXJyZW50GAIgASgLMhcua2VsZGEudjEuU2NoZW1hU3VtbWFyeRIQCgh0b3BpY19pZBgDIAEoBBIMCgR0ZXh0GAQgASgJEhUKDWpzb25fdGVtcGxhdGUYBSABKAkSKAoFc3RhdHMYBiABKAsyGS5rZWxkYS52MS5WYWxpZGF0aW9uU3RhdHMiTgoZTGlzdFNjaGVtYVZlcnNpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCgh0b3BpY19pZBgCIAEoBEgAiAEBQgsKCV90b3BpY19pZCKDAQoaTGlzdFNjaGVtYVZlcnNpb25zUmVzcG9uc2USKQoIdmVyc2lvbnMYASADKAsyFy5rZWxkYS52MS5TY2hlbWFWZXJzaW9uEigKB2N1cnJlbnQYAiABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhAKCHRvcGljX2lkGAMgASgEIkgKE0RlbGV0ZVNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiJwoURGVsZXRlU2NoZW1hUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCCJYChNEZWNvZGVWYWx1ZXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQESDgoGdmFsdWVzGAMgAygMQgsKCV90b3BpY19pZCJPChREZWNvZGVWYWx1ZXNSZXNwb25zZRImCgZ2YWx1ZXMYASADKAsyFi5rZWxkYS52MS5EZWNvZGVkVmFsdWUSDwoHdmVyc2lvbhgCIAEoBSI6CgxEZWNvZGVkVmFsdWUSDgoEanNvbhgBIAEoCUgAEg8KBWVycm9yGAIgASgJSABCCQoHb3V0Y29tZTKyAwoNU2NoZW1hU2VydmljZRJNCgxVcGRhdGVTY2hlbWESHS5rZWxkYS52MS5VcGRhdGVTY2hlbWFSZXF1ZXN0Gh4ua2VsZGEudjEuVXBkYXRlU2NoZW1hUmVzcG9uc2USSQoJR2V0U2NoZW1hEhoua2VsZGEudjEuR2V0U2NoZW1hUmVxdWVzdBobLmtlbGRhLnYxLkdldFNjaGVtYVJlc3BvbnNlIgOQAgESZAoSTGlzdFNjaGVtYVZlcnNpb25zEiMua2VsZGEudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVxdWVzdBokLmtlbGRhLnYxLkxpc3RTY2hlbWFWZXJzaW9uc1Jlc3BvbnNlIgOQAgESTQoMRGVsZXRlU2NoZW1hEh0ua2VsZGEudjEuRGVsZXRlU2NoZW1hUmVxdWVzdBoeLmtlbGRhLnYxLkRlbGV0ZVNjaGVtYVJlc3BvbnNlElIKDERlY29kZVZhbHVlcxIdLmtlbGRhLnYxLkRlY29kZVZhbHVlc1JlcXVlc3QaHi5rZWxkYS52MS5EZWNvZGVWYWx1ZXNSZXNwb25zZSIDkAIBQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_schema, file_kelda_v1_topic]);
+  fileDesc("Ch1rZWxkYS92MS9zY2hlbWFfc2VydmljZS5wcm90bxIIa2VsZGEudjEihAIKE1VwZGF0ZVNjaGVtYVJlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBARIgCgZzY2hlbWEYAyABKAsyEC5rZWxkYS52MS5TY2hlbWESJgoGY29uZmlnGAQgASgLMhYua2VsZGEudjEuU2NoZW1hQ29uZmlnEhUKDXZhbGlkYXRlX29ubHkYBSABKAgSDwoHcmVwbGFjZRgGIAEoCBIeChZsaXN0X2luY29tcGF0aWJpbGl0aWVzGAcgASgIEg0KBWZvcmNlGAggASgIEhkKEXJldmVydF90b192ZXJzaW9uGAkgASgFQgsKCV90b3BpY19pZCLoAQoUVXBkYXRlU2NoZW1hUmVzcG9uc2USKAoHY3VycmVudBgBIAEoCzIXLmtlbGRhLnYxLlNjaGVtYVN1bW1hcnkSDwoHY3JlYXRlZBgCIAEoCBIQCgh0b3BpY19pZBgDIAEoBBI6ChFpbmNvbXBhdGliaWxpdGllcxgEIAMoCzIfLmtlbGRhLnYxLlNjaGVtYUluY29tcGF0aWJpbGl0eRIuCgpkZXBlbmRlbnRzGAUgASgLMhoua2VsZGEudjEuU2NoZW1hRGVwZW5kZW50cxIXCg9lYXJsaWVyX3ZlcnNpb24YBiABKAUiZgoQU2NoZW1hRGVwZW5kZW50cxIpCgZncm91cHMYASADKAsyGS5rZWxkYS52MS5TY2hlbWFEZXBlbmRlbnQSEwoLb3RoZXJfY291bnQYAiABKAUSEgoKaW5jb21wbGV0ZRgDIAEoCCI/Cg9TY2hlbWFEZXBlbmRlbnQSDQoFZ3JvdXAYASABKAkSDgoGZmlsdGVyGAIgASgJEg0KBWNhdXNlGAMgASgJIlMKFVNjaGVtYUluY29tcGF0aWJpbGl0eRIPCgd2ZXJzaW9uGAEgASgFEgwKBHBhdGgYAiABKAkSDAoEcnVsZRgDIAEoCRINCgVjYXVzZRgEIAEoCSKUAQoQR2V0U2NoZW1hUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCgh0b3BpY19pZBgCIAEoBEgAiAEBEg8KB3ZlcnNpb24YAyABKAUSEQoJd2l0aF90ZXh0GAQgASgIEhUKDXdpdGhfdGVtcGxhdGUYBSABKAgSEgoKd2l0aF9zdGF0cxgGIAEoCEILCglfdG9waWNfaWQiyAEKEUdldFNjaGVtYVJlc3BvbnNlEigKB3ZlcnNpb24YASABKAsyFy5rZWxkYS52MS5TY2hlbWFWZXJzaW9uEigKB2N1cnJlbnQYAiABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhAKCHRvcGljX2lkGAMgASgEEgwKBHRleHQYBCABKAkSFQoNanNvbl90ZW1wbGF0ZRgFIAEoCRIoCgVzdGF0cxgGIAEoCzIZLmtlbGRhLnYxLlZhbGlkYXRpb25TdGF0cyJOChlMaXN0U2NoZW1hVmVyc2lvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQFCCwoJX3RvcGljX2lkIoMBChpMaXN0U2NoZW1hVmVyc2lvbnNSZXNwb25zZRIpCgh2ZXJzaW9ucxgBIAMoCzIXLmtlbGRhLnYxLlNjaGVtYVZlcnNpb24SKAoHY3VycmVudBgCIAEoCzIXLmtlbGRhLnYxLlNjaGVtYVN1bW1hcnkSEAoIdG9waWNfaWQYAyABKAQibwoTRGVsZXRlU2NoZW1hUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCgh0b3BpY19pZBgCIAEoBEgAiAEBEg0KBWZvcmNlGAMgASgIEhYKDnByb3RlY3RfcXVldWVzGAQgASgIQgsKCV90b3BpY19pZCJXChREZWxldGVTY2hlbWFSZXNwb25zZRIPCgdkZWxldGVkGAEgASgIEi4KCmRlcGVuZGVudHMYAiABKAsyGi5rZWxkYS52MS5TY2hlbWFEZXBlbmRlbnRzIlgKE0RlY29kZVZhbHVlc1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBARIOCgZ2YWx1ZXMYAyADKAxCCwoJX3RvcGljX2lkIk8KFERlY29kZVZhbHVlc1Jlc3BvbnNlEiYKBnZhbHVlcxgBIAMoCzIWLmtlbGRhLnYxLkRlY29kZWRWYWx1ZRIPCgd2ZXJzaW9uGAIgASgFIjoKDERlY29kZWRWYWx1ZRIOCgRqc29uGAEgASgJSAASDwoFZXJyb3IYAiABKAlIAEIJCgdvdXRjb21lMrIDCg1TY2hlbWFTZXJ2aWNlEk0KDFVwZGF0ZVNjaGVtYRIdLmtlbGRhLnYxLlVwZGF0ZVNjaGVtYVJlcXVlc3QaHi5rZWxkYS52MS5VcGRhdGVTY2hlbWFSZXNwb25zZRJJCglHZXRTY2hlbWESGi5rZWxkYS52MS5HZXRTY2hlbWFSZXF1ZXN0Ghsua2VsZGEudjEuR2V0U2NoZW1hUmVzcG9uc2UiA5ACARJkChJMaXN0U2NoZW1hVmVyc2lvbnMSIy5rZWxkYS52MS5MaXN0U2NoZW1hVmVyc2lvbnNSZXF1ZXN0GiQua2VsZGEudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVzcG9uc2UiA5ACARJNCgxEZWxldGVTY2hlbWESHS5rZWxkYS52MS5EZWxldGVTY2hlbWFSZXF1ZXN0Gh4ua2VsZGEudjEuRGVsZXRlU2NoZW1hUmVzcG9uc2USUgoMRGVjb2RlVmFsdWVzEh0ua2VsZGEudjEuRGVjb2RlVmFsdWVzUmVxdWVzdBoeLmtlbGRhLnYxLkRlY29kZVZhbHVlc1Jlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_schema, file_kelda_v1_topic]);
 
 /**
  * Asks for a topic's schema to be changed.
@@ -71,6 +71,24 @@ export type UpdateSchemaRequest = Message<"kelda.v1.UpdateSchemaRequest"> & {
    * @generated from field: bool list_incompatibilities = 7;
    */
   listIncompatibilities: boolean;
+
+  /**
+   * Make the change although filters of consumer groups would fail with it, and list them in `dependents`. Otherwise SCHEMA_IN_USE,
+   * or NOT_READY while the change could affect filters and not all of them can be checked. With `replace`, and in DeleteSchema,
+   * only a consumer group that has members causes SCHEMA_IN_USE.
+   *
+   * @generated from field: bool force = 8;
+   */
+  force: boolean;
+
+  /**
+   * Take later versions back: add this earlier one again as the newest. The fields, enum values and reservations that they have added
+   * stay, without their rules, since stored records may need them. No version is added if the result equals the newest. Not with
+   * `schema` or `replace`. 0: none. An older node ignores it, and fails with INVALID_FIELD unless `config` is given.
+   *
+   * @generated from field: int32 revert_to_version = 9;
+   */
+  revertToVersion: number;
 };
 
 /**
@@ -113,6 +131,21 @@ export type UpdateSchemaResponse = Message<"kelda.v1.UpdateSchemaResponse"> & {
    * @generated from field: repeated kelda.v1.SchemaIncompatibility incompatibilities = 4;
    */
   incompatibilities: SchemaIncompatibility[];
+
+  /**
+   * The consumer groups whose filters fail with the change. A change that is made lists them even without `force`: one may have got
+   * its filter during the call, or have no members.
+   *
+   * @generated from field: kelda.v1.SchemaDependents dependents = 5;
+   */
+  dependents?: SchemaDependents | undefined;
+
+  /**
+   * With `incompatibilities`: the earlier version that `schema` equals, for revert_to_version. 0: none.
+   *
+   * @generated from field: int32 earlier_version = 6;
+   */
+  earlierVersion: number;
 };
 
 /**
@@ -121,6 +154,76 @@ export type UpdateSchemaResponse = Message<"kelda.v1.UpdateSchemaResponse"> & {
  */
 export const UpdateSchemaResponseSchema: GenMessage<UpdateSchemaResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_schema_service, 1);
+
+/**
+ * The consumer groups whose filters fit a topic now, but not after a change of its schema.
+ *
+ * @generated from message kelda.v1.SchemaDependents
+ */
+export type SchemaDependents = Message<"kelda.v1.SchemaDependents"> & {
+  /**
+   * Those that the caller may describe, in order of name; at most 100.
+   *
+   * @generated from field: repeated kelda.v1.SchemaDependent groups = 1;
+   */
+  groups: SchemaDependent[];
+
+  /**
+   * Number of the others.
+   *
+   * @generated from field: int32 other_count = 2;
+   */
+  otherCount: number;
+
+  /**
+   * Whether some may be missing, because a coordinator has not answered or the time for the check has run out.
+   *
+   * @generated from field: bool incomplete = 3;
+   */
+  incomplete: boolean;
+};
+
+/**
+ * Describes the message kelda.v1.SchemaDependents.
+ * Use `create(SchemaDependentsSchema)` to create a new message.
+ */
+export const SchemaDependentsSchema: GenMessage<SchemaDependents> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_schema_service, 2);
+
+/**
+ * A consumer group whose filter would fail.
+ *
+ * @generated from message kelda.v1.SchemaDependent
+ */
+export type SchemaDependent = Message<"kelda.v1.SchemaDependent"> & {
+  /**
+   * Consumer group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * As ConsumerGroup.filter.
+   *
+   * @generated from field: string filter = 2;
+   */
+  filter: string;
+
+  /**
+   * Why it would fail. Empty if the filter is hidden.
+   *
+   * @generated from field: string cause = 3;
+   */
+  cause: string;
+};
+
+/**
+ * Describes the message kelda.v1.SchemaDependent.
+ * Use `create(SchemaDependentSchema)` to create a new message.
+ */
+export const SchemaDependentSchema: GenMessage<SchemaDependent> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_schema_service, 3);
 
 /**
  * A reason why a schema cannot read the values of an earlier version.
@@ -162,7 +265,7 @@ export type SchemaIncompatibility = Message<"kelda.v1.SchemaIncompatibility"> & 
  * Use `create(SchemaIncompatibilitySchema)` to create a new message.
  */
 export const SchemaIncompatibilitySchema: GenMessage<SchemaIncompatibility> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 2);
+  messageDesc(file_kelda_v1_schema_service, 4);
 
 /**
  * Asks for one version.
@@ -218,7 +321,7 @@ export type GetSchemaRequest = Message<"kelda.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 3);
+  messageDesc(file_kelda_v1_schema_service, 5);
 
 /**
  * One version.
@@ -274,7 +377,7 @@ export type GetSchemaResponse = Message<"kelda.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 4);
+  messageDesc(file_kelda_v1_schema_service, 6);
 
 /**
  * Asks for all versions.
@@ -302,7 +405,7 @@ export type ListSchemaVersionsRequest = Message<"kelda.v1.ListSchemaVersionsRequ
  * Use `create(ListSchemaVersionsRequestSchema)` to create a new message.
  */
 export const ListSchemaVersionsRequestSchema: GenMessage<ListSchemaVersionsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 5);
+  messageDesc(file_kelda_v1_schema_service, 7);
 
 /**
  * All versions.
@@ -337,7 +440,7 @@ export type ListSchemaVersionsResponse = Message<"kelda.v1.ListSchemaVersionsRes
  * Use `create(ListSchemaVersionsResponseSchema)` to create a new message.
  */
 export const ListSchemaVersionsResponseSchema: GenMessage<ListSchemaVersionsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 6);
+  messageDesc(file_kelda_v1_schema_service, 8);
 
 /**
  * Asks for a topic's schema to be deleted.
@@ -358,6 +461,20 @@ export type DeleteSchemaRequest = Message<"kelda.v1.DeleteSchemaRequest"> & {
    * @generated from field: optional uint64 topic_id = 2;
    */
   topicId?: bigint | undefined;
+
+  /**
+   * As UpdateSchemaRequest.force.
+   *
+   * @generated from field: bool force = 3;
+   */
+  force: boolean;
+
+  /**
+   * Without `force`: a queue without members causes SCHEMA_IN_USE too. Workers that call Receive are no members.
+   *
+   * @generated from field: bool protect_queues = 4;
+   */
+  protectQueues: boolean;
 };
 
 /**
@@ -365,7 +482,7 @@ export type DeleteSchemaRequest = Message<"kelda.v1.DeleteSchemaRequest"> & {
  * Use `create(DeleteSchemaRequestSchema)` to create a new message.
  */
 export const DeleteSchemaRequestSchema: GenMessage<DeleteSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 7);
+  messageDesc(file_kelda_v1_schema_service, 9);
 
 /**
  * The topic has no schema.
@@ -379,6 +496,13 @@ export type DeleteSchemaResponse = Message<"kelda.v1.DeleteSchemaResponse"> & {
    * @generated from field: bool deleted = 1;
    */
   deleted: boolean;
+
+  /**
+   * As UpdateSchemaResponse.dependents.
+   *
+   * @generated from field: kelda.v1.SchemaDependents dependents = 2;
+   */
+  dependents?: SchemaDependents | undefined;
 };
 
 /**
@@ -386,7 +510,7 @@ export type DeleteSchemaResponse = Message<"kelda.v1.DeleteSchemaResponse"> & {
  * Use `create(DeleteSchemaResponseSchema)` to create a new message.
  */
 export const DeleteSchemaResponseSchema: GenMessage<DeleteSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 8);
+  messageDesc(file_kelda_v1_schema_service, 10);
 
 /**
  * Asks for values as ProtoJSON.
@@ -421,7 +545,7 @@ export type DecodeValuesRequest = Message<"kelda.v1.DecodeValuesRequest"> & {
  * Use `create(DecodeValuesRequestSchema)` to create a new message.
  */
 export const DecodeValuesRequestSchema: GenMessage<DecodeValuesRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 9);
+  messageDesc(file_kelda_v1_schema_service, 11);
 
 /**
  * Values as ProtoJSON.
@@ -450,7 +574,7 @@ export type DecodeValuesResponse = Message<"kelda.v1.DecodeValuesResponse"> & {
  * Use `create(DecodeValuesResponseSchema)` to create a new message.
  */
 export const DecodeValuesResponseSchema: GenMessage<DecodeValuesResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 10);
+  messageDesc(file_kelda_v1_schema_service, 12);
 
 /**
  * One value.
@@ -487,7 +611,7 @@ export type DecodedValue = Message<"kelda.v1.DecodedValue"> & {
  * Use `create(DecodedValueSchema)` to create a new message.
  */
 export const DecodedValueSchema: GenMessage<DecodedValue> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_schema_service, 11);
+  messageDesc(file_kelda_v1_schema_service, 13);
 
 /**
  * Manages the schemas of topics. Any node takes any call, and each is safe to repeat.

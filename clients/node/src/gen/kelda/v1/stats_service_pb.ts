@@ -2,8 +2,8 @@
 // @generated from file kelda/v1/stats_service.proto (package kelda.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { StorageStatus } from "./cluster_service_pb.js";
 import { file_kelda_v1_cluster_service } from "./cluster_service_pb.js";
 import type { Message } from "@bufbuild/protobuf";
@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/stats_service.proto.
  */
 export const file_kelda_v1_stats_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSIYChZHZXRDbHVzdGVyU3RhdHNSZXF1ZXN0IuABChdHZXRDbHVzdGVyU3RhdHNSZXNwb25zZRIiCgVub2RlcxgBIAMoCzITLmtlbGRhLnYxLk5vZGVTdGF0cxIYChBtaXNzaW5nX25vZGVfaWRzGAIgAygEEhMKC3RvcGljX2NvdW50GAMgASgFEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoBRITCgtncm91cF9jb3VudBgFIAEoBRITCgtsYWdfcmVjb3JkcxgGIAEoAxIUCgxkZWFkX2xldHRlcnMYByABKAMSGQoRZ3JvdXBzX2luY29tcGxldGUYCCABKAgiqAIKCU5vZGVTdGF0cxIPCgdub2RlX2lkGAEgASgEEhUKDXN0YXJ0X3RpbWVfbXMYAiABKAMSEQoJdXB0aW1lX21zGAMgASgDEhgKEHByb2R1Y2VkX3JlY29yZHMYBCABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBSABKAMSGAoQY29uc3VtZWRfcmVjb3JkcxgGIAEoAxIWCg5jb25zdW1lZF9ieXRlcxgHIAEoAxIwCg9wcm9kdWNlX2xhdGVuY3kYCCADKAsyFy5rZWxkYS52MS5MYXRlbmN5QnVja2V0EigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKGGNsdXN0ZXJfa2V5X2ZpbmdlcnByaW50cxgKIAMoCSJOCg1MYXRlbmN5QnVja2V0EhsKDnVwcGVyX2JvdW5kX3VzGAEgASgDSACIAQESDQoFY291bnQYAiABKANCEQoPX3VwcGVyX2JvdW5kX3VzIiYKFEdldFRvcGljU3RhdHNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCSJYChVHZXRUb3BpY1N0YXRzUmVzcG9uc2USJAoGdG9waWNzGAEgAygLMhQua2VsZGEudjEuVG9waWNTdGF0cxIZChFncm91cHNfaW5jb21wbGV0ZRgCIAEoCCLeAQoKVG9waWNTdGF0cxINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIfChdtaXNzaW5nX3BhcnRpdGlvbl9jb3VudBgDIAEoBRIPCgdyZWNvcmRzGAQgASgDEhIKCnNpemVfYnl0ZXMYBSABKAMSGAoQcHJvZHVjZWRfcmVjb3JkcxgGIAEoAxIWCg5wcm9kdWNlZF9ieXRlcxgHIAEoAxITCgtncm91cF9jb3VudBgIIAEoBRIiCgZncm91cHMYCSADKAsyEi5rZWxkYS52MS5Hcm91cExhZyJDCghHcm91cExhZxINCgVncm91cBgBIAEoCRIYCgtsYWdfcmVjb3JkcxgCIAEoA0gAiAEBQg4KDF9sYWdfcmVjb3JkcyImChRHZXRHcm91cFN0YXRzUmVxdWVzdBIOCgZncm91cHMYASADKAkiWAoVR2V0R3JvdXBTdGF0c1Jlc3BvbnNlEiQKBmdyb3VwcxgBIAMoCzIULmtlbGRhLnYxLkdyb3VwU3RhdHMSGQoRZ3JvdXBzX2luY29tcGxldGUYAiABKAgilwEKCkdyb3VwU3RhdHMSDQoFZ3JvdXAYASABKAkSGAoLbGFnX3JlY29yZHMYAiABKANIAIgBARIZCgxkZWFkX2xldHRlcnMYAyABKANIAYgBARIUCgxtZW1iZXJfY291bnQYBCABKAUSDgoGcGF1c2VkGAUgASgIQg4KDF9sYWdfcmVjb3Jkc0IPCg1fZGVhZF9sZXR0ZXJzMpkCCgxTdGF0c1NlcnZpY2USWwoPR2V0Q2x1c3RlclN0YXRzEiAua2VsZGEudjEuR2V0Q2x1c3RlclN0YXRzUmVxdWVzdBohLmtlbGRhLnYxLkdldENsdXN0ZXJTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0VG9waWNTdGF0cxIeLmtlbGRhLnYxLkdldFRvcGljU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0VG9waWNTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0R3JvdXBTdGF0cxIeLmtlbGRhLnYxLkdldEdyb3VwU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0R3JvdXBTdGF0c1Jlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_cluster_service]);
+  fileDesc("ChxrZWxkYS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSIuChZHZXRDbHVzdGVyU3RhdHNSZXF1ZXN0EhQKDHdpdGhfaGlzdG9yeRgBIAEoCCKDAwoXR2V0Q2x1c3RlclN0YXRzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5rZWxkYS52MS5Ob2RlU3RhdHMSGAoQbWlzc2luZ19ub2RlX2lkcxgCIAMoBBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSEwoLZ3JvdXBfY291bnQYBSABKAUSEwoLbGFnX3JlY29yZHMYBiABKAMSFAoMZGVhZF9sZXR0ZXJzGAcgASgDEhkKEWdyb3Vwc19pbmNvbXBsZXRlGAggASgIEhsKE3N0YWxsZWRfZ3JvdXBfY291bnQYCSABKAUSLAoOc3RhbGxlZF9ncm91cHMYCiADKAsyFC5rZWxkYS52MS5Hcm91cFN0YXRzEiwKDmZhaWxpbmdfZ3JvdXBzGAsgAygLMhQua2VsZGEudjEuR3JvdXBTdGF0cxIoCgdoaXN0b3J5GAwgAygLMhcua2VsZGEudjEuQ2x1c3RlclNhbXBsZSLjAQoNQ2x1c3RlclNhbXBsZRIPCgd0aW1lX21zGAEgASgDEhMKC2R1cmF0aW9uX21zGAIgASgFEhgKEHByb2R1Y2VkX3JlY29yZHMYAyABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBCABKAMSGAoQY29uc3VtZWRfcmVjb3JkcxgFIAEoAxIWCg5jb25zdW1lZF9ieXRlcxgGIAEoAxIeChZwcm9kdWNlX2xhdGVuY3lfY291bnRzGAcgAygDEhgKC2xhZ19yZWNvcmRzGAggASgDSACIAQFCDgoMX2xhZ19yZWNvcmRzIqgCCglOb2RlU3RhdHMSDwoHbm9kZV9pZBgBIAEoBBIVCg1zdGFydF90aW1lX21zGAIgASgDEhEKCXVwdGltZV9tcxgDIAEoAxIYChBwcm9kdWNlZF9yZWNvcmRzGAQgASgDEhYKDnByb2R1Y2VkX2J5dGVzGAUgASgDEhgKEGNvbnN1bWVkX3JlY29yZHMYBiABKAMSFgoOY29uc3VtZWRfYnl0ZXMYByABKAMSMAoPcHJvZHVjZV9sYXRlbmN5GAggAygLMhcua2VsZGEudjEuTGF0ZW5jeUJ1Y2tldBIoCgdzdG9yYWdlGAkgASgLMhcua2VsZGEudjEuU3RvcmFnZVN0YXR1cxIgChhjbHVzdGVyX2tleV9maW5nZXJwcmludHMYCiADKAkiTgoNTGF0ZW5jeUJ1Y2tldBIbCg51cHBlcl9ib3VuZF91cxgBIAEoA0gAiAEBEg0KBWNvdW50GAIgASgDQhEKD191cHBlcl9ib3VuZF91cyI8ChRHZXRUb3BpY1N0YXRzUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSFAoMd2l0aF9oaXN0b3J5GAIgASgIIlgKFUdldFRvcGljU3RhdHNSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5rZWxkYS52MS5Ub3BpY1N0YXRzEhkKEWdyb3Vwc19pbmNvbXBsZXRlGAIgASgIIoYCCgpUb3BpY1N0YXRzEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEh8KF21pc3NpbmdfcGFydGl0aW9uX2NvdW50GAMgASgFEg8KB3JlY29yZHMYBCABKAMSEgoKc2l6ZV9ieXRlcxgFIAEoAxIYChBwcm9kdWNlZF9yZWNvcmRzGAYgASgDEhYKDnByb2R1Y2VkX2J5dGVzGAcgASgDEhMKC2dyb3VwX2NvdW50GAggASgFEiIKBmdyb3VwcxgJIAMoCzISLmtlbGRhLnYxLkdyb3VwTGFnEiYKB2hpc3RvcnkYCiADKAsyFS5rZWxkYS52MS5Ub3BpY1NhbXBsZSJlCgtUb3BpY1NhbXBsZRIPCgd0aW1lX21zGAEgASgDEhMKC2R1cmF0aW9uX21zGAIgASgFEhgKEHByb2R1Y2VkX3JlY29yZHMYAyABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBCABKAMiQwoIR3JvdXBMYWcSDQoFZ3JvdXAYASABKAkSGAoLbGFnX3JlY29yZHMYAiABKANIAIgBAUIOCgxfbGFnX3JlY29yZHMiPAoUR2V0R3JvdXBTdGF0c1JlcXVlc3QSDgoGZ3JvdXBzGAEgAygJEhQKDHdpdGhfaGlzdG9yeRgCIAEoCCJYChVHZXRHcm91cFN0YXRzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQua2VsZGEudjEuR3JvdXBTdGF0cxIZChFncm91cHNfaW5jb21wbGV0ZRgCIAEoCCLrAgoKR3JvdXBTdGF0cxINCgVncm91cBgBIAEoCRIYCgtsYWdfcmVjb3JkcxgCIAEoA0gAiAEBEhkKDGRlYWRfbGV0dGVycxgDIAEoA0gBiAEBEhQKDG1lbWJlcl9jb3VudBgEIAEoBRIOCgZwYXVzZWQYBSABKAgSKQoGc3RhbGxzGAYgAygLMhkua2VsZGEudjEuR3JvdXBTdGF0c1N0YWxsEioKC2xhc3RfbWludXRlGAcgASgLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSDwoHZmFpbGluZxgIIAEoCBImCgdoaXN0b3J5GAkgAygLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSJgoGY2F1c2VzGAogAygLMhYua2VsZGEudjEuRmFpbHVyZUNhdXNlEhoKEmhhc19oaWRkZW5fZGV0YWlscxgLIAEoCEIOCgxfbGFnX3JlY29yZHNCDwoNX2RlYWRfbGV0dGVycyK5AQoLR3JvdXBTYW1wbGUSDwoHdGltZV9tcxgBIAEoAxITCgtkdXJhdGlvbl9tcxgCIAEoBRINCgVhY2tlZBgDIAEoAxIOCgZmYWlsZWQYBCABKAMSFAoMcmVkZWxpdmVyaWVzGAUgASgDEhQKDGRlYWRfbGV0dGVycxgGIAEoAxIPCgdjb21taXRzGAcgASgDEhgKC2xhZ19yZWNvcmRzGAggASgDSACIAQFCDgoMX2xhZ19yZWNvcmRzImwKDEZhaWx1cmVDYXVzZRInCgZyZWFzb24YASABKA4yFy5rZWxkYS52MS5GYWlsdXJlUmVhc29uEg4KBmRldGFpbBgCIAEoCRINCgVjb3VudBgDIAEoAxIUCgxsYXN0X3RpbWVfbXMYBCABKAMiiAMKD0dyb3VwU3RhdHNTdGFsbBI1CgZyZWFzb24YASABKA4yJS5rZWxkYS52MS5Hcm91cFN0YXRzU3RhbGwuU3RhbGxSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRINCgV0b3BpYxgDIAEoCSKdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCSrpAQoNRmFpbHVyZVJlYXNvbhIeChpGQUlMVVJFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhkKFUZBSUxVUkVfUkVBU09OX05BQ0tFRBABEiAKHEZBSUxVUkVfUkVBU09OX0xFQVNFX0VYUElSRUQQAhIeChpGQUlMVVJFX1JFQVNPTl9NRU1CRVJfTE9TVBADEhsKF0ZBSUxVUkVfUkVBU09OX1JFSkVDVEVEEAQSHAoYRkFJTFVSRV9SRUFTT05fUkVURU5USU9OEAUSIAocRkFJTFVSRV9SRUFTT05fRklMVEVSX0ZBSUxFRBAGMpkCCgxTdGF0c1NlcnZpY2USWwoPR2V0Q2x1c3RlclN0YXRzEiAua2VsZGEudjEuR2V0Q2x1c3RlclN0YXRzUmVxdWVzdBohLmtlbGRhLnYxLkdldENsdXN0ZXJTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0VG9waWNTdGF0cxIeLmtlbGRhLnYxLkdldFRvcGljU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0VG9waWNTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0R3JvdXBTdGF0cxIeLmtlbGRhLnYxLkdldEdyb3VwU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0R3JvdXBTdGF0c1Jlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_cluster_service]);
 
 /**
  * Asks for the counters of all nodes.
@@ -20,6 +20,12 @@ export const file_kelda_v1_stats_service: GenFile = /*@__PURE__*/
  * @generated from message kelda.v1.GetClusterStatsRequest
  */
 export type GetClusterStatsRequest = Message<"kelda.v1.GetClusterStatsRequest"> & {
+  /**
+   * Whether to return `history`.
+   *
+   * @generated from field: bool with_history = 1;
+   */
+  withHistory: boolean;
 };
 
 /**
@@ -90,6 +96,35 @@ export type GetClusterStatsResponse = Message<"kelda.v1.GetClusterStatsResponse"
    * @generated from field: bool groups_incomplete = 8;
    */
   groupsIncomplete: boolean;
+
+  /**
+   * Number of stalled consumer groups.
+   *
+   * @generated from field: int32 stalled_group_count = 9;
+   */
+  stalledGroupCount: number;
+
+  /**
+   * Up to 100 of them that the caller may describe, in order of name. They have no counts of records unless it may describe all topics.
+   *
+   * @generated from field: repeated kelda.v1.GroupStats stalled_groups = 10;
+   */
+  stalledGroups: GroupStats[];
+
+  /**
+   * Consumer groups that are failing; see GroupStats.failing. At most 20 of those whose counts the caller may see, with the most
+   * failures first.
+   *
+   * @generated from field: repeated kelda.v1.GroupStats failing_groups = 11;
+   */
+  failingGroups: GroupStats[];
+
+  /**
+   * With with_history: the last minutes.
+   *
+   * @generated from field: repeated kelda.v1.ClusterSample history = 12;
+   */
+  history: ClusterSample[];
 };
 
 /**
@@ -98,6 +133,76 @@ export type GetClusterStatsResponse = Message<"kelda.v1.GetClusterStatsResponse"
  */
 export const GetClusterStatsResponseSchema: GenMessage<GetClusterStatsResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_stats_service, 1);
+
+/**
+ * What the clients of all nodes did in a few seconds.
+ *
+ * @generated from message kelda.v1.ClusterSample
+ */
+export type ClusterSample = Message<"kelda.v1.ClusterSample"> & {
+  /**
+   * End of that time, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 time_ms = 1;
+   */
+  timeMs: bigint;
+
+  /**
+   * Its length.
+   *
+   * @generated from field: int32 duration_ms = 2;
+   */
+  durationMs: number;
+
+  /**
+   * Records acknowledged to producers.
+   *
+   * @generated from field: int64 produced_records = 3;
+   */
+  producedRecords: bigint;
+
+  /**
+   * Their payload bytes.
+   *
+   * @generated from field: int64 produced_bytes = 4;
+   */
+  producedBytes: bigint;
+
+  /**
+   * Records sent to consumers.
+   *
+   * @generated from field: int64 consumed_records = 5;
+   */
+  consumedRecords: bigint;
+
+  /**
+   * Their payload bytes.
+   *
+   * @generated from field: int64 consumed_bytes = 6;
+   */
+  consumedBytes: bigint;
+
+  /**
+   * Produces in each bucket of NodeStats.produce_latency.
+   *
+   * @generated from field: repeated int64 produce_latency_counts = 7;
+   */
+  produceLatencyCounts: bigint[];
+
+  /**
+   * Sum of GroupSample.lag_records. Absent: not known.
+   *
+   * @generated from field: optional int64 lag_records = 8;
+   */
+  lagRecords?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.ClusterSample.
+ * Use `create(ClusterSampleSchema)` to create a new message.
+ */
+export const ClusterSampleSchema: GenMessage<ClusterSample> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 2);
 
 /**
  * Counters of one node since its start. Records count on the node that the client called.
@@ -182,7 +287,7 @@ export type NodeStats = Message<"kelda.v1.NodeStats"> & {
  * Use `create(NodeStatsSchema)` to create a new message.
  */
 export const NodeStatsSchema: GenMessage<NodeStats> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 2);
+  messageDesc(file_kelda_v1_stats_service, 3);
 
 /**
  * A bucket of a histogram. Buckets are not cumulative.
@@ -210,7 +315,7 @@ export type LatencyBucket = Message<"kelda.v1.LatencyBucket"> & {
  * Use `create(LatencyBucketSchema)` to create a new message.
  */
 export const LatencyBucketSchema: GenMessage<LatencyBucket> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 3);
+  messageDesc(file_kelda_v1_stats_service, 4);
 
 /**
  * Asks about topics.
@@ -224,6 +329,13 @@ export type GetTopicStatsRequest = Message<"kelda.v1.GetTopicStatsRequest"> & {
    * @generated from field: repeated string topics = 1;
    */
   topics: string[];
+
+  /**
+   * Whether to return TopicStats.history.
+   *
+   * @generated from field: bool with_history = 2;
+   */
+  withHistory: boolean;
 };
 
 /**
@@ -231,7 +343,7 @@ export type GetTopicStatsRequest = Message<"kelda.v1.GetTopicStatsRequest"> & {
  * Use `create(GetTopicStatsRequestSchema)` to create a new message.
  */
 export const GetTopicStatsRequestSchema: GenMessage<GetTopicStatsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 4);
+  messageDesc(file_kelda_v1_stats_service, 5);
 
 /**
  * Figures of topics.
@@ -259,7 +371,7 @@ export type GetTopicStatsResponse = Message<"kelda.v1.GetTopicStatsResponse"> & 
  * Use `create(GetTopicStatsResponseSchema)` to create a new message.
  */
 export const GetTopicStatsResponseSchema: GenMessage<GetTopicStatsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 5);
+  messageDesc(file_kelda_v1_stats_service, 6);
 
 /**
  * Sums over the partitions of a topic.
@@ -329,6 +441,13 @@ export type TopicStats = Message<"kelda.v1.TopicStats"> & {
    * @generated from field: repeated kelda.v1.GroupLag groups = 9;
    */
   groups: GroupLag[];
+
+  /**
+   * With with_history: the last minutes.
+   *
+   * @generated from field: repeated kelda.v1.TopicSample history = 10;
+   */
+  history: TopicSample[];
 };
 
 /**
@@ -336,7 +455,49 @@ export type TopicStats = Message<"kelda.v1.TopicStats"> & {
  * Use `create(TopicStatsSchema)` to create a new message.
  */
 export const TopicStatsSchema: GenMessage<TopicStats> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 6);
+  messageDesc(file_kelda_v1_stats_service, 7);
+
+/**
+ * What a topic took in a few seconds.
+ *
+ * @generated from message kelda.v1.TopicSample
+ */
+export type TopicSample = Message<"kelda.v1.TopicSample"> & {
+  /**
+   * End of that time, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 time_ms = 1;
+   */
+  timeMs: bigint;
+
+  /**
+   * Its length.
+   *
+   * @generated from field: int32 duration_ms = 2;
+   */
+  durationMs: number;
+
+  /**
+   * Records.
+   *
+   * @generated from field: int64 produced_records = 3;
+   */
+  producedRecords: bigint;
+
+  /**
+   * Their payload bytes.
+   *
+   * @generated from field: int64 produced_bytes = 4;
+   */
+  producedBytes: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.TopicSample.
+ * Use `create(TopicSampleSchema)` to create a new message.
+ */
+export const TopicSampleSchema: GenMessage<TopicSample> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 8);
 
 /**
  * The lag of a consumer group in one topic.
@@ -364,7 +525,7 @@ export type GroupLag = Message<"kelda.v1.GroupLag"> & {
  * Use `create(GroupLagSchema)` to create a new message.
  */
 export const GroupLagSchema: GenMessage<GroupLag> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 7);
+  messageDesc(file_kelda_v1_stats_service, 9);
 
 /**
  * Asks about consumer groups.
@@ -373,11 +534,18 @@ export const GroupLagSchema: GenMessage<GroupLag> = /*@__PURE__*/
  */
 export type GetGroupStatsRequest = Message<"kelda.v1.GetGroupStatsRequest"> & {
   /**
-   * Their names, at most 1,000.
+   * Their names, at most 1,000; with with_history, at most 100.
    *
    * @generated from field: repeated string groups = 1;
    */
   groups: string[];
+
+  /**
+   * Whether to return GroupStats.history and GroupStats.causes.
+   *
+   * @generated from field: bool with_history = 2;
+   */
+  withHistory: boolean;
 };
 
 /**
@@ -385,7 +553,7 @@ export type GetGroupStatsRequest = Message<"kelda.v1.GetGroupStatsRequest"> & {
  * Use `create(GetGroupStatsRequestSchema)` to create a new message.
  */
 export const GetGroupStatsRequestSchema: GenMessage<GetGroupStatsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 8);
+  messageDesc(file_kelda_v1_stats_service, 10);
 
 /**
  * Figures of consumer groups.
@@ -413,10 +581,10 @@ export type GetGroupStatsResponse = Message<"kelda.v1.GetGroupStatsResponse"> & 
  * Use `create(GetGroupStatsResponseSchema)` to create a new message.
  */
 export const GetGroupStatsResponseSchema: GenMessage<GetGroupStatsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 9);
+  messageDesc(file_kelda_v1_stats_service, 11);
 
 /**
- * Totals of a consumer group over all its topics. lag_records and dead_letters are absent unless the caller may describe all of these.
+ * Totals of a consumer group over all its topics. Counts of records and their causes are absent unless the caller may describe all of these.
  *
  * @generated from message kelda.v1.GroupStats
  */
@@ -456,6 +624,48 @@ export type GroupStats = Message<"kelda.v1.GroupStats"> & {
    * @generated from field: bool paused = 5;
    */
   paused: boolean;
+
+  /**
+   * As DescribeGroupResponse.stalls. The messages have no details unless the caller may describe all topics of the cluster.
+   *
+   * @generated from field: repeated kelda.v1.GroupStatsStall stalls = 6;
+   */
+  stalls: GroupStatsStall[];
+
+  /**
+   * What it did in about the last minute, without lag_records. Absent: not known.
+   *
+   * @generated from field: kelda.v1.GroupSample last_minute = 7;
+   */
+  lastMinute?: GroupSample | undefined;
+
+  /**
+   * Whether in that time it had dead letters, or at least one delivery in ten failed.
+   *
+   * @generated from field: bool failing = 8;
+   */
+  failing: boolean;
+
+  /**
+   * With with_history: the last minutes.
+   *
+   * @generated from field: repeated kelda.v1.GroupSample history = 9;
+   */
+  history: GroupSample[];
+
+  /**
+   * With with_history: why records failed or were given up in about the last 5 minutes. At most 10, the commonest first.
+   *
+   * @generated from field: repeated kelda.v1.FailureCause causes = 10;
+   */
+  causes: FailureCause[];
+
+  /**
+   * Whether the causes lack their details, because the caller may not consume the dead-letter topic.
+   *
+   * @generated from field: bool has_hidden_details = 11;
+   */
+  hasHiddenDetails: boolean;
 };
 
 /**
@@ -463,14 +673,309 @@ export type GroupStats = Message<"kelda.v1.GroupStats"> & {
  * Use `create(GroupStatsSchema)` to create a new message.
  */
 export const GroupStatsSchema: GenMessage<GroupStats> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 10);
+  messageDesc(file_kelda_v1_stats_service, 12);
+
+/**
+ * What a consumer group did in some time.
+ *
+ * @generated from message kelda.v1.GroupSample
+ */
+export type GroupSample = Message<"kelda.v1.GroupSample"> & {
+  /**
+   * End of that time, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 time_ms = 1;
+   */
+  timeMs: bigint;
+
+  /**
+   * Its length.
+   *
+   * @generated from field: int32 duration_ms = 2;
+   */
+  durationMs: number;
+
+  /**
+   * Queues: records that were acked.
+   *
+   * @generated from field: int64 acked = 3;
+   */
+  acked: bigint;
+
+  /**
+   * Queues: deliveries that ended with a nack, a reject, an expired lease or a lost member.
+   *
+   * @generated from field: int64 failed = 4;
+   */
+  failed: bigint;
+
+  /**
+   * Queues: deliveries after a failed one.
+   *
+   * @generated from field: int64 redeliveries = 5;
+   */
+  redeliveries: bigint;
+
+  /**
+   * Queues: dead letters that were written.
+   *
+   * @generated from field: int64 dead_letters = 6;
+   */
+  deadLetters: bigint;
+
+  /**
+   * LOG: commits that moved the offset of a partition.
+   *
+   * @generated from field: int64 commits = 7;
+   */
+  commits: bigint;
+
+  /**
+   * GroupStats.lag_records at time_ms. It is an estimate from the records that came and went since. Absent: not known.
+   *
+   * @generated from field: optional int64 lag_records = 8;
+   */
+  lagRecords?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.GroupSample.
+ * Use `create(GroupSampleSchema)` to create a new message.
+ */
+export const GroupSampleSchema: GenMessage<GroupSample> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 13);
+
+/**
+ * Failures that are alike.
+ *
+ * @generated from message kelda.v1.FailureCause
+ */
+export type FailureCause = Message<"kelda.v1.FailureCause"> & {
+  /**
+   * Their reason.
+   *
+   * @generated from field: kelda.v1.FailureReason reason = 1;
+   */
+  reason: FailureReason;
+
+  /**
+   * The first line of their Settlement.detail, with `…` for numbers, ids and quoted values that differ among them.
+   *
+   * @generated from field: string detail = 2;
+   */
+  detail: string;
+
+  /**
+   * Their number. It may be too low if there are many other causes.
+   *
+   * @generated from field: int64 count = 3;
+   */
+  count: bigint;
+
+  /**
+   * When the last one happened, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 last_time_ms = 4;
+   */
+  lastTimeMs: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.FailureCause.
+ * Use `create(FailureCauseSchema)` to create a new message.
+ */
+export const FailureCauseSchema: GenMessage<FailureCause> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 14);
+
+/**
+ * The fields of a GroupStall, so that this file builds without those of GroupService.
+ *
+ * @generated from message kelda.v1.GroupStatsStall
+ */
+export type GroupStatsStall = Message<"kelda.v1.GroupStatsStall"> & {
+  /**
+   * Why.
+   *
+   * @generated from field: kelda.v1.GroupStatsStall.StallReason reason = 1;
+   */
+  reason: GroupStatsStall_StallReason;
+
+  /**
+   * The same for people, with what to do.
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+
+  /**
+   * The topic whose records wait. Empty: it concerns the whole consumer group.
+   *
+   * @generated from field: string topic = 3;
+   */
+  topic: string;
+};
+
+/**
+ * Describes the message kelda.v1.GroupStatsStall.
+ * Use `create(GroupStatsStallSchema)` to create a new message.
+ */
+export const GroupStatsStallSchema: GenMessage<GroupStatsStall> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 15);
+
+/**
+ * The values of kelda.v1.StallReason.
+ *
+ * @generated from enum kelda.v1.GroupStatsStall.StallReason
+ */
+export enum GroupStatsStall_StallReason {
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_FILTER = 1;
+   */
+  FILTER = 1,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_DAMAGED = 2;
+   */
+  DAMAGED = 2,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_DEAD_LETTERS = 3;
+   */
+  DEAD_LETTERS = 3,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_BREAKER = 4;
+   */
+  BREAKER = 4,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_UNAVAILABLE = 5;
+   */
+  UNAVAILABLE = 5,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_LIMIT = 6;
+   */
+  LIMIT = 6,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_MEMBER = 7;
+   */
+  MEMBER = 7,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_CRASHES = 8;
+   */
+  CRASHES = 8,
+
+  /**
+   * See kelda.v1.StallReason.
+   *
+   * @generated from enum value: STALL_REASON_PERMISSION = 9;
+   */
+  PERMISSION = 9,
+}
+
+/**
+ * Describes the enum kelda.v1.GroupStatsStall.StallReason.
+ */
+export const GroupStatsStall_StallReasonSchema: GenEnum<GroupStatsStall_StallReason> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_stats_service, 15, 0);
+
+/**
+ * Why a delivery failed, or a record was given up.
+ *
+ * @generated from enum kelda.v1.FailureReason
+ */
+export enum FailureReason {
+  /**
+   * Not known to this client.
+   *
+   * @generated from enum value: FAILURE_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It was nacked.
+   *
+   * @generated from enum value: FAILURE_REASON_NACKED = 1;
+   */
+  NACKED = 1,
+
+  /**
+   * Its lease ran out.
+   *
+   * @generated from enum value: FAILURE_REASON_LEASE_EXPIRED = 2;
+   */
+  LEASE_EXPIRED = 2,
+
+  /**
+   * Its member was lost.
+   *
+   * @generated from enum value: FAILURE_REASON_MEMBER_LOST = 3;
+   */
+  MEMBER_LOST = 3,
+
+  /**
+   * It was rejected.
+   *
+   * @generated from enum value: FAILURE_REASON_REJECTED = 4;
+   */
+  REJECTED = 4,
+
+  /**
+   * Retention was about to delete it.
+   *
+   * @generated from enum value: FAILURE_REASON_RETENTION = 5;
+   */
+  RETENTION = 5,
+
+  /**
+   * ConsumerGroup.filter failed on it.
+   *
+   * @generated from enum value: FAILURE_REASON_FILTER_FAILED = 6;
+   */
+  FILTER_FAILED = 6,
+}
+
+/**
+ * Describes the enum kelda.v1.FailureReason.
+ */
+export const FailureReasonSchema: GenEnum<FailureReason> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_stats_service, 0);
 
 /**
  * Figures for dashboards, made to be polled every few seconds. Any node takes any call, and asks the others.
  *
  * No call wakes a quiet partition or loads an idle consumer group. A node that does not answer within a second is left out,
  * and the response says what is missing. Leaders answer without asking their followers, so a figure may be a moment old.
- * Nodes keep no history: a rate is the difference between two responses.
+ *
+ * With `with_history`, a response also has the last 5 minutes as samples, oldest first. A sample covers 5 s, and the newest one up
+ * to 10 s. Nodes keep history only in memory, so it begins anew after a restart or a change of the coordinator, and a node of
+ * release 0.3 has none. A time without a sample is not known; it is no zero.
  *
  * Figures of consumer groups are measured at most once a second, and less often if there are many: about every 10 s for
  * 1,000 consumer groups on a node.
