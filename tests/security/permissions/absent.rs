@@ -83,6 +83,9 @@ async fn only_an_administrator_imports_the_consumers_of_a_queue() {
         let exported: v1::ExportGroupResponse = call(&node.admin(), "Backup/ExportGroup", export)
             .await
             .unwrap();
-        assert_eq!(exported.page.unwrap().consumers, consumers[..expected]);
+        let stored = exported.page.unwrap().consumers.into_iter();
+        let (choosers, workers): (Vec<_>, Vec<_>) = stored.partition(|it| it.only_chose);
+        assert_eq!(workers, consumers[..expected]);
+        assert_eq!(choosers.len(), 1 - expected, "the team itself");
     }
 }

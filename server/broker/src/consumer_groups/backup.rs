@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{
@@ -80,9 +81,8 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         self.require_imported(&request).await?;
         // The queue would act with the grants of these principals.
         let authorizer = self.proof.authorizer();
-        if let Some(page) = &mut request.page
-            && !authorizer.allows(Operation::Admin, Resource::Cluster)
-        {
+        let is_admin = authorizer.allows(Operation::Admin, Resource::Cluster);
+        if let Some(page) = request.page.as_mut().filter(|_| !is_admin) {
             page.consumers.clear();
         }
         let original = &request.renamed_from;
@@ -109,11 +109,14 @@ impl ConsumerGroupCaller<may::ManageGroup> {
                     .await?,
             );
         }
-        self.call(&GroupImport {
+        let import = GroupImport {
             request: Some(request),
             logs,
-        })
-        .await
+        };
+        // An administrator's page names those that have chosen its topics.
+        let chooser = self.consumer().filter(|_| !is_admin);
+        self.call_once(&import, Duration::ZERO, chooser.as_ref())
+            .await
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kelda_proto::DEAD_LETTER_SUFFIX;
 use kelda_types::access::{
     Identity,
-    Operation::{Consume, Manage},
+    Operation::{Consume, Describe, Manage},
     Principal, Resource,
 };
 
@@ -25,6 +25,8 @@ pub enum Act {
 pub struct Audience {
     /// They were given this queue. A grant for all consumer groups does not count, since it says nothing about this one.
     workers: Vec<Arc<Identity>>,
+    /// They were given all consumer groups.
+    wide_workers: Vec<Arc<Identity>>,
     /// They can read its dead letters, or test them with the settings of that topic.
     readers: Vec<Arc<Identity>>,
 }
@@ -36,7 +38,9 @@ impl Audience {
         let mut audience = Self::default();
         for identity in identities(access, wall_ms) {
             let may = |resource| access.allows(&identity, Consume, resource);
-            if may(Resource::ConsumerGroup(group)) && !may(Resource::ConsumerGroupPrefix("")) {
+            if may(Resource::ConsumerGroupPrefix("")) {
+                audience.wide_workers.push(Arc::clone(&identity));
+            } else if may(Resource::ConsumerGroup(group)) {
                 audience.workers.push(Arc::clone(&identity));
             }
             if reads_letters(&identity, &letters, access) {
@@ -51,13 +55,35 @@ impl Audience {
         let may = |it: &Arc<Identity>| access.allows(it, Consume, Resource::Topic(topic));
         self.workers.iter().any(may) || (act == Act::Copy && self.readers.iter().all(may))
     }
+
+    /// Whether a principal that may join the queue would learn of a topic that it may not consume.
+    pub(super) fn is_exposed(&self, act: Act, group: &str, topic: &str, access: &Access) -> bool {
+        self.workers.iter().chain(&self.wide_workers).any(|it| {
+            !access.allows(it, Consume, Resource::Topic(topic))
+                && would_learn(it, act, (group, topic), access)
+        })
+    }
+}
+
+/// Whether a principal sees the result when the queue of a name does this with the records of a topic.
+pub(super) fn would_learn(
+    identity: &Identity,
+    act: Act,
+    (group, topic): (&str, &str),
+    access: &Access,
+) -> bool {
+    let may_describe = |resource| access.allows(identity, Describe, resource);
+    reads_letters(identity, &letters_of(group), access)
+        || (act == Act::Filter
+            && may_describe(Resource::ConsumerGroup(group))
+            && may_describe(Resource::Topic(topic)))
 }
 
 pub(super) fn letters_of(group: &str) -> String {
     format!("{group}{DEAD_LETTER_SUFFIX}")
 }
 
-pub(super) fn reads_letters(identity: &Identity, letters: &str, access: &Access) -> bool {
+fn reads_letters(identity: &Identity, letters: &str, access: &Access) -> bool {
     let may = |operation| access.allows(identity, operation, Resource::Topic(letters));
     may(Consume) || may(Manage)
 }

@@ -1,17 +1,13 @@
 //! The last consumers of a queue. While they are away, their present grants decide what it may do by itself (ADR 0053).
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kelda_proto::v1::{GroupTopics, QueueConsumer};
-use kelda_types::access::{
-    Identity,
-    Operation::{Consume, Describe},
-    Permission, Principal, Resource,
-};
+use kelda_types::access::{Identity, Operation::Consume, Permission, Principal, Resource};
 
 use super::{
-    Act, ConsumerGroup, Key,
-    audience::{letters_of, reads_letters},
+    Act, Audience, ConsumerGroup, Key,
+    audience::{letters_of, would_learn},
     includes,
 };
 use crate::{access::Access, protocol};
@@ -27,12 +23,29 @@ impl ConsumerGroup {
     /// Stores that a caller asks the queue of this name for these topics, if the cluster speaks a protocol version that has this.
     pub fn note_consumer(
         &mut self,
-        (name, asked): (&str, Option<&GroupTopics>),
+        asked: (&str, Option<&GroupTopics>),
         identity: &Identity,
         access: &Access,
         spoken: u32,
     ) {
-        if spoken < protocol::THIRD || !self.is_queue() {
+        self.note_caller(asked, false, identity, access, spoken);
+    }
+
+    /// Stores that a caller has chosen topics or the filter of the queue of this name. That does not make it answer for the queue.
+    pub fn note_chooser(&mut self, name: &str, identity: &Identity, access: &Access, spoken: u32) {
+        let none = GroupTopics::default();
+        self.note_caller((name, Some(&none)), true, identity, access, spoken);
+    }
+
+    fn note_caller(
+        &mut self,
+        (name, asked): (&str, Option<&GroupTopics>),
+        only_chooses: bool,
+        identity: &Identity,
+        access: &Access,
+        spoken: u32,
+    ) {
+        if spoken < protocol::THIRD || !self.exists() {
             return;
         }
         let principal = identity.principal.as_str();
@@ -56,7 +69,34 @@ impl ConsumerGroup {
             principal: principal.to_owned(),
             groups,
             topics,
+            only_chose: only_chooses && known.is_none_or(|it| it.only_chose),
         });
+    }
+
+    /// The topics that its stored consumers have asked for and that none of them may consume any more, except those that are read.
+    /// The mode LOG stores its consumers only for this.
+    pub(super) fn denied_topics(
+        &self,
+        name: &str,
+        access: &Access,
+        is_read: impl Fn(&str) -> bool,
+    ) -> BTreeSet<&str> {
+        let consumers = &self.settings.consumers;
+        let asked = consumers.iter().flat_map(|it| &it.topics);
+        let mut topics: BTreeSet<_> = asked.map(String::as_str).collect();
+        topics.retain(|it| self.settings.topic_ids.contains_key(*it) && !is_read(it));
+        // One without topics has only created or changed it, and will not do its work.
+        for consumer in consumers.iter().rev().filter(|it| !it.topics.is_empty()) {
+            if topics.is_empty() {
+                break;
+            }
+            for identity in identities(consumer, access, self.now.wall_ms) {
+                if access.allows(&identity, Consume, Resource::ConsumerGroup(name)) {
+                    topics.retain(|it| !access.allows(&identity, Consume, Resource::Topic(it)));
+                }
+            }
+        }
+        topics
     }
 
     /// Adds a consumer or replaces that of its principal, within the limits.
@@ -81,15 +121,14 @@ impl ConsumerGroup {
 
     /// Whether a stored consumer may still consume a topic through the queue of this name, and none that has lost a topic would
     /// learn of it. Otherwise one call of an administrator would keep the queue working for a team whose grant is removed.
-    pub fn has_consumer_for(&self, act: Act, name: &str, topic: &str, access: &Access) -> bool {
-        let (letters, queue) = (letters_of(name), Resource::ConsumerGroup(name));
-        let would_learn = |it: &Identity| {
-            let may_describe = |resource| access.allows(it, Describe, resource);
-            reads_letters(it, &letters, access)
-                || (act == Act::Filter
-                    && may_describe(queue)
-                    && may_describe(Resource::Topic(topic)))
-        };
+    pub fn has_consumer_for(
+        &self,
+        act: Act,
+        (name, topic): (&str, &str),
+        audience: &Audience,
+        access: &Access,
+    ) -> bool {
+        let queue = Resource::ConsumerGroup(name);
         let (mut has_own, mut has_wide, mut is_exposed) = (false, false, false);
         for consumer in &self.settings.consumers {
             let all = identities(consumer, access, self.now.wall_ms);
@@ -99,18 +138,25 @@ impl ConsumerGroup {
                 self.reads(it) && !all.iter().any(|it| access.allows(it, Consume, topic))
             };
             if may(Resource::Topic(topic)) {
+                if consumer.only_chose {
+                    continue;
+                }
                 let is_wide = may(Resource::ConsumerGroupPrefix(""));
                 has_wide |= is_wide;
                 has_own |= !is_wide && may(queue);
-            } else if all.iter().any(|it| would_learn(it)) {
+            } else if all
+                .iter()
+                .any(|it| would_learn(it, act, (name, topic), access))
+            {
                 if consumer.topics.iter().any(has_lost) {
                     return false;
                 }
-                is_exposed |= may(queue);
+                // It may have chosen this topic although its list lacks it, as with a prefix.
+                is_exposed = true;
             }
         }
-        // A worker may have lost a topic that its list never had. A grant for all consumer groups cannot answer for that.
-        has_own || (has_wide && !is_exposed)
+        // A worker may have lost a topic before the queue stored it. A grant for all consumer groups cannot answer for that.
+        has_own || (has_wide && !is_exposed && !audience.is_exposed(act, name, topic, access))
     }
 }
 

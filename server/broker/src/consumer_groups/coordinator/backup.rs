@@ -54,6 +54,8 @@ impl ConsumerGroupCall for GroupImport {
         let imported = running.change(|state, catalog| {
             let before = state.group.counts();
             let imported = state.group.import(request, &self.logs, catalog);
+            // Also a page that fails may have added its topics.
+            running.note_chooser(state, catalog, header.consumer);
             state.has_imported_counts |= state.group.counts() != before;
             imported
         });

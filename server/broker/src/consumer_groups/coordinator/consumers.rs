@@ -162,6 +162,21 @@ impl Running {
         Some(Visit(Arc::clone(&consumer.calls)))
     }
 
+    /// Stores a caller that has chosen topics or the filter, so that no administrator answers for it once it loses a topic.
+    pub(super) fn note_chooser(
+        &self,
+        state: &mut State,
+        catalog: &Catalog,
+        caller: Option<&GroupConsumer>,
+    ) {
+        if let Some(identity) = caller.and_then(|it| Identity::parse(&it.principal, &it.groups)) {
+            let (access, spoken) = (catalog.access(), catalog.protocol());
+            state
+                .group
+                .note_chooser(&self.name, &identity, access, spoken);
+        }
+    }
+
     /// Prolongs a short wait if the queue has not read ahead. Otherwise a worker that polls seldom would get each record one poll
     /// late. Call this before [`Running::add_consumer`].
     pub(super) fn wait_to_catch_up(
@@ -208,7 +223,9 @@ impl Running {
             let (_, audience) =
                 known.get_or_insert_with(|| (as_of, Audience::of(&self.name, access, wall_ms)));
             audience.allows(act, topic, access)
-                || state.group.has_consumer_for(act, &self.name, topic, access)
+                || state
+                    .group
+                    .has_consumer_for(act, (&self.name, topic), audience, access)
         })
     }
 }

@@ -45,7 +45,7 @@ async fn queue() -> (Arc<Running>, impl Sized) {
         ..GroupTerms::default()
     };
     running
-        .when_loaded(|| running.open(&terms, v1::GroupMode::Queue).boxed())
+        .when_loaded(|| running.open(&terms, v1::GroupMode::Queue, None).boxed())
         .await
         .expect("created");
     add_record(&running, 0);

@@ -1,6 +1,6 @@
 //! The consumers that the queue `group` of the topic `t` stores, and what their grants let it do.
 
-use kelda_proto::v1::ImportGroupRequest;
+use kelda_proto::v1::{GroupTopics, ImportGroupRequest, QueueConsumer};
 use kelda_types::access::{
     Identity,
     Operation::{Admin, Consume, Describe},
@@ -39,7 +39,10 @@ fn may(rig: &Rig, grants: &[Granted]) -> [bool; 2] {
         wall_ms: NOW_MS,
     };
     let group = ConsumerGroup::restore(&rig.rows(), now, 1).unwrap();
-    [Act::Copy, Act::Filter].map(|act| group.has_consumer_for(act, "group", "t", &access(grants)))
+    let access = access(grants);
+    let audience = Audience::of("group", &access, NOW_MS);
+    [Act::Copy, Act::Filter]
+        .map(|act| group.has_consumer_for(act, ("group", "t"), &audience, &access))
 }
 
 #[test]
@@ -74,16 +77,56 @@ fn no_consumer_answers_for_one_that_has_lost_the_topic_and_would_learn_of_it() {
     call(&mut rig, "cert:team", &[], &[("cert:team", Consume, TOPIC)]);
     call(&mut rig, "cert:team", &[], &[on_queue]);
     call(&mut rig, ADMIN.0, &[], &[ADMIN]);
-    call(&mut rig, "cert:other", &[], &[]);
+    rig.group.put_consumer(QueueConsumer {
+        principal: "cert:other".to_owned(),
+        groups: Vec::new(),
+        topics: vec!["another".to_owned()],
+        only_chose: false,
+    });
+    rig.commit();
     for (kept, expected) in [
         (on_queue, [true, true]),
         (("cert:team", Describe, TOPIC), [true, false]),
         (("cert:team", Consume, LETTERS_TOPIC), [false, false]),
-        // It has never had the topic.
-        (("cert:other", Consume, LETTERS_TOPIC), [true, true]),
+        // It has never asked for the topic, but may have added it.
+        (("cert:other", Consume, LETTERS_TOPIC), [false, false]),
+        (("cert:on-call", Consume, LETTERS_TOPIC), [true, true]),
     ] {
         assert_eq!(may(&rig, &[ADMIN, on_queue, kept]), expected, "{kept:?}");
     }
+}
+
+fn choose(rig: &mut Rig, principal: &str, grants: &[Granted]) {
+    let identity = Identity::parse(principal, &Vec::<String>::new()).unwrap();
+    rig.group
+        .note_chooser("group", &identity, &access(grants), protocol::THIRD);
+    rig.commit();
+}
+
+#[test]
+fn a_choice_of_topics_neither_begins_nor_ends_to_answer_for_the_queue() {
+    let mut rig = queue();
+    choose(&mut rig, ADMIN.0, &[ADMIN]);
+    assert_eq!(may(&rig, &[ADMIN]), [false; 2]);
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    choose(&mut rig, ADMIN.0, &[ADMIN]);
+    assert_eq!(may(&rig, &[ADMIN]), [true; 2]);
+}
+
+#[test]
+fn only_a_worker_of_the_queue_answers_for_a_chooser_that_has_kept_only_the_dead_letters() {
+    let mut rig = queue();
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    choose(
+        &mut rig,
+        "cert:ci",
+        &[("cert:ci", Admin, Resource::Cluster)],
+    );
+    let mut grants = vec![ADMIN, ("cert:ci", Consume, LETTERS_TOPIC)];
+    assert_eq!(may(&rig, &grants), [false; 2]);
+    grants.extend([QUEUE, TOPIC].map(|it| ("cert:worker", Consume, it)));
+    call(&mut rig, "cert:worker", &[], &grants);
+    assert_eq!(may(&rig, &grants), [true; 2]);
 }
 
 #[test]
@@ -96,6 +139,38 @@ fn an_administrator_does_not_answer_for_a_worker_that_was_stored_without_the_top
     grants.extend([QUEUE, TOPIC].map(|it| ("cert:other", Consume, it)));
     call(&mut rig, "cert:other", &[], &grants);
     assert_eq!(may(&rig, &grants), [true; 2]);
+}
+
+#[test]
+fn an_administrator_does_not_answer_for_a_worker_that_was_never_stored() {
+    let mut rig = queue();
+    call(&mut rig, ADMIN.0, &[], &[ADMIN]);
+    for queues in [QUEUE, Resource::ConsumerGroupPrefix("")] {
+        let on_queue = ("cert:team", Consume, queues);
+        for (kept, expected) in [
+            (("cert:team", Consume, TOPIC), [true, true]),
+            (("cert:team", Describe, TOPIC), [true, false]),
+            (("cert:team", Consume, LETTERS_TOPIC), [false, false]),
+        ] {
+            assert_eq!(may(&rig, &[ADMIN, on_queue, kept]), expected, "{kept:?}");
+        }
+    }
+}
+
+#[test]
+fn a_principal_that_has_only_managed_the_queue_neither_causes_nor_hides_a_stall() {
+    let (mut rig, none) = (queue(), GroupTopics::default());
+    let admin = Identity::parse(ADMIN.0, &Vec::<String>::new()).unwrap();
+    let granted = access(&[ADMIN]);
+    rig.group
+        .note_consumer(("group", Some(&none)), &admin, &granted, protocol::THIRD);
+    let denied = |rig: &Rig, grants: &[Granted]| {
+        let topics = rig.group.denied_topics("group", &access(grants), |_| false);
+        topics.len()
+    };
+    assert_eq!(denied(&rig, &[]), 0);
+    call(&mut rig, "cert:team", &[], &[("cert:team", Consume, TOPIC)]);
+    assert_eq!(denied(&rig, &[ADMIN]), 1);
 }
 
 #[test]
