@@ -48,6 +48,8 @@ pub(crate) struct Failure {
     message: String,
     /// The name that the broker did not accept, which may be mistyped.
     suspect: Option<Box<Name>>,
+    /// Whether it begins with a place in a file.
+    has_place: bool,
 }
 
 /// A name as the user gave it.
@@ -73,6 +75,7 @@ impl Failure {
             exit,
             message: message.into(),
             suspect: None,
+            has_place: false,
         }
     }
 
@@ -97,6 +100,22 @@ impl Failure {
             message: format!("{doing}: {}", self.message),
             ..self
         }
+    }
+
+    /// The same, told with the line of a file that has caused it.
+    pub(crate) fn at(self, file: &str, line: usize) -> Self {
+        Self {
+            has_place: true,
+            ..self.context(format!("{file}:{line}"))
+        }
+    }
+
+    /// Names the context of the command, unless the failure has nothing to do with the choice of a cluster.
+    pub(crate) fn in_context(self, name: &str) -> Self {
+        if self.has_place || matches!(self.exit, Exit::Usage | Exit::Differs | Exit::Interrupted) {
+            return self;
+        }
+        self.context(format!("context {name}"))
     }
 
     /// Adds a cure that only the command knows, such as one of its flags.

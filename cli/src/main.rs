@@ -14,13 +14,16 @@ mod printable;
 
 use std::process::ExitCode;
 
-use crate::{arguments::Arguments, output::write_stderr};
+use crate::{arguments::Arguments, failure::Exit, output::write_stderr};
 
 fn main() -> ExitCode {
     match Arguments::read().run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            write_stderr(&format!("error: {failure}"));
+            // The plan of a dry run is its result, and no error.
+            if failure.exit() != Exit::Differs {
+                write_stderr(&format!("error: {failure}"));
+            }
             failure.exit_code()
         }
     }

@@ -47,11 +47,11 @@ fn dev_says_that_it_is_ready_and_what_to_try() {
     );
 }
 
-/// A port that is free together with those that three nodes of a cluster take. Each test has its own range, 0 to 2.
-fn cluster_port(range: u16) -> u16 {
+/// A port that is free together with those that three nodes of a cluster take. Each test has its own range, 0 to 3.
+pub(crate) fn cluster_port(range: u16) -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let start = u16::try_from(std::process::id() % 100).expect("it is small");
-    let candidates = (0..33).map(|step| 31_100 + 5 * (33 * range + (start + step) % 33));
+    let candidates = (0..33).map(|step| 30_935 + 5 * (33 * range + (start + step) % 33));
     let mut free = candidates.filter(|port| {
         let mut ports = (0..3).flat_map(|node| [port + node, port + node + 1000]);
         ports.all(is_free)

@@ -8,6 +8,7 @@ use kelda_proto::v1::{
 use kelda_server::types::access::{Operation, Permission, Resource};
 
 use super::{
+    backlog,
     losses::{self, Consents},
     model::{Cluster, Problem, reads},
     plan::{Action, Phase, Step},
@@ -75,6 +76,7 @@ impl Checker<'_> {
         .await?;
         if let Action::UpdateSchema(request) = &step.action {
             Box::pin(self.check_schema(request, step.phase)).await?;
+            Box::pin(self.check_backlog(request, step.phase)).await?;
         }
         let permission = managed(&step.action).map(|it| Permission::new(Operation::Manage, it));
         if let Some(permission) = permission
@@ -157,6 +159,25 @@ impl Checker<'_> {
         };
         self.remote.client.groups().update(trial).await?;
         Ok(())
+    }
+
+    async fn check_backlog(
+        &self,
+        request: &UpdateSchemaRequest,
+        phase: Phase,
+    ) -> Result<(), Objection> {
+        let earlier = &self.steps[..self.steps.partition_point(|it| it.phase < phase)];
+        let names =
+            backlog::misreaders(&self.remote.client, self.cluster, request, earlier).await?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "the filter of consumer group {} would read the topic's earlier records as protobuf: apply the file without this schema, and add it when those records are processed",
+            names.join(", ")
+        );
+        let failure = Failure::new(Exit::Incompatible, message);
+        Err(Objection::Refused(failure))
     }
 
     /// Checks compatibility, and the filters that the plan could not see.

@@ -28,7 +28,7 @@ use super::{
         values::{self, Flag, Names, Text},
     },
     model::{Cluster, HIDDEN, Settings, Wanted, effective},
-    plan::{is_declarable, rate},
+    plan::{is_declarable, rate, stalls},
     remote::{Remote, each},
 };
 use crate::{
@@ -72,7 +72,7 @@ impl Export {
             )));
         }
         let remote = Remote::new(options.connect().await?).await?;
-        let cluster = Box::pin(self.read(&remote)).await?;
+        let mut cluster = Box::pin(self.read(&remote)).await?;
         let typed = cluster.topics.values().filter(|it| it.schema.is_some());
         let schemas = Box::pin(remote.schemas(typed.map(|it| &it.name))).await?;
         let mut sources = BTreeMap::new();
@@ -81,7 +81,13 @@ impl Export {
                 Some(file) => beside(file, &version, &schema)?,
                 None => inline(&schema),
             };
-            sources.insert(topic, source);
+            sources.insert(topic.clone(), source);
+            cluster.schemas.insert(topic, schema);
+        }
+        for stall in stalls(&cluster) {
+            write_stderr(&format!(
+                "note: {stall}: an empty cluster refuses the file until you change the filter or the schema"
+            ));
         }
         let spec = describe(&cluster, &self.prefix, sources);
         let text = yaml(&spec)?;
@@ -106,12 +112,9 @@ impl Export {
                 .cloned()
                 .chain(self.prefix.is_empty().then(String::new)),
         );
-        let mut cluster = Box::pin(remote.list(if self.prefix.len() == 1 {
-            &self.prefix[0]
-        } else {
-            ""
-        }))
-        .await?;
+        let first = self.prefix.first().map_or("", String::as_str);
+        let only = if self.prefix.len() == 1 { first } else { "" };
+        let mut cluster = Box::pin(remote.list(only, first)).await?;
         cluster.topics.retain(|name, _| scope.owns(name));
         cluster.groups.retain(|name, _| scope.owns(name));
         Box::pin(leave_out_groups(remote, &mut cluster)).await?;

@@ -11,6 +11,7 @@ use kelda_server::{machine::topic_config::Effective, telemetry::clock::now_ms};
 
 use super::{
     check::Objection,
+    model::is_waiting,
     plan::{Action, Step},
 };
 use crate::{commands::group::selects, failure::Failure, output::counted};
@@ -24,6 +25,19 @@ pub(super) struct Consents {
     /// Let this consumer group lose its position in a topic, or be pruned with unprocessed records; may be repeated
     #[arg(long, value_name = "GROUP")]
     forget_offsets: Vec<String>,
+    /// The command is that of a node, which lacks these flags.
+    #[arg(skip)]
+    is_at_start: bool,
+}
+
+impl Consents {
+    /// Those of a node that starts with `--apply`: none.
+    pub(super) fn at_start() -> Self {
+        Self {
+            is_at_start: true,
+            ..Self::default()
+        }
+    }
 }
 
 pub(super) async fn check(
@@ -60,9 +74,13 @@ pub(super) async fn check(
         Action::UpdateTopic(_, [old, new]) => by_retention(client, &name, old, new).await?,
         _ => None,
     };
+    let advice = match consents.is_at_start {
+        true => "start without --apply, and run kelda apply with",
+        false => "add",
+    };
     match loss.filter(|_| !is_agreed) {
         Some(loss) => Err(Objection::Refused(Failure::failed(format!(
-            "{loss}: to go on, add {flag} {name}"
+            "{loss}: to go on, {advice} {flag} {name}"
         )))),
         None => Ok(()),
     }
@@ -80,7 +98,7 @@ async fn by_retention(
         Ok::<_, Error>(has_any.then(|| records(&found)))
     };
     if new.keep_until_settled {
-        if old.keep_until_settled {
+        if old.keep_until_settled || is_waiting(*old) {
             return Ok(None);
         }
         let stored = before(StartPosition::latest()).await?;
@@ -110,7 +128,7 @@ async fn by_retention(
     }))
 }
 
-async fn offsets(
+pub(super) async fn offsets(
     client: &Client,
     topic: &str,
     position: StartPosition,

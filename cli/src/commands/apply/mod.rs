@@ -3,6 +3,7 @@
 //! `file` reads the file and `remote` the cluster. `plan` compares them, `check` asks the broker about each step, and `execute` takes
 //! the steps.
 
+mod backlog;
 mod check;
 mod execute;
 mod export;
@@ -13,7 +14,10 @@ mod plan;
 mod remote;
 mod report;
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use kelda_client::Client;
@@ -24,11 +28,12 @@ use self::{
     file::Document,
     losses::Consents,
     model::{Cluster, Wanted},
-    plan::Plan,
-    remote::Remote,
+    plan::{Action, Plan, Step},
+    remote::{Remote, each},
 };
 use crate::{
     client::ClientOptions,
+    commands::topic::silent,
     failure::{Exit, Failure},
     output::{Output, OutputOption, counted, write_line, write_stderr},
 };
@@ -48,7 +53,7 @@ pub(crate) struct Apply {
     /// Check and print the plan, and change nothing; exits with 8 if there are changes
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the topics, consumer groups, grants and quotas that are below the file's prefix, but not in the file
+    /// Also delete the topics, consumer groups, grants and quotas that are below the file's prefix, but not in the file; an absent section deletes nothing
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -149,7 +154,7 @@ impl Declared {
             document,
             wanted,
             prunes: false,
-            consents: Consents::default(),
+            consents: Consents::at_start(),
         })
     }
 
@@ -171,27 +176,14 @@ impl Declared {
         for note in &plan.notes {
             write_stderr(&format!("note: {note}"));
         }
-        let show = |number: usize| {
-            report::lines(&plan.steps[number])
-                .iter()
-                .for_each(|it| say(it));
+        Box::pin(warn_of_silent_nodes(&remote.client, &plan.steps)).await?;
+        let show = |step: &Step| report::lines(step).iter().for_each(|it| say(it));
+        let done = if is_dry_run {
+            plan.steps.iter().for_each(show);
+            vec![false; plan.steps.len()]
+        } else {
+            Box::pin(self.carry_out(&remote, &mut plan, show)).await
         };
-        let mut done = vec![false; plan.steps.len()];
-        if is_dry_run {
-            (0..done.len()).for_each(show);
-        } else if plan.problems.is_empty() {
-            let taken = |number: usize| {
-                done[number] = true;
-                show(number);
-            };
-            plan.problems = Box::pin(execute::execute(
-                &remote.client,
-                &plan.steps,
-                &self.consents,
-                taken,
-            ))
-            .await;
-        }
         let (all, made) = (
             counted(done.len(), "change"),
             done.iter().filter(|it| **it).count(),
@@ -206,6 +198,47 @@ impl Declared {
             (false, _) => format!("{made} of {all} made: the next run makes the others"),
         });
         Ok((plan, done))
+    }
+
+    /// Returns for each step whether it was taken. Steps that turn out to be those of another run leave the plan.
+    async fn carry_out(&self, remote: &Remote, plan: &mut Plan, show: impl Fn(&Step)) -> Vec<bool> {
+        let mut made = Vec::new();
+        loop {
+            let mut done = vec![false; plan.steps.len()];
+            if plan.problems.is_empty() {
+                let taken = |number: usize| {
+                    done[number] = true;
+                    show(&plan.steps[number]);
+                };
+                let steps = execute::execute(&remote.client, &plan.steps, &self.consents, taken);
+                plan.problems = Box::pin(steps).await;
+            }
+            let left = done.iter().filter(|it| !**it).count();
+            let Some(next) = Box::pin(self.shorter_plan(remote, plan, left)).await else {
+                let done = [vec![true; made.len()], done].concat();
+                made.append(&mut plan.steps);
+                plan.steps = made;
+                return done;
+            };
+            let steps = std::mem::replace(&mut plan.steps, next.steps);
+            let both = steps.into_iter().zip(done);
+            made.extend(both.filter_map(|(step, is_done)| is_done.then_some(step)));
+            plan.problems = next.problems;
+        }
+    }
+
+    /// A step may have failed only because another run was faster. Then fewer than the `left` steps remain.
+    async fn shorter_plan(&self, remote: &Remote, plan: &Plan, left: usize) -> Option<Plan> {
+        let mut exits = plan.problems.iter().map(|it| it.failure.exit());
+        if left == 0 || exits.any(|it| it == Exit::Unreachable) {
+            return None;
+        }
+        let next = Box::pin(self.checked_plan(remote, false)).await.ok()?;
+        // A topic that has taken a name since the first plan has no consent.
+        let agreed = BTreeSet::from_iter(deleted_topics(&plan.steps));
+        let is_agreed = deleted_topics(&next.steps).all(|it| agreed.contains(&it));
+        let is_planned = next.problems.is_empty() || !next.steps.is_empty();
+        (is_agreed && is_planned && next.steps.len() < left).then_some(next)
     }
 
     async fn checked_plan(&self, remote: &Remote, is_dry_run: bool) -> Result<Plan, Failure> {
@@ -239,4 +272,21 @@ impl Declared {
         }
         Ok(plan)
     }
+}
+
+/// Their names and ids.
+fn deleted_topics(steps: &[Step]) -> impl Iterator<Item = (&str, u64)> {
+    steps.iter().filter_map(|step| match &step.action {
+        Action::DeleteTopic(name, id) => Some((name.as_str(), *id)),
+        _ => None,
+    })
+}
+
+async fn warn_of_silent_nodes(client: &Client, steps: &[Step]) -> Result<(), Failure> {
+    let names = Vec::from_iter(deleted_topics(steps).map(|it| it.0));
+    let found = each(&names, |it| silent::nodes_with_replicas(client, it)).await?;
+    for (name, nodes) in names.into_iter().zip(found) {
+        silent::warn_before_delete(name, &nodes);
+    }
+    Ok(())
 }

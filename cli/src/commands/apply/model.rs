@@ -33,6 +33,9 @@ pub(super) struct Wanted {
     pub(super) prefixes: Vec<String>,
     pub(super) topics: BTreeMap<String, Topic>,
     pub(super) groups: BTreeMap<String, Group>,
+    /// Whether it has these sections, even empty ones. Without one, it leaves that kind alone.
+    pub(super) has_topics: bool,
+    pub(super) has_groups: bool,
     /// Absent: the file leaves grants alone. The principals are as it spells them.
     pub(super) grants: Option<Grants>,
     pub(super) quotas: Option<BTreeMap<Key, i64>>,
@@ -116,6 +119,14 @@ impl Wanted {
         self.prefixes.iter().any(|it| name.starts_with(it))
     }
 
+    pub(super) fn owns_topic(&self, name: &str) -> bool {
+        self.has_topics && self.owns(name)
+    }
+
+    pub(super) fn owns_group(&self, name: &str) -> bool {
+        self.has_groups && self.owns(name)
+    }
+
     /// The cluster has no name, so only the empty prefix covers it.
     pub(super) fn owns_permission(&self, permission: &Permission) -> bool {
         self.owns(match permission.scope {
@@ -155,6 +166,21 @@ pub(super) fn effective(topic: &str, given: TopicConfig) -> Effective {
         retention_ms: given.retention_ms.or(forever),
         ..given
     })
+}
+
+/// The configuration of a new topic until its consumer groups exist. It deletes nothing, and its odd limit tells the next run that a
+/// killed one has left it.
+pub(super) fn waiting(config: Effective) -> Effective {
+    Effective {
+        retention_ms: None,
+        retention_bytes: Some(9999 << 40),
+        keep_until_settled: false,
+        ..config
+    }
+}
+
+pub(super) fn is_waiting(config: Effective) -> bool {
+    config == waiting(config)
 }
 
 impl Setting {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::{Client, Error};
-use kelda_proto::v1::{self, AuthMode, CheckPermissionRequest, UpdateSchemaRequest};
+use kelda_proto::v1::{
+    self, AuthMode, CheckPermissionRequest, ListOffsetsRequest, StartPosition, UpdateSchemaRequest,
+};
 use kelda_schema::Schema;
 use kelda_server::types::{
     access::{Grant, Operation, Permission, Principal, Resource},
@@ -90,8 +92,31 @@ impl Remote {
         principal.filter(|it| !it.is_bootstrap_admin())
     }
 
-    /// The topics and consumer groups whose names begin so, without the schemas.
-    pub(super) async fn list(&self, prefix: &str) -> Result<Cluster, Failure> {
+    /// Lists come from the node's own catalog, which may lag. A node catches up before it refuses a topic id that it has not heard of.
+    async fn catch_up(&self, hint: &str) -> Result<(), Error> {
+        let mut topic = if hint.is_empty() { "kelda" } else { hint }.to_owned();
+        // A refusal would reach the audit log.
+        let may = self.may(Operation::Describe, Resource::Topic(&topic));
+        if !may.await.unwrap_or(false) {
+            let Some(first) = self.client.topics().list("").await?.into_iter().next() else {
+                return Ok(());
+            };
+            topic = first.name;
+        }
+        let request = ListOffsetsRequest {
+            topic,
+            topic_id: Some(u64::MAX),
+            position: Some(StartPosition::latest()),
+            ..Default::default()
+        };
+        // No topic has that id. If the catalog has no leader until the timeout, the node's own is all there is.
+        let _ = self.client.topics().list_offsets_with(request).await;
+        Ok(())
+    }
+
+    /// The topics and consumer groups whose names begin so, without the schemas. The caller can probably describe the topic `hint`.
+    pub(super) async fn list(&self, prefix: &str, hint: &str) -> Result<Cluster, Failure> {
+        Box::pin(self.catch_up(hint)).await?;
         let topics = self.client.topics().list(prefix).await?;
         let groups = self.client.groups().list_with_damage(prefix).await?;
         if !groups.damaged_partitions.is_empty() {
@@ -111,7 +136,8 @@ impl Remote {
 
     /// All that a plan for this file needs. The problems are parts that the caller may not read.
     pub(super) async fn read(&self, wanted: &Wanted) -> Result<(Cluster, Vec<Problem>), Failure> {
-        let mut cluster = self.list("").await?;
+        let hint = wanted.topics.keys().chain(&wanted.prefixes).next();
+        let mut cluster = self.list("", hint.map_or("", String::as_str)).await?;
         let problems = self.unreadable(wanted, &cluster).await?;
         if !problems.is_empty() {
             return Ok((cluster, problems));

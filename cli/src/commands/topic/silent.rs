@@ -11,7 +11,7 @@ use crate::{
 const DANGER: &str = "if such a node is only cut off, it acknowledges records for the deleted topic, and they are lost: stop it, or keep producers away from it";
 
 /// The silent nodes that have replicas of a topic. None if the caller may not know, which must not keep it from deleting.
-pub(super) async fn nodes_with_replicas(client: &Client, name: &str) -> Result<Vec<Node>, Failure> {
+pub(crate) async fn nodes_with_replicas(client: &Client, name: &str) -> Result<Vec<Node>, Failure> {
     let mut nodes = match client.cluster().nodes().await.map_err(Failure::from) {
         Err(failure) if failure.exit() == Exit::Unreachable => return Err(failure),
         nodes => nodes.unwrap_or_default(),
@@ -26,7 +26,7 @@ pub(super) async fn nodes_with_replicas(client: &Client, name: &str) -> Result<V
     Ok(nodes)
 }
 
-pub(super) fn warn_before_delete(topic: &str, nodes: &[Node]) {
+pub(crate) fn warn_before_delete(topic: &str, nodes: &[Node]) {
     if !nodes.is_empty() {
         let names = Vec::from_iter(nodes.iter().map(|it| it.name.as_str())).join(", ");
         write_stderr(&format!(

@@ -1,5 +1,7 @@
 //! `kelda apply`, `kelda export` and `kelda dev --apply`.
 
+mod order;
+mod silent;
 mod teams;
 
 use std::fs;
@@ -98,13 +100,13 @@ fn a_wrong_file_starts_no_node_and_a_refused_plan_changes_nothing() {
         "kelda.yaml",
         "topics:\n  a:\n  b:\n    replication-factor: 3\n",
     );
-    site.fails("apply", 1, "kelda.yaml:3: cannot create topic b");
+    site.fails("apply", 1, "error: kelda.yaml:3: cannot create topic b");
     site.write(
         "kelda.yaml",
         "topics: {a: }\nquotas:\n  topic/b: {requests: 5}",
     );
     site.fails("apply", 1, "kelda.yaml:3: the topic of the quota");
-    site.fails("apply --prune", 2, "names none");
+    site.fails("apply --prune", 2, "error: --prune deletes only below");
     assert_eq!(json(&site.ok("topic list -o json")), json!([]));
     assert_eq!(json(&site.ok("apply --json-schema"))["title"], "kelda.yaml");
 }
@@ -134,7 +136,8 @@ fn a_filter_and_its_field_change_together_and_change_back() {
     site.fails("apply", 7, "consumer group other would not fit");
     site.ok("group delete other");
     let described = site.ok("group describe shop.review");
-    site.fails("apply --dry-run", DIFFERS, "differs");
+    let planned = site.run("apply --dry-run");
+    assert_eq!((planned.code, planned.stderr.as_str()), (DIFFERS, ""));
     assert_eq!(site.ok("group describe shop.review"), described);
 
     let changes = json(&site.ok("apply -o json"))["changes"].take();
@@ -149,6 +152,36 @@ fn a_filter_and_its_field_change_together_and_change_back() {
     site.ok("apply --dry-run");
     site.ok(r#"produce shop.orders {"total":600}"#);
     assert!(site.ok("consume --group shop.review").contains("600"));
+}
+
+#[test]
+fn apply_and_export_tell_of_a_filter_that_a_forced_schema_has_stalled() {
+    let (site, _broker) = site();
+    write_order(&site, "int32 total = 1;");
+    site.write("kelda.yaml", &documented("yaml\n"));
+    site.ok("apply");
+    write_order(&site, r#"reserved 1; reserved "total"; int32 totals = 2;"#);
+    site.fails("apply", 2, "(character 7: ");
+    site.ok("schema update shop.orders --proto shop/v1/order.proto --force");
+    for (line, advice) in [("apply", "): change the"), ("export", "an empty cluster")] {
+        let notes = site.fails(line, 0, "note: consumer group shop.review is stalled");
+        assert!(notes.contains(advice), "{notes}");
+    }
+}
+
+#[test]
+fn a_node_that_needs_a_consent_points_to_the_command_that_takes_it() {
+    let site = Site::new();
+    let broker = Broker::on(&site.path("data"));
+    broker.ok(&["topic", "create", "t"]);
+    broker.ok(&["produce", "t", "x"]);
+    broker.kill();
+    site.write("kelda.yaml", "topics: {t: {keep-until-settled: true}}");
+    site.fails(
+        "dev --data-dir data --port 0 --apply kelda.yaml",
+        1,
+        "start without --apply, and run kelda apply with --delete-records t",
+    );
 }
 
 #[test]

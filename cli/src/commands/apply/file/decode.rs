@@ -96,7 +96,13 @@ impl<'de> Deserializer<'de> for &'de Node {
         visitor: V,
     ) -> Result<V::Value, Mistake> {
         let (mut entries, mut lines) = (Vec::new(), HashMap::new());
-        for entry in self.entries("a map of keys and values")? {
+        let given = self.entries("a map of keys and values").map_err(|it| {
+            let keys = keys.join(", ");
+            <Mistake as de::Error>::custom(format!(
+                "{it}; check its indentation; its keys are {keys}"
+            ))
+        });
+        for entry in given? {
             let typed = word(&entry.key);
             let Some(key) = keys.iter().find(|it| **it == typed) else {
                 if name == ROOT && typed.starts_with("x-") {

@@ -121,8 +121,8 @@ impl Document {
     }
 
     pub(super) fn locate(&self, problem: &Problem) -> Failure {
-        let place = format!("{}:{}", self.name, self.line(problem));
-        problem.failure.clone().with_suspect(None).context(place)
+        let failure = problem.failure.clone().with_suspect(None);
+        failure.at(&self.name, self.line(problem))
     }
 
     /// Fails if there are problems, and shows the first ones in the order of the file.

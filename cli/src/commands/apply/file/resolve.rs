@@ -60,7 +60,11 @@ pub(super) fn resolve(spec: Spec, directory: PathBuf) -> (Wanted, Vec<Problem>) 
         compiled: HashMap::new(),
         problems: Vec::new(),
     };
-    let mut wanted = Wanted::default();
+    let mut wanted = Wanted {
+        has_topics: spec.topics.is_some(),
+        has_groups: spec.groups.is_some(),
+        ..Wanted::default()
+    };
     for typed in spec.prefix.unwrap_or_default().0 {
         let prefix = prefix(&typed).map_err(|cause| ("", cause));
         wanted.prefixes.extend(resolver.keep(&["prefix"], prefix));

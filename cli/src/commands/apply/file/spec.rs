@@ -236,7 +236,7 @@ pub(in crate::commands::apply) fn json_schema() -> Schema {
     schema
 }
 
-/// A section may be empty, and its keys may have underscores. As patterns, those are valid but not offered twice.
+/// A section other than a consumer group may be empty, and its keys may have underscores. As patterns, those are valid but not offered twice.
 fn as_it_is_read(section: &mut Schema) {
     let Some(keys) = section.get("properties").and_then(|it| it.as_object()) else {
         return;
@@ -244,6 +244,12 @@ fn as_it_is_read(section: &mut Schema) {
     let dashed = keys.iter().filter(|(key, _)| key.contains('-'));
     let pattern = |key: &str| format!("^{}$", key.replace('-', "_"));
     let patterns = Map::from_iter(dashed.map(|(key, value)| (pattern(key), value.clone())));
+    let is_group = keys.contains_key("topic-prefix");
     section.insert("patternProperties".to_owned(), patterns.into());
-    section.insert("type".to_owned(), json!(["object", "null"]));
+    if is_group {
+        let needed = ["topics", "topic-prefix", "topic_prefix"].map(|it| json!({"required": [it]}));
+        section.insert("anyOf".to_owned(), json!(needed));
+    } else {
+        section.insert("type".to_owned(), json!(["object", "null"]));
+    }
 }

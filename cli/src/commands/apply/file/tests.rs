@@ -105,6 +105,8 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
         4,
         "partitions: has no value",
     ),
+    ("partitions: 3", "schema: x.proto", 4, "are message, proto,"),
+    ("mails:", "mails:\n  partitions: 3", 7, "its indentation"),
     ("partitions: 3", "partitions: 0", 4, "from 1 to 10000"),
     ("partitions: 3", "retention: 7", 4, "7 has no unit"),
     ("partitions: 3", "retention_bytes: 1", 5, "also in line 4"),
@@ -220,6 +222,9 @@ fn the_json_schema_has_the_keys_in_both_spellings_and_no_others() {
         topic["properties"]["retention-bytes"]
     );
     assert!(schema["patternProperties"]["^x-"].is_object());
+    let group = &schema["properties"]["groups"]["additionalProperties"];
+    assert_eq!(group["type"], "object");
+    assert_eq!(group["anyOf"][0]["required"][0], "topics");
 }
 
 proptest! {

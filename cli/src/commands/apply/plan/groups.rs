@@ -39,7 +39,7 @@ impl Planner<'_> {
             if wanted.groups.contains_key(name) {
                 continue;
             }
-            if wanted.owns(name)
+            if wanted.owns_group(name)
                 && is_declarable(stored)
                 && self.deletes(format!("consumer group {name}"))
             {

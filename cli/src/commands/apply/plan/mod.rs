@@ -3,6 +3,7 @@
 
 mod access;
 mod groups;
+mod limits;
 mod schemas;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ use kelda_server::{
 };
 use serde::Serialize;
 
-pub(super) use self::{access::rate, groups::is_declarable};
+pub(super) use self::{access::rate, groups::is_declarable, schemas::stalls};
 use super::model::{Cluster, Problem, Wanted};
 use crate::failure::{Exit, Failure};
 
@@ -113,11 +114,12 @@ pub(super) fn plan(wanted: &Wanted, cluster: &Cluster, prunes: bool) -> Plan {
     let topics = planner.topics(&mut filters);
     planner.grants();
     planner.quotas(&topics);
+    planner.check_limits(&topics);
     let mut plan = planner.plan;
     if !planner.leftovers.is_empty() {
         let names = some_of(&planner.leftovers);
         plan.notes.push(format!(
-            "the file lacks these, and --prune would delete them: {names}"
+            "the file lacks these, and kelda apply --prune would delete them: {names}"
         ));
     }
     plan.steps.sort_by_key(|it| it.phase);

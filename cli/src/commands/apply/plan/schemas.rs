@@ -9,7 +9,7 @@ use kelda_schema::{Schema, diff, evolution, revert::with_additions};
 use super::{Action, Detail, Phase, Planner, some_of};
 use crate::{
     commands::{
-        apply::model::{Typed, reads},
+        apply::model::{Cluster, Typed, reads},
         schema::to_wire,
     },
     failure::Exit,
@@ -135,6 +135,28 @@ fn keep_their_meaning(all: &[Filtered], topic: &str, from: Option<&Schema>, to: 
     !readers.any(|it| matches!(change.harm(&it.group.filter), Some(Harm::Breaks(_))))
 }
 
+/// Tells of each consumer group that its filter stalls, as after a forced change of a schema. The cluster MUST have all its schemas.
+pub(in crate::commands::apply) fn stalls(cluster: &Cluster) -> Vec<String> {
+    let (mut verdicts, mut found) = (Verdicts::default(), Vec::new());
+    for group in cluster.groups.values().filter(|it| !it.filter.is_empty()) {
+        let it = Filtered::of(group);
+        let mut read = cluster.topics.keys().filter(|topic| reads(group, topic));
+        let stall = read.find_map(|topic| {
+            let error = verdicts.misfit(&it, cluster.schemas.get(topic))?;
+            Some(stall_note(&group.name, topic, &error))
+        });
+        found.extend(stall);
+    }
+    found
+}
+
+fn stall_note(group: &str, topic: &str, error: &CompileError) -> String {
+    let error = shown(error);
+    format!(
+        "consumer group {group} is stalled, since its filter does not fit topic {topic} ({error})"
+    )
+}
+
 impl Planner<'_> {
     /// Refuses filters that would not fit the topics that are there in the end.
     pub(super) fn check_filters(&mut self, filters: &mut Filters, topics: &[&String]) {
@@ -155,11 +177,17 @@ impl Planner<'_> {
                 );
                 self.refuse(Exit::Usage, &["groups", name, "filter"], cause);
             }
+            let mut stall = None;
             for topic in read {
                 let now = cluster.schemas.get(*topic);
                 let next = filters.schemas.get(*topic).or(now);
                 let is_new = !cluster.topics.contains_key(*topic);
                 if !it.is_touched && !is_new && (next == now || !filters.verdicts.fits(it, now)) {
+                    // Only for the file's consumer groups are all schemas read.
+                    if stall.is_none() && self.wanted.groups.contains_key(name) {
+                        let error = filters.verdicts.misfit(it, next);
+                        stall = error.map(|error| stall_note(name, topic, &error));
+                    }
                     continue;
                 }
                 if let Some(error) = filters.verdicts.misfit(it, next) {
@@ -167,13 +195,15 @@ impl Planner<'_> {
                     break;
                 }
             }
+            let note = stall.map(|it| format!("{it}: change the filter or the schema"));
+            self.plan.notes.extend(note);
         }
     }
 
     fn report_misfit(&mut self, it: &Filtered, topic: &str, is_new: bool, error: &CompileError) {
         let (name, error) = (&it.group.name, shown(error));
         let misfit =
-            format!("the filter of consumer group {name} would not fit topic {topic}: {error}");
+            format!("the filter of consumer group {name} would not fit topic {topic} ({error})");
         match self.wanted.groups.get(name) {
             Some(group) if it.is_touched || group.declared.filter().is_some() => {
                 self.refuse(Exit::Usage, &["groups", name, "filter"], misfit);
@@ -183,7 +213,7 @@ impl Planner<'_> {
                 self.refuse(
                     Exit::Incompatible,
                     &["groups", name],
-                    format!("{misfit}; {advice}"),
+                    format!("{misfit}: {advice}"),
                 );
             }
             // Otherwise anybody's prefix could keep a team from creating its topics.
@@ -193,7 +223,7 @@ impl Planner<'_> {
                 self.refuse(
                     Exit::Incompatible,
                     &["topics", topic, "schema"],
-                    format!("{misfit}; {advice}"),
+                    format!("{misfit}: {advice}"),
                 );
             }
         }

@@ -333,10 +333,57 @@ quotas: {topic/a.t: {requests: 1}, topic/b.t: {requests: 1}, topic: {requests: 1
 }
 
 #[test]
+fn a_kind_is_pruned_only_if_the_file_has_its_section() {
+    let cluster = cluster("topics: {a.t: , a.g.dlq: }\ngroups: {a.g: {topics: a.t}}");
+    let pruned = |section: &str| {
+        let wanted = wanted(&format!("prefix: a.\n{section}"));
+        titles(&plan(&wanted, &cluster, true))
+    };
+    assert_eq!(pruned("quotas:"), [""; 0]);
+    assert_eq!(pruned("topics:"), ["delete topic a.t"]);
+    assert_eq!(pruned("groups:"), ["delete consumer group a.g"]);
+}
+
+#[test]
+fn steps_that_exceed_a_limit_only_together_are_refused() {
+    let many = |count: usize, entry: &str| {
+        let entries = Vec::from_iter((0..count).map(|it| entry.replace('#', &it.to_string())));
+        entries.join(", ")
+    };
+    let mut cluster = cluster("topics: {old: {partitions: 9999}, one: }");
+    let big = many(9, "t#: {partitions: 10000}");
+    let mut held = wanted("grants: {'token:a': {produce: x}}").grants.unwrap();
+    let permissions = held.remove("token:a").unwrap();
+    let holders = (0..49_999).map(|it| (format!("token:{it}"), permissions.clone()));
+    cluster.grants = Some(holders.collect());
+    let quotas = |count| format!("quotas: {{{}}}", many(count, "principal/p#: {requests: 1}"));
+    for (fitting, exceeding, cause) in [
+        (
+            format!("topics: {{{big}}}"),
+            format!("topics: {{{big}, one: {{partitions: 2}}}}"),
+            "100000 partitions, and the file adds 90001 to 10000",
+        ),
+        (
+            "grants: {'token:a': {produce: x}}".to_owned(),
+            "grants: {'token:a': {produce: [x, y]}}".to_owned(),
+            "50000 grants",
+        ),
+        (quotas(2000), quotas(2001), "2000 quotas"),
+    ] {
+        assert!(plan(&wanted(&fitting), &cluster, false).problems.is_empty());
+        let problems = plan(&wanted(&exceeding), &cluster, false).problems;
+        assert!(problems[0].failure.to_string().contains(cause), "{cause}");
+    }
+}
+
+#[test]
 fn a_pruned_topic_names_the_readers_that_stay() {
     let cluster = cluster("topics: {a.t: }\ngroups: {a.g: {topics: a.t}, b.g: {topics: a.t}}");
-    let notes = plan(&wanted("prefix: a.\ntopics:"), &cluster, true).notes;
-    assert!(notes[0].ends_with("outside the file read: b.g"), "{notes:?}");
+    let notes = plan(&wanted("prefix: a.\ntopics:\ngroups:"), &cluster, true).notes;
+    assert!(
+        notes[0].ends_with("outside the file read: b.g"),
+        "{notes:?}"
+    );
 }
 
 #[test]

@@ -18,8 +18,9 @@ use crate::{
     commands::{
         apply::{
             file::values::exact_size,
-            model::{Topic, effective, reads},
+            model::{Topic, effective, is_waiting, reads, waiting},
         },
+        group::selects,
         schema::to_wire,
     },
     failure::Exit,
@@ -100,7 +101,14 @@ impl Planner<'_> {
     }
 
     fn create_topic(&mut self, name: &str, topic: &Topic, filters: &mut Filters) {
-        let config = effective(name, topic.config);
+        let schema = topic.typed.as_ref().map(|it| &it.schema);
+        let mut config = effective(name, topic.config);
+        let phase = filters.phase_of_new(name, schema, config.keep_until_settled);
+        // Records that its first consumer group settles would be gone for the second.
+        if config.keep_until_settled && phase == Phase::BeforeGroups && self.readers(name) > 1 {
+            self.finish_topic(name, config);
+            config = waiting(config);
+        }
         let numbers = [
             ("partitions", topic.partitions),
             ("replication-factor", topic.replicas),
@@ -119,7 +127,6 @@ impl Planner<'_> {
         for detail in &mut details {
             detail.from = None;
         }
-        let schema = topic.typed.as_ref().map(|it| &it.schema);
         let request = CreateTopicRequest {
             name: name.to_owned(),
             partition_count: topic.partitions.unwrap_or(1),
@@ -134,8 +141,30 @@ impl Planner<'_> {
         filters
             .schemas
             .extend(schema.map(|it| (name.to_owned(), it.clone())));
-        let phase = filters.phase_of_new(name, schema, config.keep_until_settled);
         self.step(phase, Action::CreateTopic(request), details);
+    }
+
+    /// Counts the consumer groups that read a topic before or after the plan.
+    fn readers(&self, topic: &str) -> usize {
+        let (wanted, stored) = (self.wanted.groups.iter(), self.cluster.groups.iter());
+        let mut names = BTreeSet::new();
+        names.extend(wanted.filter_map(|(name, it)| selects(&it.topics, topic).then_some(name)));
+        names.extend(stored.filter_map(|(name, it)| reads(it, topic).then_some(name)));
+        names.len()
+    }
+
+    /// Gives a new topic its own configuration, once its consumer groups exist.
+    fn finish_topic(&mut self, name: &str, config: Effective) {
+        let first = waiting(config);
+        let (paths, details) = differences(first, config).unzip();
+        let request = UpdateTopicRequest {
+            name: name.to_owned(),
+            config: Some(config.into()),
+            update_mask: Some(FieldMask { paths }),
+            ..Default::default()
+        };
+        let action = Action::UpdateTopic(request, [first, config]);
+        self.step(Phase::UpdateTopics, action, details);
     }
 
     fn update_topic(&mut self, stored: &v1::Topic, topic: &Topic) {
@@ -181,6 +210,9 @@ impl Planner<'_> {
     /// An absent key stands for its default, unless that would delete records sooner.
     fn without_surprises(&mut self, name: &str, old: Effective, given: TopicConfig) -> Effective {
         let (default, mut new) = (effective(name, given), effective(name, given));
+        if is_waiting(old) && new.keep_until_settled {
+            return new;
+        }
         let length = |it: Effective| it.retention_ms.unwrap_or(i64::MAX);
         if given.retention_ms.is_none() && length(new) < length(old) {
             new.retention_ms = old.retention_ms;
@@ -200,11 +232,11 @@ impl Planner<'_> {
     fn prune_topic(&mut self, stored: &v1::Topic, filters: &mut Filters) -> bool {
         let (name, wanted, groups) = (&stored.name, self.wanted, &self.cluster.groups);
         let is_kept = |group: &str| {
-            let is_out_of_reach = |it| !wanted.owns(group) || !is_declarable(it);
+            let is_out_of_reach = |it| !wanted.owns_group(group) || !is_declarable(it);
             wanted.groups.contains_key(group) || groups.get(group).is_some_and(is_out_of_reach)
         };
         let has_live_letters = name.strip_suffix(DEAD_LETTER_SUFFIX).is_some_and(is_kept);
-        if !wanted.owns(name)
+        if !wanted.owns_topic(name)
             || is_internal_topic(name)
             || has_live_letters
             || !self.deletes(format!("topic {name}"))
