@@ -139,11 +139,14 @@ async def warnings(case: Case) -> None:
     outbox, inbox, jobs = await all_of(*(case.topic(replicas=1, suffix=it) for it in ("-out", "-in", "-jobs")))
     driver = await case.driver(proxy.addresses[:1])
     producer, reader = await driver.open("producer", outbox), await driver.open("reader", inbox, follow=True)
+    member = Member(driver, jobs, "queue")
+    await cluster.produce(jobs, ["first"])
+    await member.until_jobs(1)
 
     proxy.block()
     call, reading = driver.ask("list_nodes"), driver.ask("read", name=reader, count=1)
     sending = await driver.send(producer, [record("late")])
-    await all_of(warns(driver, outbox), warns(driver, inbox))
+    await all_of(warns(driver, outbox), warns(driver, inbox), warns(driver, member.group))
     await until("a call warns", lambda: any(case.name not in line for line in driver.logged(proxy.addresses[0])))
     proxy.restore()
     await all_of(call.ok(), sending.acks(), cluster.produce(inbox, ["late"]))
@@ -161,9 +164,8 @@ async def warnings(case: Case) -> None:
         return bool(driver.logged(inbox, "quota"))
 
     async def member_warns() -> None:
-        member = Member(driver, jobs, "queue")
-        await cluster.produce(jobs, ["first"])
-        await member.until_jobs(1)
+        await cluster.produce(jobs, ["late"])
+        await member.until("the member goes on after the outage", lambda: "late" in member.values)
         await cluster.run("group", "pause", member.group)
         await warns(driver, member.group, "pause")
         await member.close()

@@ -44,7 +44,7 @@ async def ship(record: kelda.Record) -> None:
 
 
 async def work(client: kelda.Client) -> None:
-    """A member outlasts outages, but a refusal ends it, so this joins again."""
+    """A running member outlasts outages and a removed grant. This joins again after a final error."""
     while True:
         worker = client.member(ship, group=f"{TOPIC}-ship", topics=TOPIC, mode="queue_by_key", concurrency=8)
         try:

@@ -75,7 +75,7 @@ async def test_a_member_may_leave_its_topics_to_the_consumer_group(
 async def test_a_member_tells_of_each_override_and_of_a_stall_once(
     broker: Broker, client: kelda.Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    broker.overrides.append(group_pb2.SettingOverride(setting="filter", requested="value > 1"))
+    broker.overrides.append(group_pb2.SettingOverride(setting="filter", requested="value\r>\n1"))
     for stall in (group_pb2.STALL_REASON_UNSPECIFIED, group_pb2.STALL_REASON_FILTER):
         reason = group_pb2.THROTTLE_REASON_UNAVAILABLE
         broker.throttles.append(group_pb2.GroupThrottle(reason=reason, stall=stall, message="no field"))

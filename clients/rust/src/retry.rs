@@ -92,8 +92,7 @@ pub(crate) struct Patience {
     stuck_since: Option<Instant>,
     /// What a broker said last while it does.
     said: Option<Error>,
-    /// None: another log has its failures.
-    wait: Option<Wait>,
+    wait: Wait,
 }
 
 impl Patience {
@@ -104,7 +103,7 @@ impl Patience {
             call_timeout: options.call_timeout,
             stuck_since: Some(Instant::now()),
             said: None,
-            wait: Some(Wait::new(subject)),
+            wait: Wait::new(subject),
         }
     }
 
@@ -129,13 +128,6 @@ impl Patience {
         self.call_timeout >= FOREVER && self.backoff.retry.attempts == u32::MAX
     }
 
-    /// Ends the wait in the log, and logs no further one.
-    pub(crate) fn end_log(&mut self) {
-        if let Some(mut wait) = self.wait.take() {
-            wait.end();
-        }
-    }
-
     /// The caller gets a refusal, and may go on at any time. Returns the pause before its next stream.
     pub(crate) fn refused(&mut self) -> Duration {
         (self.stuck_since, self.said) = (None, None);
@@ -151,9 +143,7 @@ impl Patience {
     pub(crate) fn progressed(&mut self) {
         self.backoff.reset();
         self.said = None;
-        if let Some(wait) = &mut self.wait {
-            wait.end();
-        }
+        self.wait.end();
     }
 
     /// How long it may go on to get nowhere.
@@ -189,9 +179,7 @@ impl Patience {
         let Some(pause) = pause.filter(|pause| may_pass && *pause < left) else {
             return Err(error.after(self.said.take(), self.call_timeout));
         };
-        if let Some(wait) = &mut self.wait {
-            wait.note(&error);
-        }
+        self.wait.note(&error);
         if !matches!(error, Error::Timeout { .. }) {
             self.said = Some(error);
         }

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kelda_proto::v1::ErrorReason;
 use tokio::time::Instant;
+use tonic::Code;
 
 use crate::error::Error;
 use crate::log;
@@ -19,6 +21,8 @@ pub(crate) struct Wait {
     subject: Arc<str>,
     since: Option<Instant>,
     is_logged: bool,
+    /// The last refusal that has cut the quiet short.
+    refusal: Option<(Code, Option<ErrorReason>)>,
     quiet_until: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -29,6 +33,7 @@ impl Wait {
             subject: subject.into(),
             since: None,
             is_logged: false,
+            refusal: None,
             quiet_until: Arc::default(),
         }
     }
@@ -45,6 +50,7 @@ impl Wait {
         let Some(since) = self.since.take() else {
             return;
         };
+        self.refusal = None;
         if std::mem::take(&mut self.is_logged) {
             let (subject, seconds) = (&self.subject, since.elapsed().as_secs().max(1));
             log::warn(&format!("{subject} goes on after a wait of {seconds} s"));
@@ -60,6 +66,11 @@ impl Wait {
         };
         let quiet_until = self.quiet_until.lock();
         let mut quiet_until = quiet_until.unwrap_or_else(PoisonError::into_inner);
+        let kind = (error.code(), error.reason());
+        if error.is_refusal() && self.refusal.replace(kind) != Some(kind) {
+            // Somebody must act on it, so the warning of an earlier cause must not hide it.
+            *quiet_until = None;
+        }
         let is_due =
             (is_long || now >= since + SILENT_FOR) && quiet_until.is_none_or(|at| at <= now);
         if is_due {
@@ -120,6 +131,19 @@ mod tests {
             is_due
         });
         assert_eq!(due, [1, 11, 21, 31, 41, 51, 61]);
+    }
+
+    #[test]
+    fn a_new_kind_of_refusal_is_logged_at_once_and_only_once() {
+        let (mut wait, now) = (Wait::new("a reader"), Instant::now());
+        let after = Duration::from_secs(9);
+        assert!(wait.is_due(&Error::Timeout { after }, now));
+        for code in [Code::PermissionDenied, Code::Unauthenticated] {
+            let refusal = Error::from(tonic::Status::new(code, "no"));
+            assert!(wait.is_due(&refusal, now));
+            assert!(!wait.is_due(&Error::Timeout { after }, now));
+            assert!(!wait.is_due(&refusal, now));
+        }
     }
 
     #[test]

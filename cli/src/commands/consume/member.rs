@@ -170,8 +170,11 @@ fn notes(
             }
             return joined.notify_one();
         }
-        // The handler and the final error say more about these.
-        if matches!(notice, Notice::Failed { .. } | Notice::Ended(_)) {
+        // The handler, the library's warnings and the final error say more about these.
+        if matches!(
+            notice,
+            Notice::Failed { .. } | Notice::Disconnected(_) | Notice::Ended(_)
+        ) {
             return;
         }
         written.retain(|_, at| at.elapsed() < NOTE_PAUSE);

@@ -126,8 +126,6 @@ impl Link {
                 self.abandoned = None;
                 self.patience.opened();
                 self.patience.allow(self.reconnect_timeout);
-                // Later outages are notices.
-                self.patience.end_log();
                 self.has_joined = true;
                 Ok(Some(Event::Welcome(welcome)))
             }

@@ -41,13 +41,12 @@ impl Listeners {
 fn logger(group: String) -> impl FnMut(Notice) + Send {
     // One for each kind, so that failing handlers cannot hide a gap, nor a harmless throttle a stall.
     let mut limiters = HashMap::<_, Limiter>::new();
-    let mut is_disconnected = false;
     move |notice| {
-        is_disconnected |= matches!(notice, Notice::Disconnected(_));
         let (reason, stall) = match &notice {
             // It comes only once, so no limit may drop it.
             Notice::Overridden { .. } => return log::warn(&notice.to_string()),
-            Notice::Joined { .. } if !mem::take(&mut is_disconnected) => return,
+            // The link logs an outage while it lasts, and its end.
+            Notice::Joined { .. } | Notice::Disconnected(_) => return,
             Notice::Throttled(throttle) => (throttle.reason, throttle.stall),
             _ => (0, 0),
         };

@@ -169,7 +169,8 @@ class Session:
             self._overrides.clear()
         self._overrides.add(values)
         text = "consumer group %s has declared %s = %s, which holds; this member asked for %s"
-        logger.warning(text, self.hello.group, *values)
+        # A filter may have line breaks.
+        logger.warning(text, self.hello.group, *(it.replace("\r", " ").replace("\n", " ") for it in values))
 
     def _records(self, message: group_pb2.GroupRecords, now: float) -> None:
         self._credits.spend(message.credit)

@@ -37,6 +37,7 @@ final class Overrides {
   }
 
   private static String shown(String value) {
-    return value.isEmpty() ? "(none)" : value;
+    // A filter may have line breaks.
+    return value.isEmpty() ? "(none)" : value.replace('\r', ' ').replace('\n', ' ');
   }
 }

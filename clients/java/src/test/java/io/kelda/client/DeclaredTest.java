@@ -92,7 +92,7 @@ class DeclaredTest {
     var welcome = SubscribeResponse.newBuilder();
     var fields = welcome.getWelcomeBuilder().setResumeToken("token");
     fields.setHeartbeatIntervalMs(60_000).setSilenceMsMax(600_000);
-    fields.addOverridesBuilder().setSetting("filter").setRequested("value > 1");
+    fields.addOverridesBuilder().setSetting("filter").setRequested("value\r>\n1");
     var held = SubscribeResponse.newBuilder();
     held.getThrottledBuilder().setReason(ThrottleReason.THROTTLE_REASON_UNAVAILABLE);
     var stalled = held.clone();
