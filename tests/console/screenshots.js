@@ -65,7 +65,8 @@ await take("empty", "");
 const { readerToken } = await seed(cluster);
 const done = new AbortController();
 const producing = traffic(cluster, done.signal);
-await take("overview", "", { seconds: 60 });
+// By then the failures of the seed are more than a minute old, and raise no warning.
+await take("overview", "", { seconds: 70 });
 await take("reader", "", { token: readerToken });
 await take("topics", "#/topics", { seconds: 10 });
 await take("topic-create", "#/topics?create=1");

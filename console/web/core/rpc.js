@@ -46,6 +46,11 @@ export async function call(method, request, { signal, timeoutMs = 10_000 } = {})
     const response = await limit.guard(post(method, headers, body, limit.signal));
     return await limit.guard(response.json());
   } catch (error) {
+    // Behind a load balancer, a call can reach a node of release 0.3, which refuses this field.
+    const isMalformed = error instanceof RpcError && error.reason === "MALFORMED_REQUEST";
+    if (isMalformed && body.includes('"withHistory":')) {
+      return call(method, { ...request, withHistory: undefined }, { signal, timeoutMs });
+    }
     throw report(error, signal);
   } finally {
     limit.release();

@@ -67,24 +67,7 @@ export function chart({ title, series, format, key }) {
       axis,
       [end - span, shown?.at ?? end].map((at) => h("span", time(at).slice(-8))),
     );
-    patch(
-      legend,
-      series.map((name, index) => {
-        const value = shown?.values[index];
-        return h(
-          "span",
-          colored(index),
-          `${name} `,
-          h("b", value === undefined ? "–" : format(value)),
-        );
-      }),
-    );
-  }
-
-  /** @param {number} at @param {Sample["values"]} values */
-  function push(at, values) {
-    samples.push({ at, values: values.map((it) => (Number.isFinite(it) ? it : undefined)) });
-    while (samples[0].at < at - SPAN_MS_MAX) samples.shift();
+    patch(legend, legendOf(series, shown, format));
   }
 
   plot.onpointermove = plot.onpointerleave = (event) => {
@@ -99,27 +82,46 @@ export function chart({ title, series, format, key }) {
     ),
     /** @param {Sample["values"]} values */
     add(values) {
-      push(Date.now(), values);
+      push(samples, Date.now(), values);
       render();
     },
-    /**
-     * Replaces the samples of the time that a history covers.
-     * @template {{timeMs?: string}} T
-     * @param {T[]} history @param {(sample: T) => Sample["values"]} valuesOf
-     */
+    /** @template {{timeMs?: string}} T @param {T[]} history @param {(sample: T) => Sample["values"]} valuesOf */
     setHistory(history, valuesOf) {
-      // The clock of the browser may differ from that of the nodes.
-      const ahead = Date.now() - Number(history.at(-1)?.timeMs);
-      const timeOf = (/** @type {T} */ it) => Number(it.timeMs) + ahead;
-      const start = history.length ? timeOf(history[0]) : Infinity;
-      while ((samples.at(-1)?.at ?? -Infinity) > start - STEP_MS / 2) samples.pop();
-      const last = samples.at(-1)?.at ?? start;
-      // The nodes have lost the time in between.
-      if (history.length && start - last > 1.5 * STEP_MS) push(last, []);
-      for (const sample of history) push(timeOf(sample), valuesOf(sample));
+      replace(samples, history, valuesOf);
       render();
     },
   };
+}
+
+/** @param {string[]} series @param {Sample | undefined} shown @param {(value: number) => string} format */
+function legendOf(series, shown, format) {
+  return series.map((name, index) => {
+    const value = shown?.values[index];
+    return h("span", colored(index), `${name} `, h("b", value === undefined ? "–" : format(value)));
+  });
+}
+
+/** @param {Sample[]} samples @param {number} at @param {Sample["values"]} values */
+function push(samples, at, values) {
+  samples.push({ at, values: values.map((it) => (Number.isFinite(it) ? it : undefined)) });
+  while (samples[0].at < at - SPAN_MS_MAX) samples.shift();
+}
+
+/**
+ * Replaces the samples of the time that a history covers.
+ * @template {{timeMs?: string}} T
+ * @param {Sample[]} samples @param {T[]} history @param {(sample: T) => Sample["values"]} valuesOf
+ */
+function replace(samples, history, valuesOf) {
+  // The clock of the browser may differ from that of the nodes.
+  const ahead = Date.now() - Number(history.at(-1)?.timeMs);
+  const timeOf = (/** @type {T} */ it) => Number(it.timeMs) + ahead;
+  const start = history.length ? timeOf(history[0]) : Infinity;
+  while ((samples.at(-1)?.at ?? -Infinity) > start - STEP_MS / 2) samples.pop();
+  const last = samples.at(-1)?.at ?? start;
+  // The nodes have lost the time in between.
+  if (history.length && start - last > 1.5 * STEP_MS) push(samples, last, []);
+  for (const sample of history) push(samples, timeOf(sample), valuesOf(sample));
 }
 
 /** @param {number[]} values */

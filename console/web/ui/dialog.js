@@ -21,7 +21,7 @@ export function dialog({ title, wide }, ...children) {
 
 /** Resolves to whether the action was carried out. @param {FormOptions} options @returns {Promise<boolean>} */
 export function formDialog(options) {
-  const { title, intro, confirm } = options;
+  const { intro, confirm } = options;
   const fields = (options.fields ?? []).flatMap((it) => (it ? [field(it)] : []));
   const name =
     confirm === undefined
@@ -32,30 +32,13 @@ export function formDialog(options) {
   const preview = previewer(options, closed.signal, check);
   const command = h("div.command");
   const outcome = h("div.status", { "aria-live": "polite" });
-  const submit = h(
-    "button.button",
-    { type: "submit", class: name ? "danger" : "primary" },
-    options.submit,
-  );
-  const inputs = h(
-    "fieldset.fields",
-    { oninput: update },
-    fields.map((it) => it.element),
-  );
-  const footer = h(
-    "footer.row",
-    button("Cancel", () => element.close()),
-    submit,
-  );
-  const parts = [
-    intro && h("div", intro),
-    inputs,
-    preview.element,
-    command,
-    name?.element,
-    outcome,
-    footer,
-  ];
+  const kind = name ? "danger" : "primary";
+  const submit = h("button.button", { type: "submit", class: kind }, options.submit);
+  const controls = fields.map((it) => it.element);
+  const inputs = h("fieldset.fields", { oninput: update }, controls);
+  const cancel = button("Cancel", () => element.close());
+  const ending = [command, name?.element, outcome, h("footer.row", cancel, submit)];
+  const parts = [intro && h("div", intro), inputs, preview.element, ending];
   const form = h("form.stack", { onsubmit, oninput: check }, parts);
   const element = dialog(options, form);
 
@@ -80,21 +63,9 @@ export function formDialog(options) {
     event.preventDefault();
     if (submit.disabled || submit.ariaBusy) return;
     submit.ariaBusy = "true";
-    fill(outcome);
-    try {
-      const message = await options.run(values(), {
-        signal: closed.signal,
-        progress: (it) => patch(outcome, it),
-      });
-      element.close("done");
-      if (typeof message === "string") toast(message);
-    } catch (error) {
-      fill(outcome, errorBox(error));
-      outcome.scrollIntoView({ block: "center" });
-      // The cause may be a change since the preview.
-      if (options.consent) update();
-      if (!element.open && !isAbort(error)) toast(`${title}: ${outcome.textContent}`, "bad");
-    }
+    const isDone = await carryOut(options, values(), { element, outcome, signal: closed.signal });
+    // The cause may be a change since the preview.
+    if (!isDone && options.consent) update();
     submit.ariaBusy = null;
   }
 
@@ -106,6 +77,26 @@ export function formDialog(options) {
       resolve(element.returnValue === "done");
     };
   });
+}
+
+/**
+ * Closes the dialog if the action succeeds, and otherwise shows why it has failed.
+ * @param {FormOptions} options @param {Values} values
+ * @param {{element: HTMLDialogElement, outcome: HTMLElement, signal: AbortSignal}} form
+ */
+async function carryOut(options, values, { element, outcome, signal }) {
+  fill(outcome);
+  try {
+    const message = await options.run(values, { signal, progress: (it) => patch(outcome, it) });
+    element.close("done");
+    if (typeof message === "string") toast(message);
+    return true;
+  } catch (error) {
+    fill(outcome, errorBox(error));
+    outcome.scrollIntoView({ block: "center" });
+    if (!element.open && !isAbort(error)) toast(`${options.title}: ${outcome.textContent}`, "bad");
+    return false;
+  }
 }
 
 /** @param {FormOptions} options @param {Values} values */

@@ -121,3 +121,15 @@ scenario("a new coordinator does not show the old acks as a spike", async ({ pag
   await sees(page, "no deliveries have ended");
   await states(page, { Acks: "0/s", Acked: 50 });
 });
+
+scenario("the overview has figures although a node refuses to give history", async (tab) => {
+  // A node refuses any field that it does not know, as release 0.3 does with this one.
+  await tab.page.route("**/GetClusterStats", (route) =>
+    route.continue({ postData: route.request().postData().replace("withHistory", "withFuture") }),
+  );
+  const answered = tab.page.waitForResponse(
+    (it) => it.url().endsWith("/GetClusterStats") && it.ok(),
+  );
+  await tab.open("");
+  assert.equal((await answered).request().postData(), "{}");
+});

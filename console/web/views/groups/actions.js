@@ -32,6 +32,7 @@ const settingFields = () => [
     name,
     label,
     placeholder: preset,
+    hint: name === "retryDelayMsMax" ? "It also limits the first delay." : undefined,
     half: true,
   })),
   { name: "skipDamaged", label: "Skip damaged records that no replica has", type: "checkbox" },
