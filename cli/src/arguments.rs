@@ -33,7 +33,7 @@ use crate::{
         top::Top,
         topic::Topic,
     },
-    failure::{EXIT_CODES_HELP, Exit, Failure},
+    failure::{EXIT_CODES_HELP, Failure},
     output::{write_line, write_stderr},
     parse::line::Line,
 };
@@ -164,10 +164,8 @@ impl Arguments {
             outcome => outcome,
         };
         outcome.map_err(|failure| match context {
-            Some(name) if failure.exit() != Exit::Interrupted => {
-                failure.context(format!("context {name}"))
-            }
-            _ => failure,
+            Some(name) => failure.in_context(&name),
+            None => failure,
         })
     }
 

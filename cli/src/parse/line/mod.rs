@@ -155,7 +155,9 @@ fn with_missing_command(mut error: Error, root: &Command, words: &[OsString]) ->
         Some(topic) => vec![topic],
         None => root.get_subcommands().filter(has_it).collect(),
     };
-    let lines = commands.iter().map(|it| format!("{} {word}", it.get_name()));
+    let lines = commands
+        .iter()
+        .map(|it| format!("{} {word}", it.get_name()));
     let lines = Vec::from_iter(lines);
     if !lines.is_empty() {
         error.insert(

@@ -28,7 +28,8 @@ use tokio::{
 };
 
 use super::{
-    ConsumerGroups, NodeStatus, Proof, Resources, Visibility, contract::count, directory::lookup::TopicLookup, may,
+    ConsumerGroups, NodeStatus, Proof, Resources, Visibility, contract::count,
+    directory::lookup::TopicLookup, may,
 };
 
 /// Consumer groups that are named for one topic.

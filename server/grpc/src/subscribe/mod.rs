@@ -10,7 +10,9 @@ mod inbox;
 mod liveness;
 mod log;
 mod outbox;
+mod positions;
 mod queue;
+mod stalls;
 mod stream;
 
 use std::{future::pending, sync::Arc};
