@@ -50,6 +50,9 @@ pub(crate) struct Apply {
     /// The YAML file; - is standard input
     #[arg(long, short, value_name = "FILE", default_value = "kelda.yaml")]
     file: PathBuf,
+    /// The same as --file
+    #[arg(hide = true, value_name = "FILE", conflicts_with = "file")]
+    path: Option<PathBuf>,
     /// Check and print the plan, and change nothing; exits with 8 if there are changes
     #[arg(long)]
     dry_run: bool,
@@ -96,7 +99,7 @@ impl Apply {
         if self.json_schema {
             return Output::Json.print(&file::spec::json_schema(), |_| String::new());
         }
-        let (document, wanted) = file::load(&self.file)?;
+        let (document, wanted) = file::load(self.path.as_ref().unwrap_or(&self.file))?;
         if self.prune && wanted.prefixes.is_empty() {
             return Err(Failure::usage(format!(
                 "--prune deletes only below a prefix, and {} names none: add a line such as prefix: shop.",

@@ -218,6 +218,10 @@ impl Remote {
         let refusals = each(&needed, |(_, permission)| self.refusal(permission)).await?;
         let mut problems = Vec::new();
         for ((path, _), refusal) in needed.iter().zip(refusals) {
+            let refusal = match path.as_slice() {
+                [section] => refusal.map(|it| it.or_advise(&format!("leave out {section}"))),
+                _ => refusal,
+            };
             problems.extend(refusal.map(|it| Problem::new(path, it)));
         }
         Ok(problems)

@@ -13,6 +13,9 @@ use crate::{
     parse::start::start,
 };
 
+/// The generated line lacks `--topic`, since `--topic-prefix` can take its place.
+const USAGE: &str = "kelda group create [OPTIONS] --topic <NAME> <GROUP>";
+
 const EXAMPLES: &str = "\
 Examples:
   kelda group create audit --topic orders
@@ -23,7 +26,7 @@ Examples:
 /// The settings and the filter that you give are declared: no member changes them. JSON: the consumer group, as in
 /// `kelda group list`.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, override_usage = USAGE)]
 pub(crate) struct Create {
     /// Name of the consumer group: at most 200 letters, digits, '.', '_' and '-'
     group: String,

@@ -65,6 +65,8 @@ fn the_file_of_the_manual_is_planned_applied_and_exported() {
         "{printed}"
     );
     site.ok("export -f copy/kelda.yaml");
+    let planned = site.ok("apply copy/kelda.yaml --dry-run");
+    assert!(planned.contains("matches copy/kelda.yaml"), "{planned}");
     site.fails("export -f kelda.yaml", 1, "never overwritten");
     let copy = site.path("copy/kelda.yaml");
     let data = site.path("data");

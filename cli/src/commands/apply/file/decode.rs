@@ -20,6 +20,20 @@ use crate::client::nearest;
 
 /// Keys are quoted up to this length, which is too short for a token.
 const QUOTED_CHARS_MAX: usize = 40;
+/// Words of other systems, and the keys that mean the same but look different.
+const SYNONYMS: [(&str, &str); 11] = [
+    ("acls", "grants"),
+    ("file", "proto"),
+    ("path", "proto"),
+    ("permissions", "grants"),
+    ("queues", "groups"),
+    ("read", "consume"),
+    ("replicas", "replication-factor"),
+    ("start", "from"),
+    ("type", "message"),
+    ("visibility-timeout", "lease"),
+    ("write", "produce"),
+];
 
 impl de::Error for Mistake {
     fn custom<T: Display>(cause: T) -> Self {
@@ -187,8 +201,14 @@ fn unknown(typed: &str, keys: &[&str]) -> String {
     };
     let alike = names.iter().rev().max_by_key(shared);
     let alike = alike.filter(|it| shared(it).0 > "max".len());
-    let advice = match nearest::among(&plain, names.iter()).or(alike) {
+    let synonym = SYNONYMS.iter().find(|it| plain == it.0);
+    let synonym = synonym.and_then(|it| names.iter().find(|name| name.as_str() == it.1));
+    let similar = nearest::among(&plain, names.iter()).or(alike);
+    let advice = match synonym.or(similar) {
         Some(nearest) => format!("did you mean {nearest}?"),
+        None if plain == "schemas" => {
+            "each topic has its own, as in `schema: {proto: FILE, message: NAME}`".to_owned()
+        }
         None => format!(
             "check its indentation; the keys here are {}",
             keys.join(", ")

@@ -97,6 +97,9 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
     ),
     ("mode:", "max-attempts:", 10, "did you mean attempts-max?"),
     ("groups:", "consumer-groups:", 7, "did you mean groups?"),
+    ("groups:", "schemas:", 7, "each topic has its own"),
+    ("partitions:", "replicas:", 4, "mean replication-factor?"),
+    ("partitions: 3", "schema: {file: a}", 4, "mean proto?"),
     ("partitions:", "colour:", 4, "the keys here are partitions,"),
     ("    partitions", "\tpartitions", 4, "a tab indents"),
     (
