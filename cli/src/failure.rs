@@ -36,7 +36,7 @@ Exit codes:
     4  the topic, partition, schema, consumer group, node, backup, token or grant does not exist
     5  not every record was acknowledged
     6  kelda storage, backup or cluster recover has found damaged or lost data
-    7  kelda schema or apply has found breaking changes
+    7  kelda schema or apply has found breaking changes, or filters that would fail
     8  kelda apply --dry-run has found changes
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";

@@ -94,7 +94,7 @@ pub(crate) struct Consume {
     /// Read only the records for which this CEL expression is true, such as 'value.total > 100 && headers["region"] == "eu"'
     ///
     /// It sees key, headers, timestamp, partition, offset and value: the message of a typed topic, otherwise JSON. With --group, it is
-    /// a setting of the consumer group, which only `kelda group alter` changes later; see --follow-declared-filter.
+    /// a setting of the consumer group, which `kelda group alter` or `kelda apply` changes later; see --follow-declared-filter.
     #[arg(long, value_name = "EXPRESSION", value_parser = filter)]
     filter: Option<String>,
     /// Show values as they are stored, although the topic has a schema

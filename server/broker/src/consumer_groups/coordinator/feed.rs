@@ -359,7 +359,7 @@ async fn write_if_allowed(
         return source;
     };
     let failure = format!(
-        "no worker may consume the records of topic {topic} any more: grant that again, or take it out of the consumer group"
+        "no worker may consume the records of topic {topic} any more: grant one that topic and this consumer group by name, or take the topic out of the consumer group"
     );
     tell(running, |group| group.dead_letters_refused(failure));
     sleep(RETRY).await;
