@@ -175,7 +175,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
             self.gateway.check_upgraded()?;
         }
         if change.validate_only {
-            self.gateway.check_declaring().await?;
+            self.check_declaring().await?;
         }
         let chooses = (change.topics.is_some() || change.filter.is_some()) && !change.validate_only;
         let caller = self.consumer().filter(|_| chooses);

@@ -12,10 +12,7 @@ use kelda_proto::{
     v1::{ConsumerGroup, CreateGroupRequest, CreateGroupResponse, ErrorReason, SettingOverride},
 };
 
-use super::{
-    ConsumerGroupCaller, ConsumerGroups, coordinator::declared::prepare, random,
-    redact::redact_group,
-};
+use super::{ConsumerGroupCaller, coordinator::declared::prepare, random, redact::redact_group};
 use crate::{Error, may, proof::HIDDEN_NAME};
 
 /// The message of an error has room for two filters of this size.
@@ -23,12 +20,12 @@ const SHOWN_BYTES_MAX: usize = 120;
 /// Of longer ones, it shows so much before their first difference.
 const CONTEXT_BYTES: usize = 40;
 
-impl ConsumerGroups {
+impl<P> ConsumerGroupCaller<P> {
     /// Fails while a coordinator may not know declared values. Such a one would also ignore `validate_only`.
     pub async fn check_declaring(&self) -> Result<(), Error> {
-        let is_behind = || self.catalog.view().protocol() < protocol::THIRD;
+        let is_behind = || self.gateway.catalog.view().protocol() < protocol::THIRD;
         if is_behind() {
-            self.lookup.catch_up_soon().boxed().await?;
+            self.gateway.lookup.catch_up_soon().boxed().await?;
         }
         if is_behind() {
             return Err(Error::NotUpgraded {
@@ -42,7 +39,7 @@ impl ConsumerGroups {
 impl<P: may::Creating> ConsumerGroupCaller<P> {
     /// Creates the consumer group, and declares the values that the request names.
     pub async fn create(&self, request: CreateGroupRequest) -> Result<CreateGroupResponse, Error> {
-        self.gateway.check_declaring().await?;
+        self.check_declaring().await?;
         self.require_topics(request.topics.as_ref()).await?;
         self.reader.admit_filter(request.filter()).await?;
         // Another node may have just created a topic, and the start must apply to it.

@@ -119,12 +119,11 @@ fn page_start(token: &str) -> Option<GroupRecordsPage> {
 }
 
 pub(super) async fn create<P: may::Creating>(
-    consumer_groups: &ConsumerGroups,
     caller: &ConsumerGroupCaller<P>,
     mut request: CreateGroupRequest,
 ) -> Result<CreateGroupResponse, Error> {
     // First, since clients send an empty request to learn whether the cluster has this call.
-    consumer_groups.check_declaring().await?;
+    caller.check_declaring().await?;
     let mut checks = Checks::default();
     if request.topics.is_none() {
         checks.fail("topics", "must be given");

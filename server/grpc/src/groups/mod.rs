@@ -98,15 +98,15 @@ impl kelda_proto::handlers::GroupService for ConsumerGroupService {
         request: Request<v1::CreateGroupRequest>,
     ) -> Answered<v1::CreateGroupResponse> {
         audit(&request);
-        let (groups, name) = (&self.consumer_groups, &request.get_ref().group);
+        let name = &request.get_ref().group;
         // A member could create it by joining, and would fix its mode and filter too. Whoever may delete it may also create it.
         let resource = Resource::ConsumerGroup(name);
         if Authorizer::of(request.extensions()).allows(Operation::Manage, resource) {
             let caller = self.caller::<may::ManageGroup, _>(&request, name).await?;
-            respond(admin::create(groups, &caller, request.into_inner()).await)
+            respond(admin::create(&caller, request.into_inner()).await)
         } else {
             let caller = self.caller::<may::ConsumeGroup, _>(&request, name).await?;
-            respond(admin::create(groups, &caller, request.into_inner()).await)
+            respond(admin::create(&caller, request.into_inner()).await)
         }
     }
 
