@@ -101,8 +101,17 @@ async function queue({ call, refused, eventually }, topic) {
   const rejection = { action: "SETTLE_ACTION_REJECT", detail: TEXT, ranges: [{ endOffset: "4" }] };
   const settlements = [{ topic, leaseId: leases[0].leaseId, ...rejection }];
   await call("Settle", { group, settlements }, { outcome: { acceptedCount: "4" } });
-  await refused("CreateGroup", { group, topics: { names: [topic] } }, "already_exists", "GROUP_EXISTS");
-  await call("CreateGroup", { group, topics: { names: [topic] }, ifNotExists: true }, { group: { name: group } });
+  await refused(
+    "CreateGroup",
+    { group, topics: { names: [topic] } },
+    "already_exists",
+    "GROUP_EXISTS",
+  );
+  await call(
+    "CreateGroup",
+    { group, topics: { names: [topic] }, ifNotExists: true },
+    { group: { name: group } },
+  );
   await call("UpdateGroup", { group, paused: true }, { group: { paused: true } });
   await eventually("GetGroupStats", { groups: [group] }, { groups: [{ group, paused: true }] });
 }

@@ -153,6 +153,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "node n2 lacks records of partition 1 of topic orders, has damaged ones, or does not answer: try again"),
         (refused(Refusal::Unknown),
             "consumer group workers does not exist: list the consumer groups, or create it by consuming a topic"),
+        (refused(Refusal::Exists),
+            "consumer group workers exists already: use it, change it, or choose another name"),
         (refused(Refusal::OtherMode(GroupMode::Log)),
             "consumer group workers has the mode log, which cannot change: use that mode, or another name"),
         (refused(Refusal::NoOffsets),
@@ -260,7 +262,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 65);
+    assert_eq!(reasons.len(), 67);
 }
 
 #[test]
