@@ -18,16 +18,20 @@ export interface WithValue {
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** `JSON.stringify` writes `{}` for them. */
 const OPAQUE_KINDS = ["Map", "Set", "Promise", "ArrayBuffer"];
+/** The strings and numbers of valid JSON. */
+const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /**
  * Encodes data as JSON, for the `value` of a record.
  *
- * @throws KeldaError INVALID_ARGUMENT if JSON cannot hold the data, such as a Map or a bigint.
+ * @throws KeldaError INVALID_ARGUMENT if JSON cannot hold the data, such as a Map, NaN or a bigint.
  */
 export function jsonValue(data: unknown): string {
   return converting("encode the value as JSON", () => {
     const text = JSON.stringify(data, (_, part) => {
       if (OPAQUE_KINDS.includes(kindOf(part))) throw new Error(`it holds a ${kindOf(part)}`);
+      // `JSON.stringify` writes `null` for them.
+      if (typeof part === "number" && !Number.isFinite(part)) throw new Error(`it holds ${part}`);
       return part;
     });
     // An undefined value would make a tombstone.
@@ -62,12 +66,13 @@ export function readText(record: WithValue): string {
 }
 
 /**
- * Decodes the value of a record as JSON. Nothing checks that the result is a `T`.
+ * Decodes the value of a record as JSON. Nothing checks that the result is a `T`. An integer that
+ * a `number` would round, such as an id of 19 digits, becomes a `bigint`.
  *
  * @throws KeldaError as {@link readText} does.
  */
 export function readJson<T = unknown>(record: WithValue): T {
-  return converting("read the value as JSON", () => JSON.parse(decoder.decode(bytesOf(record))));
+  return converting("read the value as JSON", () => parse(decoder.decode(bytesOf(record))) as T);
 }
 
 /**
@@ -80,6 +85,28 @@ export function readProtobuf<Schema extends DescMessage>(
   record: WithValue,
 ): MessageShape<Schema> {
   return converting("read the value as protobuf", () => fromBinary(schema, bytesOf(record)));
+}
+
+function parse(text: string): unknown {
+  const rounded: unknown = JSON.parse(text);
+  if (!/\d{16}/.test(text)) return rounded;
+  // A reviver sees the text of a number only from Node 21 on.
+  const quoted = text.replace(TOKENS, (it) => (isRounded(it) ? `"${it}"` : it));
+  return quoted === text ? rounded : restored(rounded, JSON.parse(quoted));
+}
+
+function isRounded(token: string): boolean {
+  return /^-?\d{16,}$/.test(token) && String(Number(token)) !== token;
+}
+
+/** Replaces each number of `rounded` that is a string in `quoted`. */
+function restored(rounded: unknown, quoted: unknown): unknown {
+  if (typeof rounded === "number" && typeof quoted === "string") return BigInt(quoted);
+  if (typeof rounded !== "object" || rounded === null) return rounded;
+  for (const [name, part] of Object.entries(rounded)) {
+    Reflect.set(rounded, name, restored(part, Reflect.get(quoted as object, name)));
+  }
+  return rounded;
 }
 
 function bytesOf({ value }: WithValue): Uint8Array {

@@ -19,6 +19,11 @@ export const BYTES: Rule = [
     typeof it === "string" ||
     (ArrayBuffer.isView(it) && (it as Uint8Array).length === it.byteLength),
 ];
+/** UTF-8 cannot hold half of a pair, so the encoder would replace it. */
+const WHOLE: Rule = [
+  "text without half of a surrogate pair, which slice() can leave of an emoji",
+  (it) => typeof it !== "string" || !/\p{Surrogate}/u.test(it),
+];
 const RECORD: Rule = ["an object such as { key, value }", isRecord];
 const HEADERS: Rule = [
   "an array of { key, value }, with a string as key and a string or a Uint8Array as value",
@@ -48,6 +53,9 @@ export function checkedRecord(record: NewRecord, options?: { partition?: unknown
   if (key !== undefined) check("key", key, BYTES);
   if (value !== undefined) check("value", value, BYTES);
   if (headers !== undefined && headers !== null) check("headers", headers, HEADERS);
+  check("key", key, WHOLE);
+  check("value", value, WHOLE);
+  for (const header of headers ?? []) check("the value of a header", header.value, WHOLE);
   if (timestampMs !== undefined) check("timestampMs", timestampMs, TIME);
   if (deliverAtMs !== undefined) check("deliverAtMs", deliverAtMs, TIME);
   if (ttlMs !== undefined) check("ttlMs", ttlMs, TIME);
