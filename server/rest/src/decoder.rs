@@ -34,6 +34,7 @@ pub(crate) type Shown = (ConsumedRecord, Option<Decoded>);
 /// Decodes the values of one response, with the rights of its caller.
 pub(crate) struct Decoder {
     caller: Caller,
+    emits_defaults: bool,
     /// Topics whose schema the caller may not see. Each further refusal would go into the audit log.
     hidden: BTreeSet<String>,
     /// Counts the JSON, which can be far larger than the records that the broker has counted.
@@ -46,9 +47,10 @@ pub(crate) fn may_be_typed(topic: &str, schema_version: i32) -> bool {
 }
 
 impl Decoder {
-    pub(crate) fn new(caller: Caller) -> Self {
+    pub(crate) fn new(caller: Caller, emits_defaults: bool) -> Self {
         Self {
             caller,
+            emits_defaults,
             hidden: BTreeSet::new(),
             room: None,
         }
@@ -61,7 +63,10 @@ impl Decoder {
         records: &[T],
         read: fn(&T) -> Result<ConsumedRecord, Status>,
     ) -> Result<Vec<Shown>, Status> {
-        let mut request = DecodeValuesRequest::default();
+        let mut request = DecodeValuesRequest {
+            emit_defaults: self.emits_defaults,
+            ..DecodeValuesRequest::default()
+        };
         let mut run = Vec::new();
         for record in records.iter().take(RUN_RECORDS_MAX) {
             let record = read(record)?;

@@ -26,6 +26,7 @@ const BINARY: &str = "application/octet-stream";
 pub(crate) struct GetValue {
     request: GetRecordRequest,
     is_raw: bool,
+    emits_defaults: bool,
 }
 
 impl GetValue {
@@ -34,7 +35,7 @@ impl GetValue {
         query: &str,
         headers: &HeaderMap,
     ) -> Result<Self, Status> {
-        let query = Query::parse(query, &["raw"])?;
+        let query = Query::parse(query, &["raw", "emit_defaults"])?;
         Ok(Self {
             request: GetRecordRequest {
                 topic: topic.to_owned(),
@@ -43,11 +44,12 @@ impl GetValue {
                 topic_id: None,
             },
             is_raw: query.flag("raw")? || BINARY_TYPES.iter().any(|it| accepts(headers, it)),
+            emits_defaults: query.flag("emit_defaults")?,
         })
     }
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
-        let mut decoder = Decoder::new(caller.clone());
+        let mut decoder = Decoder::new(caller.clone(), self.emits_defaults);
         let found: GetRecordResponse = match caller.unary(GET_RECORD, &self.request, body).await {
             Err(status) if status.code() == Code::OutOfRange => {
                 let mut response = error_response(&status);

@@ -115,14 +115,14 @@ async fn json_goes_in_and_out_and_older_records_are_marked() {
 }
 
 #[tokio::test]
-async fn an_idempotency_key_compares_the_json_as_it_was_sent() {
+async fn an_idempotency_key_compares_the_json_without_its_layout() {
     let (_node, at) = node(1).await;
     ok(set_schema(at, "t", "n")).await;
     let keyed = |body: &str| post(at, "application/json", body).header("idempotency-key", "k");
-    for is_duplicate in [false, true] {
-        assert_eq!(ok(keyed(r#"{"n":7}"#)).await["duplicate"], is_duplicate);
+    for (body, is_duplicate) in [(r#"{"n":7}"#, false), (r#"{ "n": 7 }"#, true)] {
+        assert_eq!(ok(keyed(body)).await["duplicate"], is_duplicate);
     }
-    refused(keyed(r#"{ "n": "7" }"#), 400, "IDEMPOTENCY_KEY_REUSED").await;
+    refused(keyed(r#"{ "n": "7" }"#), 422, "IDEMPOTENCY_KEY_REUSED").await;
 }
 
 #[tokio::test]
@@ -269,5 +269,45 @@ async fn dead_letters_have_the_types_of_the_topics_that_the_caller_may_see() {
         // Only a typed topic refuses this, which a stranger must not learn.
         let many = Http::post(at, "/topics/b", "{}".repeat(10_001));
         assert_eq!(many.caller(caller).send().await.status, status);
+    }
+}
+
+#[tokio::test]
+async fn unknown_members_pass_if_allowed_and_default_values_are_shown_on_request() {
+    let (_node, at) = node(1).await;
+    ok(set_schema(at, "t", "n")).await;
+    let wider = || post(at, "application/json", r#"{"parts":[{"n":1,"new":[]}]}"#);
+    refused(wider(), 400, "INVALID_RECORD").await;
+    let allow = json!({"topic": "t", "config": {"allowUnknownFields": true}});
+    ok(Http::rpc(at, "SchemaService/UpdateSchema", &allow)).await;
+    ok(wider()).await;
+    assert_eq!(values(&lines(at, "").await), json!([{"parts": [{"n": 1}]}]));
+
+    let whole = json!({"n": 0, "parts": [{"n": 1, "parts": []}]});
+    assert_eq!(lines(at, "emit_defaults").await[0]["value"], whole);
+    assert_eq!(
+        ok(Http::get(at, "/topics/t/0/0?emit_defaults")).await,
+        whole
+    );
+    let receive = "/groups/g/receive?topic=t&from=earliest&wait=20s&emit_defaults";
+    assert_eq!(
+        ok(Http::post(at, receive, "")).await["records"][0]["value"],
+        whole
+    );
+}
+
+#[tokio::test]
+async fn a_value_in_another_encoding_is_refused_with_that_cause() {
+    let (_node, at) = node(1).await;
+    ok(set_schema(at, "t", "n")).await;
+    let (form, binary) = ("application/x-www-form-urlencoded", "application/protobuf");
+    for (content_type, body, cause) in [
+        (form, "\x08\x03", "Content-Type: application/protobuf"),
+        (binary, "[{}]", "Content-Type: application/json"),
+        (form, "\0\0\0\0\x01\0\x08\x03", "schema registry"),
+        (binary, "\0\0\0\0\x01\0\x08\x03", "schema registry"),
+    ] {
+        let page = refused(post(at, content_type, body), 400, "INVALID_RECORD").await;
+        assert!(page.text().contains(cause), "{}", page.text());
     }
 }

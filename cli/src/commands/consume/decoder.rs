@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use clap::Args;
 use kelda_client::{Client, Error};
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
@@ -17,7 +18,7 @@ use kelda_proto::{
 use kelda_rest::record::Decoded;
 use kelda_schema::{
     Schema,
-    json::{self, TEXT_BYTES_MAX},
+    json::{self, DecodeOptions},
 };
 use serde_json::value::RawValue;
 use tokio::{sync::Mutex, time::sleep};
@@ -36,11 +37,23 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// See dead_letter.proto.
 const SOURCE_HEADER: &str = "kelda-dlq-topic";
 
+/// Options of every command that shows typed values.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct ValueOptions {
+    /// Leave values as they are stored, although their topic has a schema
+    #[arg(long)]
+    pub(crate) raw: bool,
+    /// In the JSON of typed values, include the fields that are 0, false, empty or an enum's first value
+    ///
+    /// A field that can be unset, such as a message, an optional field or a member of a oneof, is still left out if it is unset.
+    #[arg(long, conflicts_with = "raw")]
+    emit_defaults: bool,
+}
+
 /// The schemas of the topics that a command reads.
 pub(crate) struct Decoder {
     client: Client,
-    /// Whether the user wants the stored bytes.
-    is_raw: bool,
+    options: ValueOptions,
     /// Whether it outlasts an outage.
     is_patient: bool,
     known: Mutex<HashMap<String, (Version, Typed)>>,
@@ -72,17 +85,17 @@ struct Typed {
 }
 
 impl Decoder {
-    pub(crate) fn new(client: &Client, is_raw: bool) -> Self {
+    pub(crate) fn new(client: &Client, options: ValueOptions) -> Self {
         Self {
             client: client.clone(),
-            is_raw,
+            options,
             is_patient: false,
             known: Mutex::default(),
             unknown_fields_note: Once::new(),
         }
     }
 
-    pub(super) fn patient(self, is_patient: bool) -> Self {
+    pub(crate) fn patient(self, is_patient: bool) -> Self {
         Self { is_patient, ..self }
     }
 
@@ -141,7 +154,7 @@ impl Decoder {
     }
 
     /// None also if the caller may not see the topic. A list says so without a refusal in the audit log.
-    async fn describe(&self, topic: &str) -> Result<Option<Topic>, Error> {
+    pub(crate) async fn describe(&self, topic: &str) -> Result<Option<Topic>, Error> {
         loop {
             match Box::pin(self.client.topics().list(topic)).await {
                 Ok(topics) => return Ok(topics.into_iter().find(|it| it.name == topic)),
@@ -182,7 +195,7 @@ impl<'a> Batch<'a> {
         record: &'a LogRecord,
     ) -> Result<Option<Decoded>, Failure> {
         let source = match self.version.number {
-            _ if self.decoder.is_raw => None,
+            _ if self.decoder.options.raw => None,
             0 if self.topic.ends_with(DEAD_LETTER_SUFFIX) => source_topic(record),
             0 => None,
             _ => Some(self.topic),
@@ -209,9 +222,18 @@ impl<'a> Batch<'a> {
         let Some(typed) = typed else {
             return Ok(None);
         };
-        let mut text = json::decode(&typed.schema, value);
+        let emits_defaults = self.decoder.options.emit_defaults;
+        let decode = |schema: &Schema, allows_unknown| {
+            let options = DecodeOptions {
+                allows_unknown,
+                emits_defaults,
+                ..DecodeOptions::default()
+            };
+            json::decode_counted(schema, value, options).0
+        };
+        let mut text = decode(&typed.schema, false);
         if text.is_err()
-            && let Ok(known) = json::decode_known(&typed.schema, value, TEXT_BYTES_MAX)
+            && let Ok(known) = decode(&typed.schema, true)
         {
             if typed.allows_unknown_fields.is_none() {
                 typed.allows_unknown_fields =

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{filter::TopicId, view};
 use crate::{
     commands::consume::{
-        decoder::{Decoder, Version},
+        decoder::{Decoder, ValueOptions, Version},
         view::Content,
     },
     failure::Failure,
@@ -26,9 +26,8 @@ pub(crate) struct Peek {
     group: String,
     /// Offset of the dead letter, from `kelda dlq list`
     offset: i64,
-    /// Show the value as it is stored, although its source topic has a schema
-    #[arg(long)]
-    raw: bool,
+    #[command(flatten)]
+    values: ValueOptions,
     #[command(flatten)]
     expected: TopicId,
     #[command(flatten)]
@@ -55,7 +54,7 @@ impl Peek {
             topic_id: None,
             number: letter.schema_version,
         };
-        let decoder = Decoder::new(client, self.raw);
+        let decoder = Decoder::new(client, self.values);
         let record = letter.record.clone().unwrap_or_default();
         let decoded = decoder
             .batch(&letter.source_topic, version)

@@ -2,12 +2,18 @@
 //!
 //! It also checks them as the broker will, so that the command stops at the very line of a bad one.
 
-use std::time::{Duration, Instant};
+use std::{
+    mem,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use kelda_client::Client;
 use kelda_proto::v1::{SchemaSummary, ValidationMode};
-use kelda_schema::{Schema, json};
+use kelda_schema::{
+    Schema,
+    json::{self, JsonError},
+};
 use kelda_server::telemetry::clock::now_ms;
 use kelda_validate::{Options, Validator};
 use tokio::runtime::Handle;
@@ -32,6 +38,9 @@ pub(super) struct Encoder {
     validator: Option<Validator>,
     /// When it last asked in vain, and stored a bad value.
     tolerated_at: Option<Instant>,
+    /// Whether it asked for the schema after the input was read. Only then may it leave a field out: a newer version may have it.
+    pub(super) is_fresh: bool,
+    has_noted_unknown: bool,
 }
 
 /// A value of the input.
@@ -67,6 +76,8 @@ impl Encoder {
             current,
             validator,
             tolerated_at: None,
+            is_fresh: true,
+            has_noted_unknown: false,
         })
     }
 
@@ -82,7 +93,8 @@ impl Encoder {
             self.tolerated_at
                 .is_none_or(|at| at.elapsed() >= REFRESH_PAUSE)
         };
-        let refreshes = encoded.is_err() && (!self.counts() || is_due());
+        let may_be_unknown = self.current.allow_unknown_fields && !self.is_fresh;
+        let refreshes = encoded.is_err() && (!self.counts() || may_be_unknown || is_due());
         if refreshes {
             self.refresh();
             encoded = self.try_encode(line, &value);
@@ -105,13 +117,14 @@ impl Encoder {
         self.current.validation() == ValidationMode::Count
     }
 
-    fn try_encode(&self, line: u64, value: &Value) -> Result<Bytes, String> {
+    fn try_encode(&mut self, line: u64, value: &Value) -> Result<Bytes, String> {
         let bytes = match value {
             Value::Binary(bytes) => bytes.clone(),
             Value::Json(text) if !text.starts_with(b"{") && !self.is_well_known() => {
                 return Err("expected a JSON object; for a binary message, use --raw".to_owned());
             }
-            Value::Json(text) => json::encode(&self.schema, text)
+            Value::Json(text) => self
+                .convert(line, text)
                 .map_err(|it| placed(&it.to_string(), line))?
                 .into(),
         };
@@ -127,6 +140,21 @@ impl Encoder {
         Ok(bytes)
     }
 
+    fn convert(&mut self, line: u64, text: &[u8]) -> Result<Vec<u8>, JsonError> {
+        let unknown = match json::encode(&self.schema, text) {
+            Err(error) if self.current.allow_unknown_fields && self.is_fresh => error,
+            outcome => return outcome,
+        };
+        let mut steps_left = usize::MAX;
+        let known = json::encode_counted(&self.schema, text, true, &mut steps_left)?;
+        if !mem::replace(&mut self.has_noted_unknown, true) {
+            write_stderr(&format!(
+                "note: the topic allows fields and enum names that its schema does not have, but cannot store them; the first is in line {line}: {unknown}"
+            ));
+        }
+        Ok(known)
+    }
+
     /// A pipe may outlive a version. If the broker cannot be asked, the known one stands.
     fn refresh(&mut self) {
         let asking = self
@@ -135,9 +163,11 @@ impl Encoder {
         if let Ok(Ok(newest)) = futures::executor::block_on(asking) {
             *self = Self {
                 tolerated_at: self.tolerated_at,
+                has_noted_unknown: self.has_noted_unknown,
                 ..newest
             };
         }
+        self.is_fresh = true;
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::Read;
 use bytes::Bytes;
 use clap::ValueEnum;
 use kelda_proto::{limits::RECORD_BYTES_MAX, v1::LogRecord};
+use kelda_schema::json::registry_prefix;
 
 use super::{
     documents::{self, Document, Documents},
@@ -63,6 +64,8 @@ pub(super) enum Error {
         "line {0} is not text in UTF-8 or UTF-16, but the topic takes JSON: convert the input, or give a binary message with --raw"
     )]
     NoText(u64),
+    #[error("line 1 is not JSON: {0}, and give it with --raw")]
+    Registry(&'static str),
     #[error("the input has more than {RECORD_BYTES_MAX} bytes, and with --raw it is one value")]
     TooLong,
     #[error(transparent)]
@@ -192,6 +195,12 @@ impl<'a> Records<'a> {
     pub(super) fn open(source: impl Read + 'a, reading: Reading) -> Result<Self, Error> {
         let (head, source) = encoding::peek(source).map_err(lines::Error::Read)?;
         let encoding = Encoding::of(&head);
+        if reading.encoder.is_some()
+            && encoding == Encoding::Utf8
+            && let Some(cause) = registry_prefix(&head)
+        {
+            return Err(Error::Registry(cause));
+        }
         let mut signs = TextSigns::default();
         let source: Box<dyn Read> = match (reading.format, head.as_slice()) {
             (Format::Bytes, _) if reading.encoder.is_none() => {
@@ -221,6 +230,9 @@ impl<'a> Records<'a> {
     pub(super) fn read(&mut self, entries: &mut Vec<Entry>) -> Result<bool, Error> {
         let mut lines = Vec::new();
         self.lines.read(&mut lines)?;
+        if let Some(encoder) = &mut self.reading.encoder {
+            encoder.is_fresh = false;
+        }
         if lines.is_empty() {
             self.separators.end();
             if let Some(document) = self.documents.end()? {

@@ -283,3 +283,49 @@ fn produce_does_not_write_messages_into_a_new_topic_of_the_name() {
     wait(producer).expect_error(5);
     assert_eq!(site.ok("consume orders"), "");
 }
+
+#[test]
+fn default_values_are_shown_to_readers_and_workers_on_request() {
+    let (site, _broker) = shop();
+    site.ok(r#"produce orders {"id":"a"}"#);
+    let whole = r#"{"id":"a","total":0}"#;
+    shows(&site, "consume orders --emit-defaults", whole);
+    let worker = "consume orders -g g --mode queue --attempts-max 1 --exec cat;false";
+    shows(&site, &format!("{worker} --emit-defaults"), whole);
+    eventually("the dead letter", || site.run("dlq peek g 0").code == 0);
+    shows(&site, "dlq peek g 0 --emit-defaults", whole);
+}
+
+#[test]
+fn a_pipe_leaves_out_unknown_fields_only_until_the_schema_has_them() {
+    let (site, broker) = shop();
+    site.ok("schema update orders --allow-unknown-fields");
+    let mut producer = broker.spawn(&["produce", "orders"]);
+    let mut input = producer.stdin.take().unwrap();
+    let wider = r#"{"id":"a","gift":true}"#;
+    writeln!(input, "{wider}").unwrap();
+    eventually("the record", || !site.ok("consume orders").is_empty());
+    declare(&site, &format!("{FIELDS} bool gift = 3;"));
+    site.ok("schema update orders --proto order.proto");
+    writeln!(input, "{wider}").unwrap();
+    drop(input);
+    let ended = wait(producer);
+    assert!(ended.stderr.contains("line 1: gift"), "{}", ended.stderr);
+    assert_eq!(
+        site.ok("consume orders"),
+        format!("{{\"id\":\"a\"}}\n{wider}\n")
+    );
+}
+
+#[test]
+fn the_prefix_of_a_schema_registry_is_named() {
+    let (site, _broker) = shop();
+    for line in ["produce orders", "produce orders --raw"] {
+        let ended = site.run_with(line, &format!("\0\0\0\0\x01\0{BINARY}"));
+        assert!(
+            ended.code == 5 && ended.stderr.contains("schema registry"),
+            "{}",
+            ended.stderr
+        );
+    }
+}

@@ -35,6 +35,7 @@ pub(crate) struct Checker {
 /// One pass over the records, in their order. They share a limit on their cost.
 pub(crate) struct Pass<'a> {
     schema: &'a Schema,
+    allows_unknown: bool,
     batch: Batch<'a>,
     abandoned: &'a Abandoned,
     index: i32,
@@ -86,6 +87,7 @@ impl Checker {
     pub(crate) fn pass(&mut self) -> Pass<'_> {
         Pass {
             schema: &self.compiled.schema,
+            allows_unknown: self.options.allow_unknown_fields,
             batch: self.compiled.validator.batch(self.options),
             abandoned: &self.abandoned,
             index: 0,
@@ -122,7 +124,8 @@ impl Pass<'_> {
         for record in records {
             self.abandoned.check()?;
             if are_json && let Some(value) = &mut record.value {
-                match json::encode_counted(self.schema, value, &mut steps_left) {
+                match json::encode_counted(self.schema, value, self.allows_unknown, &mut steps_left)
+                {
                     // Without spare capacity, which no budget would count.
                     Ok(encoded) => *value = encoded.into_boxed_slice().into(),
                     // Also for a topic that only counts: it must not store valid JSON unconverted.

@@ -3,6 +3,7 @@
 use prost_reflect::{ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::well_known::{Form, is_null};
+use crate::editions::has_presence;
 use crate::wire::WireType;
 
 pub(super) struct Member {
@@ -31,7 +32,7 @@ impl Member {
             kind,
             is_list: field.is_list(),
             is_packed: field.is_packed(),
-            has_presence: field.supports_presence(),
+            has_presence: has_presence(&field),
             oneof: field.field_descriptor_proto().oneof_index,
             source: Source::Field(field),
         }

@@ -6,6 +6,8 @@
 mod cursor;
 mod decode;
 mod encode;
+mod float;
+mod foreign;
 mod member;
 mod scalar;
 mod template;
@@ -16,8 +18,9 @@ mod well_known;
 use std::fmt;
 
 pub use self::{
-    decode::{decode, decode_counted, decode_known, decode_within},
+    decode::{DecodeOptions, decode, decode_counted},
     encode::{encode, encode_counted},
+    foreign::{instead_of_binary, registry_prefix},
     template::template,
 };
 use crate::wire;

@@ -6,12 +6,12 @@ use base64::{
 };
 use prost_reflect::Kind;
 
-use super::{JsonError, Result};
+use super::{JsonError, Result, float};
 use crate::wire::{Value, zigzag32, zigzag64};
 
-const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
-    .with_decode_padding_mode(DecodePaddingMode::Indifferent)
-    .with_decode_allow_trailing_bits(true);
+/// Padding is optional. Stray bits in the last character are refused: they would be lost, and mean that the text is no base64.
+const LENIENT: GeneralPurposeConfig =
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 static STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 /// Rust does not promise the bits of its own constants, and equal JSON must give equal bytes on every node.
@@ -67,25 +67,16 @@ pub(super) fn has_64_bits(kind: &Kind) -> bool {
 
 /// Parses a bool or a number.
 pub(super) fn parse(kind: &Kind, text: &str) -> Result<Value<'static>> {
-    let is_infinity = matches!(text, "Infinity" | "-Infinity");
     let value = match kind {
         Kind::Bool => text.parse::<bool>().ok().map(|it| Value::Varint(it.into())),
         Kind::Double if text == "NaN" => Some(Value::Fixed64(DOUBLE_NAN)),
         Kind::Float if text == "NaN" => Some(Value::Fixed32(FLOAT_NAN)),
-        Kind::Double => {
-            let number = text
-                .parse::<f64>()
-                .ok()
-                .filter(|it| it.is_finite() || is_infinity);
-            number.map(|it| Value::Fixed64(it.to_bits()))
-        }
-        Kind::Float => {
-            let number = text
-                .parse::<f32>()
-                .ok()
-                .filter(|it| it.is_finite() || is_infinity);
-            number.map(|it| Value::Fixed32(it.to_bits()))
-        }
+        Kind::Double => float::parse::<f64>(text)
+            .transpose()?
+            .map(|it| Value::Fixed64(it.to_bits())),
+        Kind::Float => float::parse::<f32>(text)
+            .transpose()?
+            .map(|it| Value::Fixed32(it.to_bits())),
         _ => whole(text).and_then(|it| from_integer(kind, it)),
     };
     value.ok_or_else(|| unfit(kind, text))

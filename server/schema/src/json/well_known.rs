@@ -61,6 +61,23 @@ pub(super) fn parse_timestamp(text: &str) -> Result<(i64, i32)> {
     let has_zone = text
         .get(19..)
         .is_some_and(|it| it.contains(['Z', 'z', '+', '-']));
+    // It would also move a leap second back, and cut a long fraction.
+    if text.get(16..19) == Some(":60") {
+        return Err(JsonError::new(
+            "a Timestamp has no leap second: send second 59",
+        ));
+    }
+    let fraction = text.get(19..).and_then(|it| it.strip_prefix('.'));
+    let digits = fraction.unwrap_or_default().bytes();
+    if digits
+        .take_while(u8::is_ascii_digit)
+        .skip(9)
+        .any(|it| it != b'0')
+    {
+        return Err(JsonError::new(
+            "a Timestamp keeps 9 digits after the point: round the time to nanoseconds",
+        ));
+    }
     Some(text)
         .filter(|it| has_zone && it.starts_with(|first: char| first.is_ascii_digit()))
         .and_then(|it| it.parse::<Timestamp>().ok())
@@ -93,7 +110,7 @@ pub(super) fn parse_duration(text: &str) -> Result<(i64, i32)> {
         let nanos = fraction.parse::<i32>().ok()? * scale;
         Some((i64::from(sign) * seconds.cast_signed(), sign * nanos))
     };
-    parse().ok_or_else(|| JsonError::new("expected a duration in seconds, such as \"1.5s\""))
+    parse().ok_or_else(|| JsonError::new("expected a duration in seconds, such as \"1.5s\", with at most 9 digits after the point"))
 }
 
 pub(super) fn duration(seconds: i64, nanos: i32) -> Result<String> {

@@ -24,7 +24,7 @@ impl Decoder<'_> {
         match Form::of(message) {
             Form::Object => {
                 self.out.push(b'{');
-                self.members(&slots)
+                self.members(message, &slots)
             }
             Form::Any => self.any(scalar::text(last(slots.values(1)))?, last(slots.values(2))),
             Form::Duration => self.time(&slots, duration),
@@ -71,7 +71,7 @@ impl Decoder<'_> {
             self.write(url);
             if Form::of(&message) == Form::Object {
                 let slots = Slots::read(&message, &[value], self.unknown, &mut self.budget)?;
-                return self.members(&slots);
+                return self.members(&message, &slots);
             }
             self.name("value");
             self.message(&message, &[value])?;

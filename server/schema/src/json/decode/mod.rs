@@ -5,12 +5,16 @@ mod slots;
 
 use std::collections::BTreeMap;
 
-use prost_reflect::{DescriptorPool, EnumDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 use serde::Serialize;
 
 use self::slots::{Slots, Unknown, last};
 use super::{
-    Budget, JsonError, Result, TEXT_BYTES_MAX, VALUE_BYTES_MAX, member::Member, scalar,
+    Budget, JsonError, Result, TEXT_BYTES_MAX, VALUE_BYTES_MAX,
+    float::{self, Float},
+    foreign::registry_prefix,
+    member::Member,
+    scalar,
     well_known::is_null,
 };
 use crate::{
@@ -18,13 +22,40 @@ use crate::{
     wire::{self, Value},
 };
 
+/// Steps for the unset fields of one value. A message of two bytes can have thousands.
+const UNSET_STEPS_MAX: usize = 16_000_000;
+const STEPS_PER_UNSET_FIELD: usize = 8;
+
+/// How a message is written.
+#[derive(Clone, Copy, Debug)]
+pub struct DecodeOptions {
+    /// The longest text, up to [`TEXT_BYTES_MAX`].
+    pub bytes_max: usize,
+    /// Leaves unknown fields out, for a topic that allows them.
+    pub allows_unknown: bool,
+    /// Also writes the fields without presence that have their default value.
+    pub emits_defaults: bool,
+}
+
+impl Default for DecodeOptions {
+    fn default() -> Self {
+        Self {
+            bytes_max: TEXT_BYTES_MAX,
+            allows_unknown: false,
+            emits_defaults: false,
+        }
+    }
+}
+
 struct Decoder<'a> {
     pool: &'a DescriptorPool,
     budget: Budget,
     /// Apart from `budget`, since running out of it is no error.
     alias_budget: Budget,
+    unset_budget: Budget,
     bytes_max: usize,
     unknown: Unknown,
+    emits_defaults: bool,
     out: Vec<u8>,
 }
 
@@ -34,37 +65,20 @@ struct Decoder<'a> {
 /// If the bytes are no message of the type, or it has no JSON form. An unknown field is an error too: otherwise the message of
 /// another type would look like an empty one.
 pub fn decode(schema: &Schema, value: &[u8]) -> Result<String> {
-    decode_within(schema, value, TEXT_BYTES_MAX)
+    decode_counted(schema, value, DecodeOptions::default()).0
 }
 
-/// As [`decode()`], with a lower limit on the text.
-///
-/// # Errors
-/// Also if the text has more than `bytes_max`.
-pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
-    decode_counted(schema, value, bytes_max, false).0
-}
-
-/// As [`decode_within`], but leaves unknown fields out: for a topic that allows them.
-///
-/// # Errors
-/// As [`decode_within`], apart from unknown fields.
-pub fn decode_known(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
-    decode_counted(schema, value, bytes_max, true).0
-}
-
-/// As [`decode_known`] if it `allows_unknown`, otherwise as [`decode_within`]. Also returns the steps of its searches. All other
-/// work is linear in the bytes of the value and of the text.
+/// As [`decode()`], with options. Also returns the steps of its searches and default values. All other work is linear in the bytes
+/// of the value and of the text.
 pub fn decode_counted(
     schema: &Schema,
     value: &[u8],
-    bytes_max: usize,
-    allows_unknown: bool,
+    options: DecodeOptions,
 ) -> (Result<String>, usize) {
     if value.len() > VALUE_BYTES_MAX {
         return (Err(JsonError::too_large()), 0);
     }
-    let unknown = if allows_unknown {
+    let unknown = if options.allows_unknown {
         Unknown::LeftOut
     } else {
         Unknown::Refused
@@ -73,26 +87,57 @@ pub fn decode_counted(
         pool: schema.message().parent_pool(),
         budget: Budget::new(value.len()),
         alias_budget: Budget::new(value.len()),
-        bytes_max: bytes_max.min(TEXT_BYTES_MAX),
+        unset_budget: Budget {
+            depth: 0,
+            steps: UNSET_STEPS_MAX,
+        },
+        bytes_max: options.bytes_max.min(TEXT_BYTES_MAX),
+        emits_defaults: options.emits_defaults,
         unknown,
         out: Vec::with_capacity(2 * value.len()),
     };
     let outcome = decoder.message(schema.message(), &[Value::Bytes(value)]);
-    let left = decoder.budget.steps + decoder.alias_budget.steps;
+    let outcome = outcome.map_err(|it| registry_prefix(value).map_or(it, JsonError::new));
+    let left = decoder.budget.steps + decoder.alias_budget.steps + decoder.unset_budget.steps;
     let text = outcome.map(|()| String::from_utf8(decoder.out).expect("only text is written"));
-    (text, 2 * Budget::steps_of(value.len()) - left)
+    (
+        text,
+        2 * Budget::steps_of(value.len()) + UNSET_STEPS_MAX - left,
+    )
 }
 
 impl Decoder<'_> {
     /// Writes the members of an open object, and closes it.
-    fn members(&mut self, slots: &Slots<'_>) -> Result {
+    fn members(&mut self, message: &MessageDescriptor, slots: &Slots<'_>) -> Result {
+        // Both are in the order of their numbers.
+        let declared = self.emits_defaults.then(|| message.fields());
+        let mut declared = declared.into_iter().flatten().peekable();
         for (member, values) in slots.present() {
+            while let Some(field) = declared.next_if(|it| it.number() < member.number) {
+                self.unset(field)?;
+            }
+            declared.next_if(|it| it.number() == member.number);
             self.name(member.json_name());
             self.field(member, values)
                 .map_err(|it| it.within(member.name()))?;
         }
+        declared.try_for_each(|it| self.unset(it))?;
         self.out.push(b'}');
         Ok(())
+    }
+
+    /// Writes the default value of a field, unless that would say that it is set.
+    fn unset(&mut self, field: FieldDescriptor) -> Result {
+        let (member, start) = (Member::of_field(field), self.out.len());
+        if !member.has_presence {
+            self.name(member.json_name());
+            self.field(&member, &[])?;
+        }
+        // The text counts too: after an error, the caller does not see how long it was.
+        let steps = STEPS_PER_UNSET_FIELD + self.out.len() - start;
+        self.unset_budget
+            .spend(steps, "fields to show their default values")?;
+        self.check_size()
     }
 
     fn field(&mut self, member: &Member, values: &[Value<'_>]) -> Result {
@@ -168,12 +213,14 @@ impl Decoder<'_> {
         self.check_size()
     }
 
-    fn float(&mut self, number: impl Into<f64> + Serialize + Copy) {
+    fn float(&mut self, number: impl Float + Serialize) {
         let wide: f64 = number.into();
         if wide.is_nan() {
             self.write("NaN");
         } else if wide.is_infinite() {
             self.write(if wide > 0.0 { "Infinity" } else { "-Infinity" });
+        } else if let Some(digits) = float::whole_text(number) {
+            self.out.extend(digits.bytes());
         } else {
             self.write(number);
             if self.out.ends_with(b".0") {

@@ -83,6 +83,9 @@ impl<'a> Encoder<'a> {
                     has_value = true;
                     self.message(message)?;
                 }
+                name if self.allows_unknown && !matches!(name, "@type" | "value") => {
+                    self.json.skip_value();
+                }
                 name => {
                     return Err(
                         JsonError::new("expected only \"@type\" and \"value\"").within(name)

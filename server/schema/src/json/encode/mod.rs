@@ -1,5 +1,6 @@
 //! From JSON to wire bytes.
 
+mod enums;
 mod forms;
 
 use std::{
@@ -11,8 +12,8 @@ use std::{
 use prost_reflect::{Kind, MessageDescriptor};
 
 use super::{
-    Budget, JsonError, Result, VALUE_BYTES_MAX, cursor::Cursor, member::Member, scalar,
-    well_known::is_null,
+    Budget, JsonError, Result, VALUE_BYTES_MAX, cursor::Cursor, foreign::instead_of_json,
+    member::Member, scalar, well_known::is_null,
 };
 use crate::{
     Schema,
@@ -23,29 +24,39 @@ struct Encoder<'a> {
     schema: &'a Schema,
     json: Cursor<'a>,
     budget: Budget,
+    allows_unknown: bool,
     out: Vec<u8>,
 }
 
-/// Encodes one message, and ignores the names that its type has reserved.
+/// Encodes one message, and leaves out the fields whose names its type has reserved.
 ///
 /// Equal messages give equal bytes, which idempotency keys rely on: fields are sorted by number, and maps by key.
 ///
 /// # Errors
-/// If the text is not ProtoJSON of the type, has an unknown field, or is too large or too deep.
+/// If the text is not ProtoJSON of the type, has an unknown field or a value that would change, or is too large or too deep.
 pub fn encode(schema: &Schema, json: &[u8]) -> Result<Vec<u8>> {
     let mut steps_left = usize::MAX;
-    encode_counted(schema, json, &mut steps_left)
+    encode_counted(schema, json, false, &mut steps_left)
 }
 
 /// As [`encode()`], for values that share a limit on the steps of their searches. All other work is linear in their bytes.
 ///
+/// If it `allows_unknown`, it leaves unknown fields out: without a number, they have no binary form.
+///
 /// # Errors
 /// Also if it has used up `steps_left`. The value may be valid then.
-pub fn encode_counted(schema: &Schema, json: &[u8], steps_left: &mut usize) -> Result<Vec<u8>> {
+pub fn encode_counted(
+    schema: &Schema,
+    json: &[u8],
+    allows_unknown: bool,
+    steps_left: &mut usize,
+) -> Result<Vec<u8>> {
     let steps = Budget::steps_of(json.len()).min(*steps_left);
+    let explain = |error| instead_of_json(schema.message(), json).map_or(error, JsonError::new);
     let mut encoder = Encoder {
         schema,
-        json: Cursor::new(json)?,
+        json: Cursor::new(json).map_err(explain)?,
+        allows_unknown,
         budget: Budget { depth: 0, steps },
         out: Vec::new(),
     };
@@ -65,7 +76,9 @@ impl Encoder<'_> {
             let is_type = awaits_type && name == "@type";
             awaits_type &= !is_type;
             let Some(member) = Member::named(message, &name).filter(|_| !is_type) else {
-                if !is_type {
+                if is_in_any && !is_type && name == "@type" {
+                    return Err(JsonError::new("the field is given twice").within(&name));
+                } else if !is_type && !self.allows_unknown {
                     self.require_reserved(message, &name)?;
                 }
                 self.json.skip_value();
@@ -121,7 +134,7 @@ impl Encoder<'_> {
             outcome.map_err(|it| it.within(&format!("[{index}]")))?;
             index += 1;
         }
-        if member.is_packed && index > 0 {
+        if member.is_packed && self.out.len() > start {
             self.enclose(start, member.number, WireType::Bytes)?;
         }
         Ok(())
@@ -129,9 +142,10 @@ impl Encoder<'_> {
 
     fn packed(&mut self, kind: &Kind) -> Result {
         match self.number(kind)? {
-            Value::Fixed32(bits) => self.out.extend(bits.to_le_bytes()),
-            Value::Fixed64(bits) => self.out.extend(bits.to_le_bytes()),
-            varint => wire::put_varint(&mut self.out, scalar::bits(varint)),
+            Some(Value::Fixed32(bits)) => self.out.extend(bits.to_le_bytes()),
+            Some(Value::Fixed64(bits)) => self.out.extend(bits.to_le_bytes()),
+            Some(varint) => wire::put_varint(&mut self.out, scalar::bits(varint)),
+            None => {}
         }
         self.check_size()
     }
@@ -151,8 +165,13 @@ impl Encoder<'_> {
                 ),
             };
             self.put(keys.number, key)?;
+            let key_end = self.out.len();
             self.single(&values, true).map_err(within)?;
-            self.enclose(from, number, WireType::Bytes)?;
+            if self.out.len() > key_end {
+                self.enclose(from, number, WireType::Bytes)?;
+            } else {
+                self.out.truncate(from);
+            }
             let order = (scalar::integer(&keys.kind, key), text);
             if written.insert(order, from..self.out.len()).is_some() {
                 return Err(within(JsonError::new("the key is given twice")));
@@ -179,7 +198,10 @@ impl Encoder<'_> {
                 bytes = scalar::parse_bytes(&self.json.string()?)?;
                 Value::Bytes(&bytes)
             }
-            kind => self.number(kind)?,
+            kind => match self.number(kind)? {
+                Some(number) => number,
+                None => return Ok(()),
+            },
         };
         if keeps_default || !scalar::is_default(&member.kind, value) {
             self.put(member.number, value)?;
@@ -187,22 +209,24 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn number(&mut self, kind: &Kind) -> Result<Value<'static>> {
+    /// `None` for the name of an enum value that is left out.
+    fn number(&mut self, kind: &Kind) -> Result<Option<Value<'static>>> {
         match (kind, self.json.peek()) {
-            (Kind::Bool, b't' | b'f') => scalar::parse(kind, self.json.token()),
+            (Kind::Bool, b't' | b'f') => scalar::parse(kind, self.json.token()).map(Some),
             (Kind::Bool, _) => Err(self.json.unexpected("true or false")),
             (Kind::Enum(values), b'"') => {
                 let name = self.json.string()?;
-                let value = values
-                    .get_value_by_name(&name)
-                    .ok_or_else(|| scalar::unfit(kind, &name))?;
-                Ok(Value::Varint(i64::from(value.number()).cast_unsigned()))
+                let number = match values.get_value_by_name(&name) {
+                    Some(value) => Some(value.number()),
+                    None => self.unknown_name(values, &name)?,
+                };
+                Ok(number.map(|it| Value::Varint(i64::from(it).cast_unsigned())))
             }
             (_, b'n') if is_null(kind) => {
                 self.json.skip_value();
-                Ok(Value::Varint(0))
+                Ok(Some(Value::Varint(0)))
             }
-            _ => scalar::parse(kind, &self.json.number()?),
+            _ => scalar::parse(kind, &self.json.number()?).map(Some),
         }
     }
 

@@ -2,7 +2,7 @@ use prost::Message as _;
 use prost_reflect::DynamicMessage;
 
 use super::{ALL, again, compile, shown};
-use crate::json::{decode_known, encode, template};
+use crate::json::{DecodeOptions, decode_counted, encode, template};
 
 const CANONICAL: &str = r#"{}
 {"i32":-2147483648,"text":"\"\\\n🌊","child":{},"numbers":[0,-1],"counts":{"a":1},"left":0}
@@ -132,7 +132,11 @@ fn bytes_are_read_as_protobuf_reads_them_and_foreign_ones_are_refused() {
 
 #[test]
 fn unknown_fields_can_be_left_out_at_any_depth() {
-    let known = |value: &[u8]| decode_known(&ALL, value, 100);
+    let options = DecodeOptions {
+        allows_unknown: true,
+        ..DecodeOptions::default()
+    };
+    let known = |value: &[u8]| decode_counted(&ALL, value, options).0;
     let text = known(b"\xa0\x06\x01\x1a\x05\xa0\x06\x01\x08\x07").unwrap();
     assert_eq!(text, r#"{"child":{"i32":7}}"#);
     assert!(known(b"\x0a\x01\x01").is_err());

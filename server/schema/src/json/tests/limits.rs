@@ -1,6 +1,6 @@
 use super::{ALL, again, compile, shown};
 use crate::{
-    json::{VALUE_BYTES_MAX, decode_counted, decode_within, encode, encode_counted, template},
+    json::{DecodeOptions, VALUE_BYTES_MAX, decode_counted, encode, encode_counted, template},
     wire::{Value, put},
 };
 
@@ -39,8 +39,15 @@ fn messages_texts_and_errors_have_a_largest_size() {
     let json = |bytes| format!(r#"{{"text":"{}"}}"#, "x".repeat(bytes));
     let largest = encode(&ALL, json(VALUE_BYTES_MAX - 4).as_bytes()).unwrap();
     assert!(again(&ALL, &json(VALUE_BYTES_MAX - 3)).contains("larger than"));
-    assert!(decode_within(&ALL, &largest, VALUE_BYTES_MAX + 7).is_ok());
-    assert!(decode_within(&ALL, &largest, VALUE_BYTES_MAX + 6).is_err());
+    let within = |bytes_max| {
+        let options = DecodeOptions {
+            bytes_max,
+            ..DecodeOptions::default()
+        };
+        decode_counted(&ALL, &largest, options).0
+    };
+    assert!(within(VALUE_BYTES_MAX + 7).is_ok());
+    assert!(within(VALUE_BYTES_MAX + 6).is_err());
     assert!(shown(&ALL, &largest.repeat(2)).contains("larger than"));
     let error = again(&ALL, &format!(r#"{{"{}":1}}"#, "a\\n".repeat(9000)));
     assert!(error.len() < 500 && !error.contains('\n'), "{error}");
@@ -63,12 +70,12 @@ fn searches_that_would_take_quadratic_time_are_refused() {
     let schema = compile(&format!("message M {{ {reserved} }}"), "M");
     assert_eq!(shown(&schema, &[0x10, 0].repeat(10)), "{}");
     assert!(shown(&schema, &[0x10, 0].repeat(1000)).contains("too many"));
-    let (text, steps) = decode_counted(&schema, &[0x10, 0].repeat(10), 100, false);
+    let (text, steps) = decode_counted(&schema, &[0x10, 0].repeat(10), DecodeOptions::default());
     assert_eq!((text.unwrap().as_str(), steps), ("{}", 4990));
 
     // Reserved names need no search.
     let (json, mut steps_left) = (format!("{{{}}}", [r#""a499":0"#; 1000].join(",")), 1);
-    let encoded = encode_counted(&schema, json.as_bytes(), &mut steps_left);
+    let encoded = encode_counted(&schema, json.as_bytes(), false, &mut steps_left);
     assert_eq!((encoded, steps_left), (Ok(Vec::new()), 1));
 }
 
@@ -77,7 +84,7 @@ fn values_share_a_limit_on_their_steps() {
     let text = "x".repeat(1000);
     let json = format!(r#"{{"any":{{"text":"{text}","@type":"x/test.All"}}}}"#);
     let mut steps_left = 2500;
-    let mut is_encoded = || encode_counted(&ALL, json.as_bytes(), &mut steps_left).is_ok();
+    let mut is_encoded = || encode_counted(&ALL, json.as_bytes(), false, &mut steps_left).is_ok();
     assert_eq!([(); 3].map(|()| is_encoded()), [true, true, false]);
     assert_eq!(steps_left, 0);
 }

@@ -1,5 +1,6 @@
-//! `forms` has the rules of ProtoJSON, and `limits` the hostile input.
+//! `forms` has the rules of ProtoJSON, `exact` those that keep a value unchanged, and `limits` the hostile input.
 
+mod exact;
 mod forms;
 mod limits;
 

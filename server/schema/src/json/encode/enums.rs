@@ -1,0 +1,38 @@
+//! Names of enum values that the schema does not have. Their numbers would pass in a binary message.
+
+use prost_reflect::{EnumDescriptor, Kind};
+
+use super::Encoder;
+use crate::editions::is_closed;
+use crate::json::{Result, scalar, well_known::is_null};
+
+/// Stands for a name whose number nobody knows. An omitted field would read as the enum's first value, which was not sent.
+const UNKNOWN_NUMBER: i32 = i32::MAX;
+
+impl Encoder<'_> {
+    /// The number for a name that is no value of the enum. `None` leaves it out, as a parser does in a closed enum.
+    pub(super) fn unknown_name(
+        &mut self,
+        values: &EnumDescriptor,
+        name: &str,
+    ) -> Result<Option<i32>> {
+        let kind = Kind::Enum(values.clone());
+        let reserved_count = values.reserved_names().len();
+        self.budget.spend(reserved_count, "reserved enum names")?;
+        let is_reserved = values.reserved_names().any(|it| it == name);
+        if !is_reserved && (!self.allows_unknown || is_null(&kind)) {
+            return Err(scalar::unfit(&kind, name));
+        }
+        // A schema does not say which of several reserved names had which number.
+        let mut ranges = values.reserved_ranges();
+        if let (true, 1, Some(range), None) =
+            (is_reserved, reserved_count, ranges.next(), ranges.next())
+            && range.start() == range.end()
+        {
+            return Ok(Some(*range.start()));
+        }
+        let is_open = !is_closed(values);
+        let is_free = values.get_value(UNKNOWN_NUMBER).is_none();
+        Ok((is_open && is_free).then_some(UNKNOWN_NUMBER))
+    }
+}
