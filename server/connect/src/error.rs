@@ -103,9 +103,11 @@ pub fn error_json(status: &Status) -> Value {
     if !status.message().is_empty() {
         error["message"] = status.message().into();
     }
-    let details = rpc::Status::decode(status.details())
+    let mut details = rpc::Status::decode(status.details())
         .unwrap_or_default()
         .details;
+    // Scripts look for the reason in the first one.
+    details.sort_by_key(|it| !it.type_url.ends_with("/google.rpc.ErrorInfo"));
     if !details.is_empty() {
         error["details"] = details.iter().map(detail).collect();
     }
