@@ -15,7 +15,18 @@ use tonic::{Status, body::Body};
 use super::edit::Edit;
 
 /// Method and URL, headers, an empty line, and the body.
-const SAMPLES: [&str; 12] = [
+const SAMPLES: [&str; 17] = [
+    concat!(
+        "POST /topics/typed?key_header=ce-id&idempotency_header=ce-id\ncontent-type: application/cloudevents-batch+json\n\n",
+        r#"[{"specversion":"1.0","id":"1","source":"/","type":"t","n":7,"data":{}},{"specversion":"1.0","id":"2","source":"/","type":"t"}]"#
+    ),
+    concat!(
+        "POST /topics/t?unwrap\ncontent-type: application/cloudevents+json\n\n",
+        r#"{"specversion":"1.0","id":"\u00e4","source":"/","type":"t","datacontenttype":"a/b","data":null,"data_base64":"YQ=="}"#
+    ),
+    "POST /topics/t?copy_header=x-*&key_header=ce-id\nce-specversion: 1.0\nce-id: \"a\\\"%C3%A4\"\nx-a: b\nidempotency-key: k\n\na",
+    "POST /topics/t\ncontent-encoding: identity, Deflate\n\n\x4b\x04\x00",
+    "OPTIONS /topics/t?access_token=a+b\nwebhook-request-origin: events.example",
     "POST /topics/typed?key=%ff&header=a=b&delay=1h30m&timestamp=1769860800.5&copy_header=c\nc: d\nkelda-header-e: f\n\n{}\n{\"a\":1}",
     "GET /topics/t?from=2026-01-31T12:00:00+01:00&partition=0,1&max=1.5k&follow\naccept: text/event-stream",
     "GET /topics/t?last=1&filter=true&raw\nlast-event-id: 7:0=1,2147483647=9223372036854775807",
@@ -61,8 +72,11 @@ pub fn http_requests(input: &[u8]) {
         .build();
     runtime.expect("a runtime starts").block_on(async {
         let response = if kelda_rest::serves(request.uri().path()) {
-            let type_of = Arc::new(|topic: &str| (topic == "typed").then(|| "M".to_owned()));
-            kelda_rest::serve(backend(), type_of, request, 1_769_860_800_000).await
+            let schemas = kelda_rest::Schemas {
+                type_of: Arc::new(|topic| (topic == "typed").then(|| "M".to_owned())),
+                ..kelda_rest::Schemas::default()
+            };
+            kelda_rest::serve(backend(), schemas, request, 1_769_860_800_000).await
         } else {
             CONNECT.serve(request).await
         };

@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::{
     Room,
     error::{internal, refusal},
-    gunzip::gunzip,
+    inflate::{Format, inflate},
 };
 
 /// How a body or a message is compressed.
@@ -25,10 +25,7 @@ pub enum Encoding {
 
 impl Encoding {
     /// Reads `Content-Encoding`.
-    ///
-    /// # Errors
-    /// UNIMPLEMENTED for any other encoding.
-    pub fn of(headers: &HeaderMap) -> Result<Self, Status> {
+    pub(crate) fn of(headers: &HeaderMap) -> Result<Self, Status> {
         Self::in_header(headers, &header::CONTENT_ENCODING)
     }
 
@@ -76,7 +73,7 @@ impl Encoding {
         if self == Self::Identity || bytes.is_empty() {
             return Ok((bytes, room));
         }
-        gunzip(bytes, bytes_max, room).await
+        inflate(Format::Gzip, bytes, bytes_max, room).await
     }
 }
 

@@ -5,10 +5,11 @@
 
 mod backend;
 mod body;
+mod codings;
 mod encoding;
 mod error;
 mod gathered;
-mod gunzip;
+mod inflate;
 mod json;
 pub mod openapi;
 mod precheck;
@@ -20,6 +21,7 @@ mod tests;
 
 pub use backend::{Backend, Grpc, Messages, Translated};
 pub use body::{Room, Turns, offload, read_body};
+pub use codings::Codings;
 pub use encoding::Encoding;
 pub use error::{error_json, error_response, http_status, malformed, refusal};
 pub use gathered::Gathered;

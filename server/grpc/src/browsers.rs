@@ -30,7 +30,8 @@ impl BrowserConfig {
     pub fn check<B>(&self, request: &Request<B>) -> Result<(), &'static str> {
         let headers = request.headers();
         let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
-        let is_let_in = match (headers.get(header::ORIGIN), site) {
+        let origin = headers.get(header::ORIGIN).filter(|it| !is_of_webhook(it));
+        let is_let_in = match (origin, site) {
             (Some(origin), _) if self.allowed_origins.contains(origin) => return Ok(()),
             // The browser knows best: a proxy may have changed `Host`.
             (_, Some(b"same-origin")) => true,
@@ -67,14 +68,26 @@ impl BrowserConfig {
         )
     }
 
+    /// Whether one of the allowed origins has this DNS name.
+    pub(crate) fn allows_host_of_origin(&self, name: &[u8]) -> bool {
+        let origins = self.allowed_origins.iter();
+        let mut origins = origins.filter_map(|it| http::Uri::try_from(it.as_bytes()).ok());
+        origins.any(|it| {
+            it.host()
+                .is_some_and(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        })
+    }
+
     fn is_known(&self, host: &[u8]) -> bool {
         let Ok(host) = http::uri::Authority::try_from(host) else {
             return false;
         };
-        let name = host.host().to_ascii_lowercase();
+        // A final dot only keeps the resolver from trying its search domains.
+        let name = host.host().trim_end_matches('.').to_ascii_lowercase();
         let address = name.trim_start_matches('[').trim_end_matches(']');
         let allows = |allowed: &String| {
-            *allowed == name || allowed.starts_with('.') && name.ends_with(allowed.as_str())
+            let allowed = allowed.trim_end_matches('.');
+            allowed == name || allowed.starts_with('.') && name.ends_with(allowed)
         };
         name == "localhost"
             || address.parse::<IpAddr>().is_ok()
@@ -84,6 +97,12 @@ impl BrowserConfig {
                 .as_ref()
                 .is_some_and(|it| it.certificate().leaf().covers(&name))
     }
+}
+
+/// Senders of CloudEvents 1.0 write their DNS name into `Origin`. A browser writes a scheme too, or `null`.
+fn is_of_webhook(origin: &HeaderValue) -> bool {
+    let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-.".contains(byte);
+    origin.as_bytes().contains(&b'.') && origin.as_bytes().iter().all(is_of_name)
 }
 
 fn host<B>(request: &Request<B>) -> Option<&[u8]> {
@@ -115,6 +134,7 @@ mod tests {
             (None, Some("LOCALHOST"), true),
             (None, Some("Node1:8080"), true),
             (None, Some("a.kelda.svc"), true),
+            (None, Some("Queue.Kelda.svc.:8080"), true),
             (None, Some("kelda.svc"), false),
             (None, Some("evilkelda.svc"), false),
             (None, Some(strange), false),
@@ -128,6 +148,8 @@ mod tests {
             (Some("http://evil.example:8080"), Some(strange), false),
             (Some("null"), Some(ours), false),
             (Some("null"), None, false),
+            (Some("events.example"), Some(ours), true),
+            (Some("events.example"), Some(strange), false),
             (Some("https://console.example"), Some(ours), true),
             (Some("http://console.example"), Some(ours), false),
             (Some("https://console.example.evil"), Some(ours), false),

@@ -86,7 +86,7 @@ impl<S: Grpc> Dispatch<S> {
         services: S,
         pages: axum::Router,
         console: ConsoleFiles,
-        type_of: kelda_rest::TypeOf,
+        schemas: kelda_rest::Schemas,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
         let reused = Arc::clone(&shared.grpc);
@@ -97,7 +97,7 @@ impl<S: Grpc> Dispatch<S> {
             grpc,
             &cors(&shared.browsers),
             console,
-            type_of,
+            schemas,
         ));
         Self {
             shared: Arc::new(shared),
@@ -190,9 +190,17 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
             Target::Stack(Kind::Page) => DispatchFuture::Page {
                 inner: Box::pin(shared.pages.clone().call(request)),
             },
-            Target::Translated(site) => DispatchFuture::Site {
-                inner: site.call(request),
-            },
+            Target::Translated(site) => {
+                if request.method() == Method::OPTIONS
+                    && let Some(sender) = request.headers().get(kelda_rest::SENDER_HEADER)
+                    && shared.browsers.allows_host_of_origin(sender.as_bytes())
+                {
+                    request.extensions_mut().insert(kelda_rest::AllowedSender);
+                }
+                DispatchFuture::Site {
+                    inner: site.call(request),
+                }
+            }
             Target::File(site) => DispatchFuture::Site {
                 inner: site.files.call(request),
             },

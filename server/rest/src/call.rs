@@ -9,7 +9,7 @@ use prost::Message;
 use serde::Serialize;
 use tonic::{Status, body::Body};
 
-use crate::TypeOf;
+use crate::{HasField, TypeOf};
 
 /// Enough to recognise parameters that were sent as a body by mistake.
 const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
@@ -34,6 +34,7 @@ pub(crate) const BINARY_TYPES: [&str; 5] = [
 pub(crate) struct Caller {
     pub(crate) backend: Backend,
     pub(crate) type_of: TypeOf,
+    pub(crate) has_field: HasField,
     pub(crate) head: Parts,
 }
 
@@ -115,12 +116,30 @@ pub(crate) fn is_type(content_type: &[u8], name: &str) -> bool {
     essence.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Whether `Accept` names this content type.
+/// Whether `Accept` names this content type, and does not prefer JSON, which the routes send otherwise.
 pub(crate) fn accepts(headers: &HeaderMap, name: &str) -> bool {
+    let Some(wanted) = weight(headers, name).filter(|it| *it > 0.0) else {
+        return false;
+    };
+    let defaults = ["application/json", "application/x-ndjson"].into_iter();
+    defaults
+        .filter_map(|it| weight(headers, it))
+        .all(|it| it <= wanted)
+}
+
+/// The `q` of a content type that `Accept` names.
+fn weight(headers: &HeaderMap, name: &str) -> Option<f32> {
     let lists = headers.get_all(header::ACCEPT).iter();
-    lists
-        .flat_map(|it| it.as_bytes().split(|byte| *byte == b','))
-        .any(|it| is_type(it, name))
+    let ranges = lists.flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+    let weights = ranges.filter(|it| is_type(it, name)).map(|range| {
+        let mut parameters = range.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+        let given = parameters.find_map(|it| match it {
+            [b'q' | b'Q', b'=', number @ ..] => str::from_utf8(number).ok()?.parse::<f32>().ok(),
+            _ => None,
+        });
+        given.unwrap_or(1.0)
+    });
+    weights.reduce(f32::max)
 }
 
 #[cfg(test)]

@@ -4,10 +4,14 @@
 //! for gRPC, and this crate keeps no state and decides nothing about records.
 //!
 //! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value` and `queue` make the calls. For
-//! typed topics, `lines` splits a body and `decoder` asks for ProtoJSON.
+//! typed topics, `lines` splits a body and `decoder` asks for ProtoJSON. `events` and `handshake` have CloudEvents, and `status`
+//! chooses the HTTP status of an error.
 
 mod call;
 mod decoder;
+mod events;
+mod handshake;
+mod headers;
 mod lines;
 mod produce;
 mod query;
@@ -15,17 +19,21 @@ mod queue;
 mod read;
 pub mod record;
 mod route;
+mod source;
+mod status;
 #[cfg(test)]
 mod tests;
 mod value;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body as _;
-use kelda_connect::{Backend, error_response};
-use tonic::body::Body;
+use kelda_connect::Backend;
+use tonic::{Status, body::Body};
 
+pub use self::handshake::{AllowedSender, SENDER_HEADER};
 use self::{call::Caller, route::Operation};
 
 /// The routes as a fragment of an OpenAPI document.
@@ -38,6 +46,28 @@ pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER, value::ERROR_HEADE
 /// response must not reveal its answer.
 pub type TypeOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
+/// Says whether the message type of a topic has a field of this name in JSON. It checks no permission either.
+pub type HasField =
+    Arc<dyn Fn(String, &'static str) -> BoxFuture<'static, Result<bool, Status>> + Send + Sync>;
+
+/// What the routes may ask about the schemas of topics. By default, no topic has one.
+#[derive(Clone)]
+pub struct Schemas {
+    /// See [`TypeOf`].
+    pub type_of: TypeOf,
+    /// See [`HasField`].
+    pub has_field: HasField,
+}
+
+impl Default for Schemas {
+    fn default() -> Self {
+        Self {
+            type_of: Arc::new(|_| None),
+            has_field: Arc::new(|_, _| Box::pin(async { Ok(false) })),
+        }
+    }
+}
+
 /// Whether a path belongs to these routes.
 pub fn serves(path: &str) -> bool {
     matches!(path.split('/').nth(1), Some("topics" | "groups"))
@@ -46,7 +76,7 @@ pub fn serves(path: &str) -> bool {
 /// Answers a request whose `Origin` and `Host` have been checked. Delays and ages count from `now_ms`.
 pub async fn serve(
     backend: Backend,
-    type_of: TypeOf,
+    Schemas { type_of, has_field }: Schemas,
     request: Request<Body>,
     now_ms: i64,
 ) -> Response<Body> {
@@ -59,6 +89,7 @@ pub async fn serve(
                 Caller {
                     backend,
                     type_of,
+                    has_field,
                     head,
                 },
                 body,
@@ -79,17 +110,26 @@ pub async fn serve(
 }
 
 async fn run(operation: Operation, caller: Caller, body: Body) -> Response<Body> {
-    let is_produce = matches!(operation, Operation::Produce(_));
+    let is_webhook = matches!(operation, Operation::Produce(_) | Operation::Handshake(_));
+    let is_private = matches!(&operation, Operation::Produce(it) if it.is_private);
     let outcome = match operation {
         Operation::Produce(produce) => produce.run(caller, body).await,
         Operation::Read(read) => Box::pin(read.run(caller)).await,
         Operation::Value(get) => get.run(caller, body).await,
         Operation::Receive(receive) => receive.run(caller, body).await,
         Operation::Settle(request) => queue::settle(caller, request, body).await,
+        Operation::Handshake(handshake) => Box::pin(handshake.run(caller)).await,
+        Operation::Options { allowed } => Ok(handshake::options(allowed)),
     };
-    let mut response = outcome.unwrap_or_else(|status| error_response(&status));
+    let mut response = outcome.unwrap_or_else(|status| status::response(&status));
+    if is_private {
+        let private = HeaderValue::from_static("private");
+        response
+            .headers_mut()
+            .insert(header::CACHE_CONTROL, private);
+    }
     // Some senders of webhooks give their password only after this challenge.
-    if is_produce && response.status() == StatusCode::UNAUTHORIZED {
+    if is_webhook && response.status() == StatusCode::UNAUTHORIZED {
         let basic = HeaderValue::from_static("Basic realm=\"kelda\"");
         response
             .headers_mut()

@@ -1,4 +1,4 @@
-//! Makes a record of each JSON object in the body of a produce to a typed topic.
+//! Makes a record of each JSON object in the body of a produce: messages for a typed topic, or CloudEvents.
 
 use bytes::Bytes;
 use kelda_connect::{Room, refusal};
@@ -107,7 +107,13 @@ fn first_object(json: &[u8]) -> Option<(&[u8], &[u8])> {
     (json.starts_with(b"{") && parser.next()?.is_ok()).then(|| json.split_at(parser.byte_offset()))
 }
 
-fn trimmed(text: &[u8]) -> &[u8] {
+/// Whether a body is `[]`.
+pub(crate) fn is_empty_array(body: &[u8]) -> bool {
+    matches!(trimmed(body), [b'[', inside @ .., b']'] if inside.trim_ascii().is_empty())
+}
+
+/// Without white space and a byte order mark.
+pub(crate) fn trimmed(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes())
         .unwrap_or(text)
         .trim_ascii()

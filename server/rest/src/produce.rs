@@ -1,14 +1,13 @@
-//! `POST /topics/TOPIC`: the body is the value of one record. On a typed topic it may have several messages in JSON.
+//! `POST /topics/TOPIC`: the body is the value of one record. It may have several if they are CloudEvents, or JSON for a typed topic.
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use kelda_connect::{Encoding, Messages, Precheck, read_body};
+use kelda_connect::{Precheck, Room};
 use kelda_proto::{
-    limits::{RECORD_BYTES_MAX, RECORD_HEADERS_MAX},
     payload,
-    v1::{Header, LogRecord, ProduceRequest, ProduceResponse},
+    v1::{ErrorReason, LogRecord, ProduceRequest, ProduceResponse},
 };
 use kelda_types::parse::start::{due_time, moment};
 use prost::Message as _;
@@ -16,9 +15,13 @@ use serde::Serialize;
 use tonic::{Code, Status, body::Body};
 
 use crate::{
-    call::{BINARY_TYPES, Caller, decode, is_type, json_response, unexpected},
+    call::{BINARY_TYPES, Caller, decode, is_type, json_response},
+    events::{self, ATTRIBUTE_PREFIX, Mode, Named},
+    headers::{self, public_name},
     lines,
     query::{Query, count, invalid, milliseconds, zoned},
+    source::Source,
+    status,
 };
 
 const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
@@ -35,13 +38,17 @@ const PARAMETERS: &[&str] = &[
     "key_header",
     "copy_header",
     "idempotency_header",
+    "unwrap",
+    "access_token",
 ];
-const KEY_HEADER: &str = "kelda-key";
-const HEADER_PREFIX: &str = "kelda-header-";
 /// The broker reads it, for every protocol.
 const IDEMPOTENCY_HEADER: &str = "idempotency-key";
-/// Every reader of the topic would see them.
-const SECRET_HEADERS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
+/// They take any JSON, so also a whole event.
+const JSON_MESSAGES: [&str; 3] = [
+    "google.protobuf.Struct",
+    "google.protobuf.Value",
+    "google.protobuf.ListValue",
+];
 
 /// A produce that lacks only its value.
 #[derive(Debug)]
@@ -49,30 +56,67 @@ pub(crate) struct Produce {
     pub(crate) request: ProduceRequest,
     pub(crate) record: LogRecord,
     is_tombstone: bool,
+    /// Whether the URL has a token.
+    pub(crate) is_private: bool,
+    /// Set if the body is in one of the formats of CloudEvents.
+    envelope: Option<Envelope>,
+    /// The record of an event with an idempotency key, as release 0.3 made it.
+    former: Option<Box<LogRecord>>,
+}
+
+#[derive(Debug)]
+struct Envelope {
+    is_json: bool,
+    /// `None` lets the topic decide.
+    unwraps: Option<bool>,
+    named: Named,
 }
 
 #[derive(Serialize)]
 struct Produced {
     topic: String,
-    partition: i32,
+    partition: Option<i32>,
     offset: Option<i64>,
     duplicate: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<i32>,
 }
 
+/// Parses the query of a produce, and turns its `access_token` into the header `Authorization`.
+pub(crate) fn query(text: &str, headers: &mut HeaderMap) -> Result<Query, Status> {
+    let query = Query::parse(text, PARAMETERS)?;
+    let bearer = query.get("access_token", |token| {
+        if headers.contains_key(header::AUTHORIZATION) {
+            return Err("give it or the header Authorization, not both".to_owned());
+        }
+        // No token has a space, but one in base64 may have a plus sign.
+        let bearer = HeaderValue::try_from(format!("Bearer {}", token.replace(' ', "+")));
+        let bearer = bearer.ok().filter(|_| !token.is_empty());
+        bearer.ok_or_else(|| "expected a token".to_owned())
+    })?;
+    if let Some(mut bearer) = bearer {
+        bearer.set_sensitive(true);
+        headers.insert(header::AUTHORIZATION, bearer);
+    }
+    Ok(query)
+}
+
 impl Produce {
     /// Sets `Idempotency-Key` in `headers` if the query names another header for it.
     pub(crate) fn parse(
         topic: &str,
-        query: &str,
+        query: &Query,
         headers: &mut HeaderMap,
         now_ms: i64,
     ) -> Result<Self, Status> {
-        let query = Query::parse(query, PARAMETERS)?;
-        if let Some(key) = query.get("idempotency_header", |it| required(headers, it))? {
-            headers.insert(IDEMPOTENCY_HEADER, key);
+        let mode = Mode::of(headers);
+        let mut named = Named::default();
+        match query.get("idempotency_header", |it| find(headers, mode, it))? {
+            Some((_, Some(key))) => drop(headers.insert(IDEMPOTENCY_HEADER, key)),
+            Some((name, None)) => named.idempotency_key = Some(name),
+            None => {}
         }
+        let key_header = query.get("key_header", |it| find(headers, mode, it))?;
         query.not_both("delay", "deliver_at")?;
         let delayed = query
             .get("delay", milliseconds)?
@@ -82,7 +126,8 @@ impl Produce {
             .get(header::CONTENT_TYPE)
             .map(HeaderValue::as_bytes)
             .unwrap_or_default();
-        Ok(Self {
+        let named_key = key_header.as_ref().and_then(|it| it.1.as_ref());
+        let mut produce = Self {
             request: ProduceRequest {
                 topic: topic.to_owned(),
                 partition: query.get("partition", count)?,
@@ -91,92 +136,213 @@ impl Produce {
                 ..ProduceRequest::default()
             },
             record: LogRecord {
-                key: key(&query, headers)?,
+                key: headers::key(query, headers, named_key)?,
                 value: None,
-                headers: record_headers(&query, headers)?,
+                headers: headers::record_headers(query, headers)?,
                 timestamp_ms: query.get("timestamp", |it| zoned(it, moment))?,
                 deliver_at_ms: query.get("deliver_at", due)?.or(delayed),
                 ttl_ms: query.get("ttl", milliseconds)?,
             },
             is_tombstone: query.flag("tombstone")?,
-        })
+            is_private: query.has("access_token"),
+            envelope: None,
+            former: None,
+        };
+        query.not_both("unwrap", "tombstone")?;
+        let unwraps = query.optional_flag("unwrap")?;
+        match mode {
+            Some(mode) => produce.take_event(mode, headers, key_header, named, unwraps)?,
+            None if unwraps == Some(true) => {
+                return Err(status::unsupported_type(
+                    "unwrap needs a CloudEvent: send the header ce-specversion, or the content type application/cloudevents+json",
+                ));
+            }
+            None => {}
+        }
+        Ok(produce)
+    }
+
+    /// Takes as much of an event as the head of its request has.
+    fn take_event(
+        &mut self,
+        mode: Mode,
+        headers: &mut HeaderMap,
+        key_header: Option<(HeaderName, Option<HeaderValue>)>,
+        mut named: Named,
+        unwraps: Option<bool>,
+    ) -> Result<(), Status> {
+        if named.idempotency_key.is_some() {
+            headers.remove(IDEMPOTENCY_HEADER);
+        }
+        if headers.contains_key(IDEMPOTENCY_HEADER) {
+            self.former = Some(Box::new(self.record.clone()));
+        }
+        match key_header {
+            Some((_, None)) if self.record.key.is_some() => return Err(headers::second_key()),
+            Some((name, None)) => named.key = Some(name),
+            Some((name, Some(value))) if name.as_str().starts_with(ATTRIBUTE_PREFIX) => {
+                self.record.key = Some(events::decoded(&name, &value)?);
+            }
+            _ => {}
+        }
+        let attributes = events::decode_attributes(headers, &mut self.record)?;
+        if mode != Mode::Structured {
+            events::add_attributes(&mut self.record, attributes)?;
+        }
+        self.envelope = (mode != Mode::Binary && !self.is_tombstone).then(|| Envelope {
+            is_json: mode == Mode::Structured,
+            unwraps,
+            named,
+        });
+        Ok(())
     }
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
         let topic = self.request.topic.clone();
-        let is_json = self.request.json_values && !self.is_tombstone;
-        let messages = if is_json && let Some(name) = (caller.type_of)(&topic) {
-            Box::pin(self.send_messages(caller, body, name)).await?
+        let source = Source::new(&caller, body)?;
+        let response = if self.former.is_some() {
+            Box::pin(self.send_in_both_forms(caller, source)).await?
         } else {
-            self.send_value(caller, body).await?
+            self.send(caller, source).await?
         };
-        let response: ProduceResponse = decode(messages.single().await?)?;
-        let ack = response.partitions.first().ok_or_else(unexpected)?;
+        let (acks, first) = (&response.partitions, response.partitions.first());
         Ok(json_response(&Produced {
             topic,
-            partition: ack.partition,
-            offset: ack.base_offset,
-            duplicate: ack.duplicate,
-            count: (ack.record_count > 1).then_some(ack.record_count),
+            partition: first.map(|it| it.partition),
+            offset: first.and_then(|it| it.base_offset),
+            duplicate: first.is_some() && acks.iter().all(|it| it.duplicate),
+            count: Some(acks.iter().map(|it| it.record_count).sum::<i32>()).filter(|it| *it != 1),
         }))
     }
 
-    async fn send_value(self, caller: Caller, body: Body) -> Result<Messages, Status> {
+    /// Release 0.3 stored an event without its attributes, so a repeat of such a request has another fingerprint now.
+    async fn send_in_both_forms(
+        mut self,
+        caller: Caller,
+        mut source: Source,
+    ) -> Result<ProduceResponse, Status> {
+        let former = Self {
+            request: self.request.clone(),
+            record: *self.former.take().unwrap_or_default(),
+            envelope: None,
+            former: None,
+            ..self
+        };
+        let copy = source.keep(&caller);
+        match (self.send(caller.clone(), source).await, copy.get()) {
+            (Err(reused), Some((body, _)))
+                if status::reason(&reused) == ErrorReason::IdempotencyKeyReused =>
+            {
+                let source = Source::decoded(&caller, body.clone());
+                let outcome = former.send(caller, source).await;
+                outcome.map_err(|it| if status::is_passing(&it) { it } else { reused })
+            }
+            (outcome, _) => outcome,
+        }
+    }
+
+    async fn send(self, caller: Caller, source: Source) -> Result<ProduceResponse, Status> {
+        let is_json = self.request.json_values && !self.is_tombstone;
+        let message_name = is_json.then(|| (caller.type_of)(&self.request.topic));
+        let message_name = message_name.flatten();
+        if message_name.is_some() || self.envelope.is_some() {
+            return Box::pin(self.send_records(caller, source, message_name)).await;
+        }
         let (backend, mut head) = (caller.backend, caller.head);
-        let encoding = Encoding::of(&head.headers)?;
-        let room = backend.room(&head.extensions);
         let precheck = Precheck::offer(&mut head.extensions);
         // The stack polls this after it has admitted the call, so a stranger's body is never buffered.
         let request = async move {
             precheck.run(&self.request.topic).await?;
-            let (value, _room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
+            let (value, _room) = source.read().await?;
             self.encode(value)
         };
-        backend.call(head, PRODUCE, request).await
+        decode(backend.call(head, PRODUCE, request).await?.single().await?)
     }
 
-    async fn send_messages(
-        self,
+    async fn send_records(
+        mut self,
         caller: Caller,
-        body: Body,
-        message_name: String,
-    ) -> Result<Messages, Status> {
-        let Self {
-            mut request,
-            mut record,
-            ..
-        } = self;
+        source: Source,
+        message_name: Option<String>,
+    ) -> Result<ProduceResponse, Status> {
         let (backend, mut head) = (caller.backend, caller.head);
-        let encoding = Encoding::of(&head.headers)?;
-        let room = backend.room(&head.extensions);
         let precheck = Precheck::offer(&mut head.extensions);
-        // The content type of the body is not that of the stored value.
-        if let Some(sent) = head.headers.get(header::CONTENT_TYPE) {
-            record
-                .headers
-                .pop_if(|it| it.key == "content-type" && it.value == sent.as_bytes());
-        }
-        let refusal = Arc::new(OnceLock::new());
-        let noted = Arc::clone(&refusal);
+        let sent_type = head.headers.get(header::CONTENT_TYPE).cloned();
+        let has_field = caller.has_field;
+        let own = Arc::new(OnceLock::new());
+        let noted = Arc::clone(&own);
         let request = async move {
-            precheck.run(&request.topic).await?;
-            let (body, room) = read_body(body, encoding, RECORD_BYTES_MAX, room).await?;
-            room.offload(body.len(), move |mut room| {
-                match lines::records(&record, body, &message_name, &mut room) {
-                    Ok(records) => request.payload = payload::records(records),
-                    // This refusal reveals the topic. So the call goes on without records, and the broker checks the permission.
-                    Err(status) => drop(noted.set(status)),
+            let topic = &self.request.topic;
+            precheck.run(topic).await?;
+            let unwraps = match (self.envelope.as_ref().map(|it| it.unwraps), &message_name) {
+                (Some(Some(unwraps)), _) => unwraps,
+                // The type describes the data, unless it can hold a whole event.
+                (Some(None), Some(name)) if !JSON_MESSAGES.contains(&name.as_str()) => {
+                    !has_field(topic.clone(), "specversion").await?
                 }
-                Ok(Bytes::from(request.encode_to_vec()))
+                _ => false,
+            };
+            // The content type of the body is not that of the stored value.
+            if let Some(sent) = sent_type.filter(|_| unwraps || message_name.is_some()) {
+                let headers = &mut self.record.headers;
+                headers.pop_if(|it| it.key == "content-type" && it.value == sent.as_bytes());
+                if unwraps {
+                    headers.retain(|it| it.key != "content-type" || it.value != sent.as_bytes());
+                }
+            }
+            let (body, room) = source.read().await?;
+            room.offload(body.len(), move |mut room| {
+                match self.records(body, message_name.as_deref(), unwraps, &mut room) {
+                    Ok(records) if !records.is_empty() => {
+                        self.request.payload = payload::records(records);
+                    }
+                    // A refusal reveals the topic. So the call goes on without records, and the broker checks the permission.
+                    outcome => drop(noted.set(outcome.map(drop))),
+                }
+                Ok(Bytes::from(self.request.encode_to_vec()))
             })
             .await
         };
-        match (backend.call(head, PRODUCE, request).await, refusal.get()) {
+        match (backend.call(head, PRODUCE, request).await, own.get()) {
             (Err(status), Some(own)) if status.code() == Code::InvalidArgument => {
-                Err(Status::clone(own))
+                own.clone().map(|()| ProduceResponse::default())
             }
-            (outcome, _) => outcome,
+            (outcome, _) => decode(outcome?.single().await?),
         }
+    }
+
+    /// None for an empty batch of events.
+    fn records(
+        &mut self,
+        body: Bytes,
+        message_name: Option<&str>,
+        unwraps: bool,
+        room: &mut Room,
+    ) -> Result<Vec<LogRecord>, Status> {
+        let envelope = self.envelope.as_ref().filter(|it| it.is_json);
+        let mut records = match message_name {
+            _ if unwraps && envelope.is_none() => {
+                return Err(status::unsupported_type(
+                    "the data of an event in this format cannot be unwrapped: send it in binary mode, or as JSON",
+                ));
+            }
+            _ if unwraps && lines::is_empty_array(&body) => Vec::new(),
+            _ if unwraps => lines::records(&self.record, body, "", room)?,
+            Some(name) => lines::records(&self.record, body, name, room)?,
+            None => vec![LogRecord {
+                value: Some(body),
+                ..self.record.clone()
+            }],
+        };
+        match envelope.map(|it| &it.named) {
+            Some(named) if unwraps => {
+                let is_typed = message_name.is_some();
+                named.unwrap_data(&mut records, is_typed, &mut self.request, room)?;
+            }
+            Some(named) => named.annotate(&mut records, &mut self.request, room)?,
+            None => {}
+        }
+        Ok(records)
     }
 
     fn encode(mut self, value: Bytes) -> Result<Bytes, Status> {
@@ -192,77 +358,16 @@ impl Produce {
     }
 }
 
-fn key(query: &Query, headers: &HeaderMap) -> Result<Option<Bytes>, Status> {
-    let named = query.get("key_header", |it| required(headers, it))?;
-    let of_headers = headers.get_all(KEY_HEADER).iter().chain(&named);
-    let of_headers = of_headers.map(|it| Bytes::copy_from_slice(it.as_bytes()));
-    let mut keys = query.values("key").cloned().chain(of_headers);
-    match (keys.next(), keys.next()) {
-        (key, None) => Ok(key),
-        _ => Err(invalid(
-            "key",
-            "a record has one key: give one of key, key_header and Kelda-Key, once",
-        )),
+/// The header that a parameter names, with its value. That is `None` for an attribute of the events in the body.
+fn find(
+    headers: &HeaderMap,
+    mode: Option<Mode>,
+    text: &str,
+) -> Result<(HeaderName, Option<HeaderValue>), String> {
+    let name = public_name(text)?;
+    let is_in_body = mode == Some(Mode::Structured) && name.as_str().starts_with(ATTRIBUTE_PREFIX);
+    match headers.get(&name).cloned() {
+        None if !is_in_body => Err(format!("the request has no header {text}")),
+        value => Ok((name, value)),
     }
-}
-
-fn record_headers(query: &Query, headers: &HeaderMap) -> Result<Vec<Header>, Status> {
-    let mut pairs = Vec::new();
-    for pair in query.values("header") {
-        let mut halves = pair.splitn(2, |byte| *byte == b'=');
-        match (halves.next().map(str::from_utf8), halves.next()) {
-            (Some(Ok(key)), Some(value)) if !key.is_empty() => pairs.push((key, value)),
-            _ => return Err(invalid("header", "expected name=value")),
-        }
-    }
-    let copied = query.list("copy_header", public_name)?;
-    for (name, value) in headers {
-        let key = match name.as_str().strip_prefix(HEADER_PREFIX) {
-            Some(key) if !key.is_empty() => key,
-            _ if copied.contains(name) => name.as_str(),
-            _ if name.as_str().starts_with("kelda-") && name != KEY_HEADER => {
-                return Err(invalid(
-                    name.as_str(),
-                    "unknown header; use Kelda-Key or Kelda-Header-NAME",
-                ));
-            }
-            _ => continue,
-        };
-        pairs.push((key, value.as_bytes()));
-    }
-    // curl calls every body a form unless it is told otherwise.
-    if let Some(content_type) = headers.get(header::CONTENT_TYPE)
-        && !is_type(content_type.as_bytes(), "application/x-www-form-urlencoded")
-        && !pairs
-            .iter()
-            .any(|it| it.0.eq_ignore_ascii_case("content-type"))
-    {
-        pairs.push(("content-type", content_type.as_bytes()));
-    }
-    // The broker checks this too, but the headers are held outside the budgets while the body comes.
-    if pairs.len() > RECORD_HEADERS_MAX {
-        return Err(invalid(
-            "header",
-            &format!("a record has at most {RECORD_HEADERS_MAX} headers"),
-        ));
-    }
-    let owned = pairs.into_iter().map(|(key, value)| Header {
-        key: key.to_owned(),
-        value: Bytes::copy_from_slice(value),
-    });
-    Ok(owned.collect())
-}
-
-/// The name of a request header that may be stored.
-fn public_name(text: &str) -> Result<HeaderName, String> {
-    let name = HeaderName::try_from(text).map_err(|_| "expected the name of an HTTP header")?;
-    if SECRET_HEADERS.contains(&name.as_str()) {
-        return Err(format!("{name} holds credentials, which are never stored"));
-    }
-    Ok(name)
-}
-
-fn required(headers: &HeaderMap, name: &str) -> Result<HeaderValue, String> {
-    let value = headers.get(public_name(name)?).cloned();
-    value.ok_or_else(|| format!("the request has no header {name}"))
 }

@@ -40,6 +40,11 @@ impl Query {
         Ok(Self(parameters))
     }
 
+    /// Whether the parameter is given.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.values(name).next().is_some()
+    }
+
     /// The bytes of a parameter that may be repeated.
     pub(crate) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Bytes> {
         self.0.iter().filter(move |it| it.0 == name).map(|it| &it.1)
@@ -74,12 +79,16 @@ impl Query {
 
     /// A parameter that is true if it stands alone.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Status> {
-        let flag = self.get(name, |text| match word(text).as_str() {
+        Ok(self.optional_flag(name)?.unwrap_or(false))
+    }
+
+    /// The same, for a parameter whose absence differs from false.
+    pub(crate) fn optional_flag(&self, name: &str) -> Result<Option<bool>, Status> {
+        self.get(name, |text| match word(text).as_str() {
             "" | "true" | "1" | "yes" | "on" => Ok(true),
             "false" | "0" | "no" | "off" => Ok(false),
             _ => Err("expected true or false".to_owned()),
-        });
-        Ok(flag?.unwrap_or(false))
+        })
     }
 
     /// The CEL expression, or an empty text. An empty parameter is most likely an unset variable of a script.
@@ -108,7 +117,7 @@ impl Query {
 
     /// Refuses two parameters that contradict each other.
     pub(crate) fn not_both(&self, first: &str, second: &str) -> Result<(), Status> {
-        if self.values(first).next().is_some() && self.values(second).next().is_some() {
+        if self.has(first) && self.has(second) {
             return Err(invalid(
                 first,
                 &format!("it cannot be combined with {second}"),

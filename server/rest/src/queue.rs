@@ -3,7 +3,7 @@
 //! A receipt is `TOPIC:PARTITION:OFFSET:LEASE`. That is all that a settlement needs, so any node takes it.
 
 use http::Response;
-use kelda_connect::{error_json, error_response};
+use kelda_connect::error_json;
 use kelda_proto::v1::{
     GroupGap, GroupMode, GroupThrottle, GroupTopics, OffsetRange, QueueConfig, ReceiveRequest,
     ReceiveResponse, SettleAction, SettleRequest, SettleResponse, Settlement,
@@ -33,6 +33,7 @@ const RECEIVE_PARAMETERS: &[&str] = &[
     "filter",
     "follow_declared_filter",
     "raw",
+    "emit_defaults",
 ];
 const MODES: [(&str, GroupMode); 2] = [
     ("queue", GroupMode::Queue),
@@ -51,6 +52,7 @@ const JSON_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Receive {
     pub(crate) request: ReceiveRequest,
     is_raw: bool,
+    emits_defaults: bool,
 }
 
 /// A way to settle records.
@@ -127,11 +129,12 @@ impl Receive {
         Ok(Self {
             request,
             is_raw: query.flag("raw")?,
+            emits_defaults: query.flag("emit_defaults")?,
         })
     }
 
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
-        let mut decoder = Decoder::new(caller.clone());
+        let mut decoder = Decoder::new(caller.clone(), self.emits_defaults);
         let turns = caller.backend.room(&caller.head.extensions).turns();
         let mut messages = caller.clone().unary(RECEIVE, &self.request, body).await?;
         let message = messages.next().await?.ok_or_else(unexpected)?;
@@ -342,7 +345,7 @@ pub(crate) async fn settle(
     let mut json = error_json(&status);
     json["accepted"] = outcome.accepted_count.into();
     json["refused"] = refused.collect();
-    Ok(error_response(&status).map(|_| json_response(&json).into_body()))
+    Ok(crate::status::response(&status).map(|_| json_response(&json).into_body()))
 }
 
 fn receipt(topic: &str, partition: i32, offset: i64, lease_id: u64) -> String {

@@ -7,7 +7,8 @@ use percent_encoding::percent_decode_str;
 use tonic::{Status, body::Body};
 
 use crate::{
-    produce::Produce,
+    handshake::{Handshake, SENDER_HEADER},
+    produce::{self, Produce},
     queue::{self, Receive},
     read::Read,
     value::GetValue,
@@ -19,6 +20,10 @@ const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/
                       nack, extend, release or reject; to list or create topics, POST JSON to \
                       /kelda.v1.TopicService/ListTopics or CreateTopic; /openapi.json lists all calls";
 
+pub(crate) const TOPIC_METHODS: &str = "GET, HEAD, POST, OPTIONS";
+const VALUE_METHODS: &str = "GET, HEAD, OPTIONS";
+const GROUP_METHODS: &str = "POST, OPTIONS";
+
 /// A checked request.
 #[derive(Debug)]
 pub(crate) enum Operation {
@@ -27,6 +32,8 @@ pub(crate) enum Operation {
     Value(GetValue),
     Receive(Receive),
     Settle(SettleRequest),
+    Handshake(Handshake),
+    Options { allowed: &'static str },
 }
 
 /// Why a request is no operation.
@@ -46,33 +53,48 @@ impl Operation {
         let query = head.uri.query().unwrap_or_default();
         let is_get = matches!(head.method, Method::GET | Method::HEAD);
         let is_post = head.method == Method::POST;
+        let is_options = head.method == Method::OPTIONS;
+        let options = |allowed| Self::Options { allowed };
         let require = |fits: bool, allowed| fits.then_some(()).ok_or(Refused::Method { allowed });
         Ok(match segments[..] {
-            ["topics", topic] if is_post => Self::Produce(Box::new(Produce::parse(
-                topic,
-                query,
-                &mut head.headers,
-                now_ms,
-            )?)),
+            ["topics", topic] if is_post => {
+                let query = produce::query(query, &mut head.headers)?;
+                let produce = Produce::parse(topic, &query, &mut head.headers, now_ms)?;
+                Self::Produce(Box::new(produce))
+            }
+            ["topics", topic] if is_options => match head.headers.get(SENDER_HEADER).cloned() {
+                Some(sender) => {
+                    produce::query(query, &mut head.headers)?;
+                    let topic = topic.to_owned();
+                    Self::Handshake(Handshake { topic, sender })
+                }
+                None => options(TOPIC_METHODS),
+            },
+            ["topics", _, _, _] if is_options => options(VALUE_METHODS),
             ["topics", topic] => {
-                require(is_get, "GET, HEAD, POST")?;
+                require(is_get, TOPIC_METHODS)?;
                 Self::Read(Read::parse(topic, query, &head.headers, now_ms)?)
             }
             ["topics", topic, partition, offset] => {
-                require(is_get, "GET, HEAD")?;
+                require(is_get, VALUE_METHODS)?;
                 Self::Value(GetValue::parse(
                     [topic, partition, offset],
                     query,
                     &head.headers,
                 )?)
             }
+            ["groups", _, verb]
+                if is_options && (verb == "receive" || queue::Verb::named(verb).is_some()) =>
+            {
+                options(GROUP_METHODS)
+            }
             ["groups", group, "receive"] => {
-                require(is_post, "POST")?;
+                require(is_post, GROUP_METHODS)?;
                 Self::Receive(Receive::parse(group, query, now_ms)?)
             }
             ["groups", group, verb] => {
                 let verb = queue::Verb::named(verb).ok_or(Refused::Path)?;
-                require(is_post, "POST")?;
+                require(is_post, GROUP_METHODS)?;
                 Self::Settle(verb.parse(group, query)?)
             }
             _ => return Err(Refused::Path),
@@ -98,7 +120,7 @@ impl Refused {
                     .insert(header::ALLOW, HeaderValue::from_static(allowed));
                 response
             }
-            Self::Invalid(status) => error_response(&status),
+            Self::Invalid(status) => crate::status::response(&status),
         }
     }
 }

@@ -129,6 +129,38 @@ fn a_refusal_names_the_parameter_and_the_cause() {
 }
 
 #[test]
+fn a_webhook_is_refused_rather_than_stored_in_part() {
+    for (request, expected) in [
+        (
+            "POST /topics/t?copy_header=x-*-id",
+            "copy_header: a * stands",
+        ),
+        (
+            "POST /topics/t?copy_header=Cookie*",
+            "copy_header: cookie holds",
+        ),
+        (
+            "POST /topics/t?copy_header=x-auth-*",
+            "copy_header: x-auth-* would",
+        ),
+        ("POST /topics/t?unwrap", "unwrap needs a CloudEvent"),
+        ("POST /topics/t?access_token=", "access_token: expected"),
+        (
+            "POST /topics/t?access_token=a\nauthorization: b",
+            "access_token: give it or",
+        ),
+        ("GET /topics/t?access_token=a", "access_token: unknown"),
+        (
+            "POST /topics/t\nce-specversion: 1.0\nce-id: %C0%A0",
+            "ce-id: its percent",
+        ),
+    ] {
+        let message = refusal(request);
+        assert!(message.starts_with(expected), "{request}: {message}");
+    }
+}
+
+#[test]
 fn lists_have_limits() {
     for (route, element, most) in [
         ("topics/t", "header=a=b&", 64),
@@ -156,6 +188,69 @@ fn a_produce_takes_its_times_and_conditions() {
         );
         let times = [record.timestamp_ms, record.deliver_at_ms, record.ttl_ms];
         assert_eq!(times, [NOW_MS, NOW_MS + 3_600_000, 2000].map(Some));
+    }
+}
+
+fn stored_headers(request: &str) -> String {
+    let Ok(Operation::Produce(produce)) = parse(request) else {
+        panic!("{request}")
+    };
+    let headers = produce.record.headers.iter();
+    Vec::from_iter(headers.map(|it| format!("{}={}", it.key, String::from_utf8_lossy(&it.value))))
+        .join(" ")
+}
+
+#[test]
+fn a_prefix_copies_neither_credentials_nor_the_headers_of_the_transfer() {
+    let sent = "X-Event-Key: 1\nAuthorization: s\nCookie: s\nX-Api-Key: s\nX-Gitlab-Token: s\nContent-Length: 9\n\
+                X-Original-Uri: /?access_token=s\nCE-Authtype: 2\nX-Author: 3\nContent-Type: a/b";
+    for (copied, expected) in [
+        (
+            "*",
+            "x-event-key=1 ce-authtype=2 x-author=3 content-type=a/b",
+        ),
+        ("X-*,x-e*", "x-event-key=1 x-author=3 content-type=a/b"),
+        (
+            "ce-*,x-gitlab-token",
+            "x-gitlab-token=s ce-authtype=2 content-type=a/b",
+        ),
+    ] {
+        let request = format!("POST /topics/t?copy_header={copied}\n{sent}");
+        assert_eq!(stored_headers(&request), expected);
+    }
+}
+
+#[test]
+fn an_attribute_in_a_header_is_unquoted_and_decoded_once() {
+    for (sent, expected) in [
+        ("a%20%e2%82%AC+%2541", "a €+%41"),
+        (r#""a \"b\" %25""#, r#"a "b" %"#),
+        (r#""a" or "b""#, r#""a" or "b""#),
+        ("100%", "100%"),
+    ] {
+        for query in ["", "copy_header=ce-*"] {
+            let request = format!("POST /topics/t?{query}\nCE-A: {sent}\nce-specversion: 1.0");
+            let expected = format!("ce-a={expected} ce-specversion=1.0");
+            assert_eq!(stored_headers(&request), expected);
+        }
+    }
+}
+
+#[test]
+fn the_weights_of_accept_count() {
+    for (accept, expected) in [
+        ("Text/Event-Stream", true),
+        ("text/event-stream; charset=utf-8; q=0.5, */*", true),
+        ("text/event-stream;Q=0.000", false),
+        ("text/event-stream;q=0.5, application/x-ndjson", false),
+    ] {
+        let headers = [(http::header::ACCEPT, accept.parse().unwrap())];
+        let headers = http::HeaderMap::from_iter(headers);
+        assert_eq!(
+            crate::call::accepts(&headers, "text/event-stream"),
+            expected,
+            "{accept}"
+        );
     }
 }
 
@@ -202,10 +297,14 @@ fn a_wrong_path_or_method_has_its_status() {
         ("GET /topics", 404, None),
         ("GET /topics/t/0/0/0", 404, None),
         ("POST /groups/g/done", 404, None),
-        ("PUT /topics/t", 405, Some("GET, HEAD, POST")),
-        ("POST /topics/t/0/0", 405, Some("GET, HEAD")),
-        ("GET /groups/g/receive", 405, Some("POST")),
-        ("GET /groups/g/ack?receipt=t:0:0:1", 405, Some("POST")),
+        ("PUT /topics/t", 405, Some("GET, HEAD, POST, OPTIONS")),
+        ("POST /topics/t/0/0", 405, Some("GET, HEAD, OPTIONS")),
+        ("GET /groups/g/receive", 405, Some("POST, OPTIONS")),
+        (
+            "GET /groups/g/ack?receipt=t:0:0:1",
+            405,
+            Some("POST, OPTIONS"),
+        ),
     ] {
         let response = parse(request).unwrap_err().into_response();
         let allow = response

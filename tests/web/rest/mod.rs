@@ -1,9 +1,11 @@
 //! The routes of `docs/use/http.md`.
 
+mod events;
 mod guards;
 mod produce;
 mod queue;
 mod read;
+mod statuses;
 mod typed;
 
 use std::net::SocketAddr;

@@ -145,6 +145,6 @@ async fn a_repeat_with_an_idempotency_key_stores_nothing() {
     assert_eq!(ok(post("a")).await, expected);
     let webhook = Http::post(at, "/topics/t?idempotency_header=X-Id&delay=1m", "a");
     assert_eq!(ok(webhook.header("x-id", "k")).await, expected);
-    refused(post("b"), 400, "IDEMPOTENCY_KEY_REUSED").await;
+    refused(post("b"), 422, "IDEMPOTENCY_KEY_REUSED").await;
     assert_eq!(lines(at, "").await.len(), 1);
 }

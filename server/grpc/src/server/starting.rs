@@ -78,7 +78,8 @@ impl Server {
             let refusal = Reply::new(ErrorReason::NotReady, why(&reason));
             ready(Ok::<_, Infallible>(refusal.into_response::<Body>()))
         });
-        let service = Dispatch::with_site(stack, browsers, calls, pages, &[], Arc::new(|_| None));
+        let schemas = kelda_rest::Schemas::default();
+        let service = Dispatch::with_site(stack, browsers, calls, pages, &[], schemas);
         let ports = listeners
             .into_iter()
             .map(|it| (it, service.clone()))

@@ -12,10 +12,14 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http::{Extensions, HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
+use http::{
+    Extensions, HeaderName, HeaderValue, Method, Request, Response,
+    header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN},
+};
 use kelda_admission::{FromRoute, LateClient, stacks::ClientStack};
+use kelda_broker::Broker;
 use kelda_connect::{Backend, Connect, Grpc, Room};
-use kelda_rest::TypeOf;
+use kelda_rest::Schemas;
 use kelda_telemetry::clock;
 use tonic::body::Body;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
@@ -24,7 +28,7 @@ use tower_http::cors::CorsLayer;
 pub(super) use self::drain::drained;
 pub use self::files::ConsoleFiles;
 use self::files::Files;
-use super::{http::refused, reused::Reused};
+use super::{http::refused, reused::Reused, status::status};
 
 /// A browser must neither keep records, nor run them as the script of another origin's page.
 const PRIVATE: [(&str, &str); 3] = [
@@ -44,7 +48,7 @@ pub(super) struct Site {
 
 struct Translators {
     backend: Backend,
-    type_of: TypeOf,
+    schemas: Schemas,
     /// Made by the first call: most nodes never need the descriptors in this form.
     connect: OnceLock<Connect>,
 }
@@ -56,14 +60,14 @@ impl Site {
         grpc: Grpc,
         cors: &CorsLayer,
         console: ConsoleFiles,
-        type_of: TypeOf,
+        schemas: Schemas,
     ) -> Self {
         let budget = Arc::new(stack.clone());
         let backend = Backend::new(grpc).with_budget(move |request| room(&budget, request));
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
-            type_of,
+            schemas,
         });
         let calls =
             service_fn(move |request: Request<Body>| Arc::clone(&translators).translate(request));
@@ -86,11 +90,34 @@ impl Site {
 
     /// Serves a Connect call or a route.
     pub(super) fn call(&self, request: Request<Body>) -> Responding {
-        // No browser sends this and no cache keeps its response, and the CORS headers are larger than an ack.
-        if request.method() == Method::POST && !request.headers().contains_key(ORIGIN) {
-            return self.without_cors.call(request);
+        let needs_cors = match *request.method() {
+            // Otherwise no browser has sent it and no cache keeps its response, and the CORS headers are larger than an ack.
+            Method::POST => request.headers().contains_key(ORIGIN),
+            // The CORS layer would take any of them for a preflight.
+            Method::OPTIONS => request
+                .headers()
+                .contains_key(ACCESS_CONTROL_REQUEST_METHOD),
+            _ => true,
+        };
+        if needs_cors {
+            return self.calls.call(request);
         }
-        self.calls.call(request)
+        self.without_cors.call(request)
+    }
+}
+
+/// Lets the routes ask a broker about its schemas.
+pub(super) fn schemas(broker: &Broker) -> Schemas {
+    let (of_types, of_fields) = (Arc::clone(broker.schemas()), Arc::clone(broker.schemas()));
+    Schemas {
+        type_of: Arc::new(move |topic| of_types.message_name(topic)),
+        has_field: Arc::new(move |topic, name| {
+            let schemas = Arc::clone(&of_fields);
+            Box::pin(async move {
+                let found = schemas.has_field(&topic, name).await;
+                found.map_err(|error| status(&error))
+            })
+        }),
     }
 }
 
@@ -120,7 +147,7 @@ impl Translators {
             request.extensions_mut().insert(FromRoute);
             Box::pin(kelda_rest::serve(
                 self.backend.clone(),
-                Arc::clone(&self.type_of),
+                self.schemas.clone(),
                 request,
                 clock::now_ms(),
             ))

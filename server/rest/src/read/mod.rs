@@ -7,7 +7,8 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::{HeaderMap, HeaderValue, Response};
+use http::{HeaderMap, HeaderValue, Response, header};
+use http_body_util::Full;
 use kelda_connect::Messages;
 use kelda_proto::{
     position,
@@ -24,6 +25,7 @@ use crate::{
     call::{Caller, accepts, decode, response, unexpected},
     decoder::Decoder,
     query::{Query, count, parsed, start_or_age},
+    status,
 };
 
 /// Says where a response starts, for a client that gets no record.
@@ -41,6 +43,7 @@ const PARAMETERS: &[&str] = &[
     "skip_damaged",
     "filter",
     "raw",
+    "emit_defaults",
 ];
 const FORMATS: [(&str, Format); 2] = [("json", Format::Lines), ("sse", Format::Events)];
 const POLICIES: [(&str, OutOfRangePolicy); 3] = [
@@ -62,7 +65,12 @@ pub(crate) struct Read {
     records_max: u64,
     format: Format,
     content_type: &'static str,
+    /// Whether the client asks as an `EventSource` does.
+    is_event_source: bool,
+    /// The position in `Last-Event-ID`.
+    last_id: Option<String>,
     is_raw: bool,
+    emits_defaults: bool,
 }
 
 /// Where a read starts.
@@ -83,7 +91,8 @@ impl Read {
         let mut last = query.get("last", count)?;
         let mut start = query.get("from", |it| Start::parse(it, now_ms))?;
         // An `EventSource` reconnects to its first URL, so the header wins.
-        if let Some(id) = headers.get("last-event-id").filter(|it| !it.is_empty()) {
+        let last_id = headers.get("last-event-id").filter(|it| !it.is_empty());
+        if let Some(id) = last_id {
             start = Some(parsed("Last-Event-ID", id.as_bytes(), Start::resumed)?);
             last = None;
         }
@@ -114,16 +123,34 @@ impl Read {
             records_max: query.get("max", count)?.unwrap_or(u64::MAX),
             format,
             content_type,
+            is_event_source: format == Format::Events && accepts(headers, EVENT_STREAM),
+            last_id: last_id.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()),
             is_raw: query.flag("raw")?,
+            emits_defaults: query.flag("emit_defaults")?,
         })
     }
 
-    /// Responds once the stream has started, so that an early error has its HTTP status.
+    /// Any status but 200 closes an `EventSource` for good, so it gets an error that may pass as an event, and reconnects.
     pub(crate) async fn run(mut self, caller: Caller) -> Result<Response<Body>, Status> {
+        let (is_event_source, last_id) = (self.is_event_source, self.last_id.take());
+        match self.start(caller).await {
+            Err(status) if is_event_source && status::is_passing(&status) => {
+                let refusal = status::response(&status);
+                let delay = refusal.headers().get(header::RETRY_AFTER);
+                let seconds = delay.and_then(|it| it.to_str().ok()?.parse().ok());
+                let event = writer::refusal(&status, last_id.as_deref(), seconds);
+                Ok(response(EVENT_STREAM_UTF8, Body::new(Full::new(event))))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Responds once the stream has started, so that an early error has its HTTP status.
+    async fn start(mut self, caller: Caller) -> Result<Response<Body>, Status> {
         if let Some(last) = self.last {
             self.start_before_end(caller.clone(), last).await?;
         }
-        let decoder = (!self.is_raw).then(|| Decoder::new(caller.clone()));
+        let decoder = (!self.is_raw).then(|| Decoder::new(caller.clone(), self.emits_defaults));
         let (messages, started) = open(caller, &self.request).await?;
         let writer = Writer::new(self.format, &self.request, &started);
         let position = writer.short_position();

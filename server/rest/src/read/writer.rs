@@ -23,6 +23,8 @@ use crate::{
 /// A position of more partitions would dwarf the records. It is then an event of its own, once per as many events as it has
 /// partitions.
 const SHORT_POSITION_PARTITIONS_MAX: usize = 100;
+/// An `EventSource` keeps its delay for all later reconnects, so a long one would outlast its cause.
+const RETRY_SECONDS_MAX: u64 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
@@ -54,6 +56,18 @@ struct Line<'a, T> {
     fields: &'a T,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<&'a str>,
+}
+
+/// The only event of a stream that could not start. It repeats the client's position, which an event without one may clear.
+pub(super) fn refusal(status: &Status, position: Option<&str>, seconds: Option<u64>) -> Bytes {
+    let retry_ms = 1000 * seconds.unwrap_or(1).clamp(1, RETRY_SECONDS_MAX);
+    let mut output = Output {
+        format: Format::Events,
+        text: format!("retry: {retry_ms}\n").into_bytes(),
+    };
+    let fields = json!({ "error": error_json(status) });
+    output.event(Some("error"), &fields, position);
+    output.text.into()
 }
 
 impl Writer {
@@ -104,6 +118,10 @@ impl Writer {
 
     /// Takes the text without its spare capacity, which no budget would count.
     pub(super) fn take(&mut self) -> Bytes {
+        // An `EventSource` resumes at its last id, and would get the records after it again.
+        if self.format() == Format::Events && !self.is_short() && self.unmarked > 0 {
+            self.mark("position");
+        }
         mem::take(&mut self.output.text).into_boxed_slice().into()
     }
 
@@ -283,6 +301,16 @@ mod tests {
             writer.heartbeat();
             assert_eq!(writer.take(), expected);
         }
+    }
+
+    #[test]
+    fn each_chunk_of_events_ends_with_its_long_position() {
+        let mut writer = writer(Format::Events, 101, true);
+        writer.record(3, &record(0), None);
+        let chunk = writer.take();
+        let mut lines = str::from_utf8(&chunk).unwrap().lines().rev();
+        let id = lines.find_map(|it| it.strip_prefix("id: ")).unwrap();
+        assert_eq!(position::parse(id).unwrap().1[&3], 1);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes};
-use flate2::bufread::GzDecoder;
+use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
 use tonic::Status;
 
 use crate::{
@@ -26,10 +26,24 @@ const PIECE_BYTES: usize = 1 << 10;
 /// The memory of a decoder, which takes room while it waits for its next slice.
 const DECODER_BYTES: usize = 48 << 10;
 
-type Step = ControlFlow<(Bytes, Room), Box<Gunzip>>;
+/// A kind of compression.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Format {
+    Gzip,
+    /// With zlib's header, as HTTP defines it, or raw, as many senders write it.
+    Deflate,
+}
 
-struct Gunzip {
-    member: GzDecoder<Sliced>,
+enum Decoder {
+    Gzip(GzDecoder<Sliced>),
+    Zlib(ZlibDecoder<Sliced>),
+    Raw(DeflateDecoder<Sliced>),
+}
+
+type Step = ControlFlow<(Bytes, Room), Box<Inflating>>;
+
+struct Inflating {
+    member: Decoder,
     members: usize,
     bytes: Gathered,
     bytes_max: usize,
@@ -43,7 +57,8 @@ struct Sliced {
     slice: (Instant, usize),
 }
 
-pub(crate) async fn gunzip(
+pub(crate) async fn inflate(
+    format: Format,
     rest: Bytes,
     bytes_max: usize,
     room: Room,
@@ -51,37 +66,39 @@ pub(crate) async fn gunzip(
     let turns = room.turns();
     let begin = move || {
         let slice = (Instant::now(), 0);
-        let gunzip = Box::new(Gunzip {
-            member: GzDecoder::new(Sliced { rest, slice }),
+        let inflating = Box::new(Inflating {
+            member: Decoder::new(format, Sliced { rest, slice }),
             members: 1,
             bytes: Gathered::default(),
             bytes_max,
             room,
         });
-        gunzip.step()
+        inflating.step()
     };
     // Even a few bytes may take milliseconds.
     let mut step = turns.offload(usize::MAX, begin).await?;
     loop {
-        let mut gunzip = match step {
+        let mut inflating = match step {
             Break(done) => return Ok(done),
-            Continue(gunzip) => gunzip,
+            Continue(inflating) => inflating,
         };
         let go_on = move || {
-            gunzip.room.give_back(DECODER_BYTES)?;
-            gunzip.member.get_mut().slice = (Instant::now(), 0);
-            gunzip.step()
+            inflating.room.give_back(DECODER_BYTES)?;
+            inflating.member.input().slice = (Instant::now(), 0);
+            inflating.step()
         };
         step = turns.offload(usize::MAX, go_on).await?;
     }
 }
 
-impl Gunzip {
+impl Inflating {
     fn step(mut self: Box<Self>) -> Result<Step, Status> {
         let mut piece = [0; 32 << 10];
         loop {
-            match self.member.read(&mut piece) {
-                Ok(0) if self.member.get_ref().rest.is_empty() => {
+            let read = self.member.read(&mut piece);
+            let is_last = self.member.input().rest.is_empty();
+            match read {
+                Ok(0) if is_last => {
                     return Ok(Break((self.bytes.take(), self.room)));
                 }
                 Ok(0) if self.members == MEMBERS_MAX => {
@@ -90,7 +107,10 @@ impl Gunzip {
                     )));
                 }
                 Ok(0) => {
-                    self.member = GzDecoder::new(self.member.into_inner());
+                    let Decoder::Gzip(ended) = self.member else {
+                        return Err(malformed("the request has bytes after its deflate stream"));
+                    };
+                    self.member = Decoder::Gzip(GzDecoder::new(ended.into_inner()));
                     self.members += 1;
                 }
                 Ok(count) if self.bytes.len() + count > self.bytes_max => {
@@ -105,11 +125,50 @@ impl Gunzip {
                     return Ok(Continue(self));
                 }
                 Err(error) => {
+                    let name = self.member.name();
                     return Err(malformed(&format!(
-                        "the request is not valid gzip: {error}"
+                        "the request is not valid {name}: {error}"
                     )));
                 }
             }
+        }
+    }
+}
+
+impl Decoder {
+    fn new(format: Format, input: Sliced) -> Self {
+        match (format, input.rest.first_chunk().copied()) {
+            (Format::Gzip, _) => Self::Gzip(GzDecoder::new(input)),
+            // A raw stream that began so would have set the padding bits of a stored block.
+            (Format::Deflate, Some([method, flags]))
+                if method & 0x8f == 8 && u16::from_be_bytes([method, flags]).is_multiple_of(31) =>
+            {
+                Self::Zlib(ZlibDecoder::new(input))
+            }
+            (Format::Deflate, _) => Self::Raw(DeflateDecoder::new(input)),
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Gzip(_) => "gzip",
+            Self::Zlib(_) | Self::Raw(_) => "deflate",
+        }
+    }
+
+    fn input(&mut self) -> &mut Sliced {
+        match self {
+            Self::Gzip(decoder) => decoder.get_mut(),
+            Self::Zlib(decoder) => decoder.get_mut(),
+            Self::Raw(decoder) => decoder.get_mut(),
+        }
+    }
+
+    fn read(&mut self, piece: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::Gzip(decoder) => decoder.read(piece),
+            Self::Zlib(decoder) => decoder.read(piece),
+            Self::Raw(decoder) => decoder.read(piece),
         }
     }
 }
