@@ -259,3 +259,26 @@ async fn a_repeat_completes_a_request_that_a_full_partition_has_refused() {
     produce(&node.channel, &wide).await.unwrap();
     assert_eq!(stored(&node.channel).await, 18);
 }
+
+#[tokio::test]
+async fn a_repeat_may_have_its_headers_in_another_order_and_case() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic(TOPIC, 8).await;
+    let with = |names: [&str; 3]| {
+        let header = |name: &str| v1::Header {
+            key: name.to_owned(),
+            value: name.to_lowercase().into(),
+        };
+        let record = v1::LogRecord {
+            headers: names.map(header).into(),
+            ..record("order")
+        };
+        [request("key", vec![record])]
+    };
+    let first = repeated(produce_all(&node.channel, &with(["b", "c", "a"])).await);
+    for names in [["a", "b", "c"], ["C", "a", "B"]] {
+        assert_eq!(produce_all(&node.channel, &with(names)).await, first);
+    }
+    let [other] = with(["b", "d", "a"]);
+    assert_reused(&produce(&node.channel, &other).await.unwrap_err());
+}

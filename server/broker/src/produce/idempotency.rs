@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::{
     ProduceOptions, Producer, Target, check,
-    fingerprint::stamp,
+    fingerprint::{Fingerprints, stamp},
     outcome::{Conditions, PendingBatch},
     pending::{Origin, placed},
     spare::Spare,
@@ -47,9 +47,14 @@ impl Producer {
             let principal = proof
                 .principal()
                 .map_or(Principal::ANONYMOUS, Principal::as_str);
+            let is_third = self.lookup.catalog().protocol() >= THIRD;
+            let wanted = match is_third {
+                true => Fingerprints::Both(self.lookup.schemas().schema(&topic.topic).await?),
+                false => Fingerprints::Plain,
+            };
             let (mut stamp, mut call) =
-                stamp(principal, key, call, topic.partition_count()).await?;
-            if self.lookup.catalog().protocol() >= THIRD {
+                stamp(principal, key, call, topic.partition_count(), wanted).await?;
+            if is_third {
                 stamp.window_ms = topic.config.idempotency_window_ms as u32;
                 stamp.owner = self.session_owner(proof) as u32;
             }

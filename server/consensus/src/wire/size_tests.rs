@@ -202,6 +202,7 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         window_ms: u32::MAX,
         owner: 1,
         is_claimed: true,
+        canonical_fingerprint: u64::MAX,
     };
     let key = IdempotencyState {
         stamp: Some(stamp),

@@ -68,7 +68,7 @@ impl Partition {
     pub fn known_outcome(&self, stamp: &IdempotencyStamp, record_count: u32) -> Option<Outcome> {
         let first = self.keys.get(stamp)?;
         let partition_count = first.partition_count;
-        if first.fingerprint != stamp.fingerprint {
+        if !first.has_content_of(stamp) {
             Some(Outcome::Rejected(Rejection::KeyReused))
         } else if partition_count != stamp.partition_count {
             Some(Outcome::Rejected(Rejection::OtherPartitionCount {

@@ -30,7 +30,8 @@ pub(super) struct Keys {
 /// An `IdempotencyState` in half of its memory.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Request {
-    pub(super) fingerprint: u64,
+    fingerprint: u64,
+    canonical_fingerprint: u64,
     pub(super) partition_count: u32,
     clock_ms: i64,
     window_ms: u32,
@@ -173,6 +174,7 @@ impl Request {
         let window_ms = i64::from(stamp.window_ms);
         Self {
             fingerprint: stamp.fingerprint,
+            canonical_fingerprint: stamp.canonical_fingerprint,
             partition_count: stamp.partition_count,
             clock_ms,
             window_ms: window_ms.clamp(IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX) as u32,
@@ -181,6 +183,14 @@ impl Request {
             base_offset: append.base_offset,
             append_time_ms: append.append_time_ms,
         }
+    }
+
+    /// Whether the stamp is that of a repeat. Release 0.3 knows only the plain fingerprint, so that one suffices.
+    pub(super) fn has_content_of(&self, stamp: &IdempotencyStamp) -> bool {
+        let or_plain = |canonical, plain| if canonical == 0 { plain } else { canonical };
+        self.fingerprint == stamp.fingerprint
+            || or_plain(self.canonical_fingerprint, self.fingerprint)
+                == or_plain(stamp.canonical_fingerprint, stamp.fingerprint)
     }
 
     /// It expires when the partition's clock has passed this.
@@ -212,6 +222,7 @@ impl Request {
                 key_high,
                 key_low,
                 fingerprint: self.fingerprint,
+                canonical_fingerprint: self.canonical_fingerprint,
                 partition_count: self.partition_count,
                 window_ms: if is_default { 0 } else { self.window_ms },
                 owner: self.owner,

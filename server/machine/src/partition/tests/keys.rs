@@ -54,6 +54,33 @@ fn a_key_lasts_for_the_window_although_the_clock_jumps() {
 }
 
 #[test]
+fn a_repeat_has_the_same_plain_or_canonical_fingerprint() {
+    let hashed = |(fingerprint, canonical_fingerprint)| BatchHeader {
+        idempotency: Some(IdempotencyStamp {
+            fingerprint,
+            canonical_fingerprint,
+            ..stamp(7)
+        }),
+        ..batch(1)
+    };
+    for (first, second, is_same) in [
+        ((1, 9), (2, 9), true),
+        ((1, 9), (9, 0), true),
+        ((9, 0), (2, 9), true),
+        // One of the two has come through a node of release 0.3.
+        ((1, 0), (1, 9), true),
+        ((1, 9), (1, 0), true),
+        ((1, 0), (2, 0), false),
+        ((1, 8), (2, 9), false),
+    ] {
+        let mut partition = Partition::new();
+        append(&mut partition, 0, hashed(first));
+        let outcome = append(&mut partition, 0, hashed(second));
+        assert_eq!(is_repeat(outcome), is_same, "{first:?} {second:?}");
+    }
+}
+
+#[test]
 fn a_full_partition_refuses_only_new_keys_and_frees_old_ones_in_steps() {
     let mut partition = Partition::new();
     let limit = u64::from(KEYS_MAX);
