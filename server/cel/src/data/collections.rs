@@ -106,14 +106,16 @@ impl<'a> Map<'a> {
         if let (Self::Json(text), Value::String(name)) = (self, wanted) {
             return Ok(json::member(context, text, name)?.map(Lazy::Json));
         }
-        let mut found = None;
+        let (mut found, mut alike) = (None, None);
         self.each(context, &mut |(key, value)| {
             if compare::equal(context, key, wanted)? {
                 found = Some(value);
+            } else if matches!(self, Self::Headers(_)) && is_same_header(key, wanted) {
+                alike.get_or_insert(value);
             }
             Ok(found.is_none() || self.last_wins())
         })?;
-        Ok(found)
+        Ok(found.or(alike))
     }
 
     /// One entry for each key, in the order of the keys.
@@ -174,6 +176,20 @@ impl<'a> Map<'a> {
             }
         }
     }
+}
+
+/// The HTTP routes store the name of a header in lower case and without their prefix, but a user knows it as it was sent.
+fn is_same_header(stored: Value<'_>, wanted: Value<'_>) -> bool {
+    const PREFIX: &[u8] = b"kelda-header-";
+
+    let (Ok(stored), Ok(wanted)) = (stored.bytes(), wanted.bytes()) else {
+        return false;
+    };
+    let name = match wanted.split_at_checked(PREFIX.len()) {
+        Some((prefix, name)) if prefix.eq_ignore_ascii_case(PREFIX) => name,
+        _ => wanted,
+    };
+    stored.eq_ignore_ascii_case(name) || stored.eq_ignore_ascii_case(wanted)
 }
 
 impl<'a> Lazy<'a> {

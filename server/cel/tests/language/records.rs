@@ -27,10 +27,30 @@ fn keys_and_headers_serve_as_strings_and_as_bytes() {
         r"key == 'abc' && key == b'abc' && key != null && key in ['abc'] && key.upperAscii() == 'ABC' && key + 'd' == 'abcd'
         headers['x'] == 'y' && int(headers.n) == 12 && headers.empty == '' && has(headers.empty) && size(headers) == 4
         headers.binary != 'a' && headers.binary.startsWith('a') && headers.binary.matches('^a') && headers.binary.endsWith(b'\xff')
-        headers.exists(name, headers[name] == '12') && !('X' in headers)
+        headers.exists(name, headers[name] == '12') && !('z' in headers)
         ['n', 'm'].filter(h, int(headers[h]) > 3) == ['n'] && ['m', 'n', 'o'].exists_one(h, int(headers[h]) > 3)
         partition == 3 && offset == 42 && timestamp == timestamp(7)
         headers.binary.trim() == '' => fails: UTF-8",
+    );
+}
+
+#[test]
+fn a_header_is_found_by_the_name_that_its_sender_wrote() {
+    let headers = [("x-event", "push"), ("Id", "1"), ("ID", "2"), ("id", "3")];
+    let headers = headers.map(|(key, value)| Header {
+        key: key.into(),
+        value: value.into(),
+    });
+    let record = LogRecord {
+        headers: headers.into(),
+        ..record(r#"{"a": 1}"#)
+    };
+    check(
+        None,
+        &record,
+        r"headers['X-Event'] == 'push' && 'X-EVENT' in headers && headers['Kelda-Header-X-Event'] == 'push'
+        headers.Id == '1' && headers.ID == '2' && headers.id == '3' && headers.iD == '1'
+        !has(value.A) && !('A' in {'a': 1}) && headers['X-Events'] == null",
     );
 }
 
