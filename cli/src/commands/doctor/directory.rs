@@ -55,8 +55,8 @@ fn examine(config: &Config, directory: &Path) -> io::Result<Vec<Finding>> {
             DIRECTORY.ok(format!("{} can be written", directory.display()))
         },
         space(free_bytes, config, has_data(config)),
-        mount::check(&place),
     ];
+    findings.extend(mount::check(&place));
     let spare_bytes = free_bytes.saturating_sub(config.free_floor_bytes);
     findings.extend(disk::check(&file, spare_bytes));
     Ok(findings)
