@@ -54,6 +54,21 @@ func TestThePodMonitorGivesEachClusterAJobThatTheAlertsKnow(t *testing.T) {
 	}
 }
 
+func TestThePlatformOrAValueMayChooseTheUser(t *testing.T) {
+	for option, id := range map[string]string{
+		"--api-versions=security.openshift.io/v1": "",
+		"--set=platformAssignsUser=true":          "",
+		"--set=userId=1000680000":                 "1000680000",
+		"--set=userId=null":                       "10001",
+	} {
+		text := render(t, option)["statefulset.yaml"]
+		must(t, expect(strings.Contains(text, "runAsNonRoot: true"), "%s allows root", option))
+		for _, field := range []string{"runAsUser: ", "runAsGroup: ", "fsGroup: "} {
+			must(t, expect(strings.Contains(text, field+id) == (id != ""), "%s: %q is wrong in %s", option, field, text))
+		}
+	}
+}
+
 func TestWrongValuesAreRefusedByName(t *testing.T) {
 	for value, name := range map[string]string{
 		"replicas=2":                            "replicas",

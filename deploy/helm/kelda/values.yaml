@@ -65,6 +65,11 @@ extraArgs: []
 # More variables, such as [{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: "http://collector:4317"}].
 extraEnv: []
 
+# The id of the pods' user and group, which own the volumes.
+userId: 10001
+# Leaves the ids to the platform, which must also set fsGroup. The chart does so by itself where it finds OpenShift.
+platformAssignsUser: false
+
 # Turn it off only for trials: a machine with two pods takes a majority down with it.
 onePodPerMachine: true
 nodeSelector: {}

@@ -70,9 +70,13 @@ spec:
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
+        {{- /* OpenShift refuses a pod that chooses its own ids. */}}
+        {{- if not (or .Values.platformAssignsUser (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+        {{- $id := .Values.userId | default 10001 | int64 }}
+        runAsUser: {{ $id }}
+        runAsGroup: {{ $id }}
+        fsGroup: {{ $id }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
