@@ -10,18 +10,15 @@ mod init;
 mod loaded_keys;
 mod renew;
 mod revoke_cert;
+mod webhook;
 
 use std::{fs::File, path::PathBuf};
 
 use clap::{Args, Subcommand};
-use kelda_server::config::{
-    self,
-    secrets::{CA_KEY, CERTIFICATE, CLUSTER_KEY},
-    text::clean,
-};
+use kelda_server::config::secrets::{CA_KEY, CERTIFICATE, CLUSTER_KEY};
 
 pub(crate) use self::init::Init;
-use crate::{client::ClientOptions, failure::Failure, files, output::write_line};
+use crate::{client::ClientOptions, failure::Failure, files, output::write_line, parse::path::directory};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secrets {
@@ -30,6 +27,7 @@ pub(crate) enum Secrets {
     RevokeCert(revoke_cert::RevokeCert),
     RotateKey(cluster_key::RotateKey),
     ResetAdmin(admin::ResetAdmin),
+    Webhook(webhook::Webhook),
 }
 
 #[derive(Debug, Args)]
@@ -47,6 +45,7 @@ impl Secrets {
             Self::RevokeCert(command) => command.run(),
             Self::RotateKey(command) => command.run(options),
             Self::ResetAdmin(command) => command.run(),
+            Self::Webhook(command) => command.run(),
         }
     }
 }
@@ -66,13 +65,6 @@ impl Directory {
             )));
         }
         files::lock(&self.path)
-    }
-}
-
-fn directory(typed: &str) -> Result<PathBuf, String> {
-    match clean(typed) {
-        "" => Err("name a directory".to_owned()),
-        text => config::path::directory(text),
     }
 }
 

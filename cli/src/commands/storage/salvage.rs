@@ -8,6 +8,7 @@ use super::{NodeOptions, progress::Progress, view};
 use crate::{
     failure::{Exit, Failure},
     output::{OutputOption, shell_word, write_stderr},
+    parse::path::directory,
 };
 
 /// Write all readable data of a stopped node into a new data directory, and list what is lost
@@ -21,7 +22,7 @@ pub(crate) struct Salvage {
     #[command(flatten)]
     node: NodeOptions,
     /// The new data directory; it must be empty, or not exist
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
     to: PathBuf,
     #[command(flatten)]
     output: OutputOption,

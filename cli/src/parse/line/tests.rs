@@ -31,6 +31,7 @@ fn an_ordinary_line_means_the_same_as_a_clean_one() {
         ("auth|token|ls", "auth|token|list"),
         ("topic|create|t|-p|3", "topic|create|t|--partitions|3"),
         ("topic|list|--server|a:1, b:2,", "topic|list|--server|a:1,b:2"),
+        ("topic|list|--server|HTTPS://a:1", "topic|list|--server|https://a:1"),
         ("--timeout|1 min|topic|describe| Orders\r", "--timeout|1m|topic|describe|Orders"),
         ("topic|alter|t|--reset|Retention, RETENTION_BYTES", "topic|alter|t|--reset|retention|--reset|retention-bytes"),
         ("topic|create|t|--retention|-1|--partitions|1,000", "topic|create|t|--retention|forever|--partitions|1000"),
@@ -78,6 +79,8 @@ fn a_refusal_names_the_flag_and_the_cause() {
         ("topic|list|--server|,", "the list is empty"),
         ("topic|list|-o|YAML", "possible values: text, json"),
         ("topic|describe|-o|JSON", "<NAME>"),
+        ("storage|salvage|--to|$NEW/data", "only a shell"),
+        ("cluster|recover|old|--to|$NEW/data", "only a shell"),
         ("consume|t|-g|g|--ack|AFTER_COMMAND", "--exec"),
     ] {
         let error = meaning(line).expect_err(line);

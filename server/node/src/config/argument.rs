@@ -118,6 +118,7 @@ fn plain(flag: &Arg, kind: Kind, typed: &str) -> Result<String, String> {
             let pieces = text::list(text).into_iter().map(piece);
             Vec::from_iter(pieces).join(",").to_lowercase()
         }
+        Kind::Name if ["ADDRESSES", "URL"].contains(&value_name(flag)) => network::url(text),
         // An empty prefix would select everything.
         Kind::Name if text.is_empty() && value_name(flag) == "PREFIX" => typed.to_owned(),
         Kind::Measure | Kind::Name | Kind::File | Kind::Verbatim => text.to_owned(),

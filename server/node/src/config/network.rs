@@ -21,6 +21,14 @@ pub(super) fn ip(typed: &str) -> Result<IpAddr, String> {
     })
 }
 
+/// A URL with its scheme in lower case, or another text as it is.
+pub(super) fn url(text: &str) -> String {
+    let scheme = text.find("://").unwrap_or(0);
+    let is_scheme = text[..scheme].bytes().all(|it| it.is_ascii_alphabetic());
+    let (scheme, rest) = text.split_at(if is_scheme { scheme } else { 0 });
+    scheme.to_ascii_lowercase() + rest
+}
+
 /// An origin as a browser sends it, of one as its address bar shows it.
 pub(super) fn origin(typed: &str) -> String {
     let text = clean(typed).to_ascii_lowercase();

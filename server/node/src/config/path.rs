@@ -13,7 +13,7 @@ use super::text::{clean, is_blank};
 const HOME: [&str; 3] = ["~", "$HOME", "${HOME}"];
 
 /// The file that a value names. A file that exists under the very name that was typed is the one.
-pub(super) fn file(typed: &OsStr) -> PathBuf {
+pub fn file(typed: &OsStr) -> PathBuf {
     let literal = Path::new(typed);
     if literal.symlink_metadata().is_ok() {
         return literal.to_owned();
@@ -50,7 +50,8 @@ pub fn directory(text: &str) -> Result<PathBuf, String> {
     Ok(text.into())
 }
 
-fn from_home(text: &str) -> Option<PathBuf> {
+/// The path that a text names, if it begins with the home directory.
+pub fn from_home(text: &str) -> Option<PathBuf> {
     let (first, rest) = text.split_once('/').unwrap_or((text, ""));
     let home = HOME.contains(&first).then(env::home_dir)??;
     Some(home.join(rest.trim_start_matches('/')))

@@ -9,12 +9,13 @@ use std::{
 
 use clap::Args;
 use kelda_salvage::recover::{Plan, Recovery};
-use kelda_server::{config::text, machine::catalog::validate_node_name, telemetry::clock};
+use kelda_server::{config::{path, text}, machine::catalog::validate_node_name, telemetry::clock};
 
 use crate::{
     commands::{confirm::confirmed, storage::Progress},
     failure::{Exit, Failure},
     output::{OutputOption, shell_word, write_stderr},
+    parse::path::directory,
 };
 
 /// Make a new cluster from the data directories that are left: a survivor, or disk snapshots
@@ -30,7 +31,7 @@ pub(crate) struct Recover {
     #[arg(value_name = "DIRECTORY", required = true)]
     directories: Vec<PathBuf>,
     /// The new data directory; it must be empty, or not exist
-    #[arg(long, value_name = "DIRECTORY", required_unless_present = "dry_run")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = directory, required_unless_present = "dry_run")]
     to: Option<PathBuf>,
     /// Name of the new node; by default, that of the first directory's node
     #[arg(long, value_name = "NAME", value_parser = node_name)]
@@ -105,7 +106,10 @@ fn write(recovery: &Recovery, plan: &Plan, dir: &Path) -> Result<(), Failure> {
 /// The directories of one node.
 fn split(typed: &Path) -> Vec<PathBuf> {
     match typed.to_str() {
-        Some(list) if !typed.exists() => text::list(list).into_iter().map(PathBuf::from).collect(),
+        Some(list) if !typed.exists() => {
+            let names = text::list(list).into_iter();
+            names.map(|it| path::file(it.as_ref())).collect()
+        }
         _ => vec![typed.to_owned()],
     }
 }
