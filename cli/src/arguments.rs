@@ -26,6 +26,7 @@ use crate::{
         man_pages::ManPages,
         produce::Produce,
         profile::Profile,
+        push::{self, Push},
         quota::Quotas,
         schema::Schemas,
         secrets::{Init, Secrets},
@@ -56,7 +57,8 @@ enum Command {
     Dev(Dev),
     Serve(Serve),
     Init(Init),
-    /// Issue and revoke certificates, rotate the cluster key and reset the administrator's token in a secrets directory
+    /// Issue and revoke certificates, rotate the cluster key and reset the administrator's token in a secrets directory; make a secret
+    /// for webhooks
     #[command(subcommand)]
     Secrets(Secrets),
     /// Save and choose contexts: the addresses, the CA and the credentials for a cluster
@@ -74,6 +76,7 @@ enum Command {
     Schema(Schemas),
     Produce(Produce),
     Consume(Box<Consume>),
+    Push(Box<Push>),
     /// Create, show, reset, change and delete consumer groups
     ///
     /// `kelda consume TOPIC --group NAME` creates one too.
@@ -130,7 +133,9 @@ impl Arguments {
         }
         // Other programs may have variables that begin so: no reason to refuse.
         let broker = command.find_subcommand("serve");
-        let variables = std::env::vars_os().filter(|(name, _)| name != token::VARIABLE);
+        let variables = std::env::vars_os().filter(|(name, _)| {
+            name != token::VARIABLE && push::VARIABLES.iter().all(|it| name != it)
+        });
         for (variable, nearest) in unknown_variables(variables, broker.expect("it is a command")) {
             let hint = nearest.map_or_else(String::new, |it| format!(": did you mean {it}?"));
             write_stderr(&format!(
@@ -180,6 +185,7 @@ impl Arguments {
             Command::Schema(command) => block_on(command.run(&options)),
             Command::Produce(command) => block_on(command.run(&options)),
             Command::Consume(command) => block_on(command.run(&options)),
+            Command::Push(command) => block_on(command.run(&options)),
             Command::Group(command) => block_on(command.run(&options)),
             Command::Dlq(command) => block_on(command.run(&options)),
             Command::Apply(command) => block_on(command.run(&options)),

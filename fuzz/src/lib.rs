@@ -4,6 +4,7 @@
 //! ones.
 
 mod batch;
+mod buckets;
 mod credentials;
 mod edit;
 mod entry;
@@ -11,6 +12,7 @@ mod http_requests;
 mod machines;
 mod requests;
 mod typed;
+mod webhooks;
 
 pub use batch::record_batch;
 pub use credentials::credentials;
@@ -19,6 +21,7 @@ pub use http_requests::http_requests;
 pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;
 pub use typed::typed_topics;
+pub use webhooks::webhooks;
 
 use prost::Message;
 

@@ -174,6 +174,11 @@ proptest! {
     }
 
     #[test]
+    fn any_edit_of_a_webhook_secret_or_response_is_read_or_refused(input in edit()) {
+        checks::webhooks(&input);
+    }
+
+    #[test]
     fn any_edit_of_a_schema_a_value_or_a_filter_is_taken_or_refused(input in edit()) {
         checks::typed_topics(&input);
     }

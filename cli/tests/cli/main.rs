@@ -18,6 +18,7 @@ mod outages;
 mod pipes;
 mod produce;
 mod proxy;
+mod push;
 mod quotas;
 mod readme;
 mod secure;

@@ -10,19 +10,18 @@ use std::{
 
 use kelda_client::{Job, JobContext, Verdict};
 use rustix::process::Signal;
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use super::{
-    attempts::Attempts,
     group::{Ack, GroupOptions},
     startable::{self, Startable},
     view::cause_name,
     watchdog::Watchdog,
 };
-use crate::interrupt::SETTLE_MAX;
+use crate::{
+    commands::worker::{Attempts, Control, Membership},
+    interrupt::SETTLE_MAX,
+};
 
 /// Longest key in the environment of a command; a much longer one would keep the command from starting.
 const KEY_BYTES_MAX: usize = 4096;
@@ -35,30 +34,24 @@ pub(super) struct Exec {
     attempts: Attempts,
     startable: Startable,
     watchdog: Watchdog,
-    is_killing: watch::Sender<bool>,
 }
 
 impl Exec {
     pub(super) fn new(
         command: &str,
         options: &GroupOptions,
+        membership: &Membership,
         attempts: Attempts,
     ) -> io::Result<Self> {
         Ok(Self {
             command: command.to_owned(),
             ignores_status: options.ack == Some(Ack::Auto),
             reject_status: options.reject_status,
-            time_limit: options.exec_time_limit(),
+            time_limit: options.exec_time_limit(membership),
             attempts,
             startable: Startable::default(),
             watchdog: Watchdog::start()?,
-            is_killing: watch::Sender::new(false),
         })
-    }
-
-    /// Kills the commands, and returns their records.
-    pub(super) fn kill_all(&self) {
-        self.is_killing.send_replace(true);
     }
 
     /// Fails if the command cannot start, whatever the record is.
@@ -67,16 +60,16 @@ impl Exec {
         job: &Job,
         context: &JobContext,
         input: Vec<u8>,
+        control: &Control,
     ) -> io::Result<Verdict> {
         let mut running = self
             .watchdog
             .run(&self.command, input, |it| export(it, job, context))?;
-        let mut is_killing = self.is_killing.subscribe();
         let ended = tokio::select! {
             // They only wait. A command that has ended keeps its result.
             biased;
             status = running.wait() => Ok(status?),
-            _ = is_killing.wait_for(|it| *it) => Err(Verdict::Stop),
+            () = control.killed() => Err(Verdict::Stop),
             _ = context.lost() => Err(Verdict::nack("a kill, since another member may have its records")),
             () = sleep(self.time_limit) => Err(Verdict::nack(format!("a kill after --exec-timeout {:?}", self.time_limit))),
         };

@@ -4,13 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use kelda_client::{Member, MemberOptions};
-use kelda_proto::v1::{GroupTopics, StartPosition, SubscribeHello};
+use kelda_proto::v1::SubscribeHello;
 
 use crate::{
-    commands::{
-        group::{Mode, QueueOptions},
-        options::milliseconds,
-    },
+    commands::{group::Mode, options::milliseconds, worker::Membership},
     parse::duration::duration_or_forever,
 };
 
@@ -27,12 +24,6 @@ pub(super) struct GroupOptions {
     /// How members share the records [default: as the consumer group does; log for a new one]
     #[arg(long, value_enum, ignore_case = true)]
     mode: Option<Mode>,
-    /// Also read all topics whose name starts with this
-    #[arg(long, value_name = "PREFIX")]
-    topic_prefix: Option<String>,
-    /// If the consumer group has declared another filter than --filter, get the records that match that one instead of failing
-    #[arg(long)]
-    follow_declared_filter: bool,
     /// Run this shell command for each record, with the formatted record as its input. Its environment has RECORD_TOPIC,
     /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, RECORD_LAST_CAUSE and RECORD_KEY of the first record, RECORD_COUNT, and
     /// RECORD_EPOCH in mode log
@@ -58,21 +49,6 @@ pub(super) struct GroupOptions {
     /// Run up to this many commands at a time; the order of the mode still holds [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=256))]
     concurrency: Option<u16>,
-    /// Fetch this many records ahead [default: 100ms of work in a queue, up to 256; in mode log 1000 times --concurrency, up to 32000]
-    #[arg(long, value_name = "N")]
-    prefetch: Option<usize>,
-    /// Prefix of this member's id in `kelda group describe`
-    #[arg(long, value_name = "NAME", conflicts_with = "instance_id")]
-    member_id: Option<String>,
-    /// Be a static member with this id, which keeps its partitions across a restart
-    #[arg(long, value_name = "ID")]
-    instance_id: Option<String>,
-    /// How long this member keeps its partitions and leases after it dies [default: 10s]
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
-    session_timeout: Option<i32>,
-    /// How long this member may ask for no records while some wait, before it is removed [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
-    processing_timeout: Option<i32>,
     /// How long a running command may delay the move of its partition to another member [default: the processing timeout]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     revoke_timeout: Option<i32>,
@@ -87,42 +63,27 @@ pub(super) enum Ack {
 }
 
 impl GroupOptions {
-    pub(super) fn hello(
-        &self,
-        topic: Option<&str>,
-        start: Option<StartPosition>,
-        queue: &QueueOptions,
-    ) -> SubscribeHello {
-        let topics = GroupTopics {
-            names: topic.into_iter().map(str::to_owned).collect(),
-            prefix: self.topic_prefix.clone().unwrap_or_default(),
-        };
+    /// Adds these options to a hello.
+    pub(super) fn hello(&self, hello: SubscribeHello) -> SubscribeHello {
         SubscribeHello {
             group: self.group.clone().unwrap_or_default(),
-            topics: (topics != GroupTopics::default()).then_some(topics),
             mode: Mode::wire(self.mode).into(),
-            start,
-            config: queue.config(),
-            follow_declared_filter: self.follow_declared_filter,
-            member_id: self.member_id.clone().unwrap_or_default(),
-            instance_id: self.instance_id.clone().unwrap_or_default(),
-            session_timeout_ms: self.session_timeout.unwrap_or_default(),
-            processing_timeout_ms: self.processing_timeout.unwrap_or_default(),
             revoke_timeout_ms: self.revoke_timeout.unwrap_or_default(),
-            client_version: concat!("kelda/", env!("CARGO_PKG_VERSION")).to_owned(),
-            ..Default::default()
+            ..hello
         }
     }
 
-    pub(super) fn exec_time_limit(&self) -> Duration {
-        let processing = self.processing_timeout.filter(|ms| *ms > 0);
-        let processing = processing.map(|ms| Duration::from_millis(ms.unsigned_abs().into()));
+    pub(super) fn exec_time_limit(&self, membership: &Membership) -> Duration {
         self.exec_timeout
-            .or(processing)
+            .or(membership.processing_timeout())
             .unwrap_or(Member::EXTENSION_LIMIT)
     }
 
-    pub(super) fn member_options(&self, records_max: Option<u64>) -> MemberOptions {
+    pub(super) fn member_options(
+        &self,
+        membership: &Membership,
+        records_max: Option<u64>,
+    ) -> MemberOptions {
         let job_records_max = match self.exec {
             Some(_) => self.batch.unwrap_or(1),
             None => PRINTED_RECORDS_MAX,
@@ -130,9 +91,8 @@ impl GroupOptions {
         MemberOptions {
             concurrency: self.concurrency.unwrap_or(1).into(),
             job_records_max: job_records_max.into(),
-            prefetch_records: self.prefetch,
             records_max,
-            ..Default::default()
+            ..membership.options()
         }
     }
 }

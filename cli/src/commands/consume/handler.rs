@@ -2,12 +2,11 @@
 
 use std::{
     io::{self, ErrorKind, Write as _},
-    sync::{Arc, OnceLock},
-    time::Duration,
+    sync::Arc,
 };
 
 use kelda_client::{Job, JobContext, Verdict};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::task::spawn_blocking;
 
 use super::{
     Form,
@@ -15,17 +14,13 @@ use super::{
     exec::Exec,
     view::{Delivery, cause_name},
 };
-use crate::{failure::Failure, parse::format::Located};
-
-/// How long a job that should stop still waits for its schema.
-const SCHEMA_WAIT_MAX: Duration = Duration::from_secs(10);
+use crate::{commands::worker::Control, failure::Failure, parse::format::Located};
 
 pub(super) struct Handler {
     form: Form,
     decoder: Decoder,
-    pub(super) exec: Option<Exec>,
-    /// Why it has stopped the member.
-    failure: OnceLock<Failure>,
+    exec: Option<Exec>,
+    pub(super) control: Control,
 }
 
 impl Handler {
@@ -34,38 +29,26 @@ impl Handler {
             form,
             decoder,
             exec,
-            failure: OnceLock::new(),
+            control: Control::default(),
         }
     }
 
     pub(super) async fn handle(self: Arc<Self>, job: Job, context: JobContext) -> Verdict {
-        let is_stuck = async {
-            context.stopped().await;
-            sleep(SCHEMA_WAIT_MAX).await;
-        };
-        let text = tokio::select! {
-            // Both only wait and ask.
-            biased;
-            text = self.text(&job, &context) => match text {
-                Ok(text) => text,
-                Err(failure) => return self.stop(failure, "cannot get the schema"),
-            },
-            () = is_stuck => return Verdict::nack("no broker has told the schema"),
+        let text = self.text(&job, &context);
+        let text = match self.control.with_schema(&context, text).await {
+            Ok(text) => text,
+            Err(verdict) => return verdict,
         };
         let Some(exec) = &self.exec else {
             return match print(text).await {
                 Ok(()) => Verdict::Ack,
                 // Like `head`, which has what it wanted.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => Verdict::Stop,
-                Err(error) => self.stop(error, "cannot write to standard output"),
+                Err(error) => self.control.stop(error, "cannot write to standard output"),
             };
         };
-        let verdict = exec.run(&job, &context, text).await;
-        verdict.unwrap_or_else(|error| self.stop(error, "cannot run the command"))
-    }
-
-    pub(super) fn result(&self) -> Result<(), Failure> {
-        self.failure.get().cloned().map_or(Ok(()), Err)
+        let verdict = exec.run(&job, &context, text, &self.control).await;
+        verdict.unwrap_or_else(|error| self.control.stop(error, "cannot run the command"))
     }
 
     async fn text(&self, job: &Job, context: &JobContext) -> Result<Vec<u8>, Failure> {
@@ -91,11 +74,6 @@ impl Handler {
                 .write(&located, decoded.as_ref(), Some(delivery), &mut text);
         }
         Ok(text)
-    }
-
-    fn stop(&self, error: impl Into<Failure>, doing: &str) -> Verdict {
-        self.failure.get_or_init(|| error.into().context(doing));
-        Verdict::Stop
     }
 }
 

@@ -1,8 +1,6 @@
 //! `kelda consume`: records of a topic to standard output, alone or as a member of a consumer group.
 
-mod attempts;
 pub(super) mod decoder;
-mod ending;
 mod exec;
 mod form;
 mod group;
@@ -10,7 +8,6 @@ mod handler;
 mod last;
 mod member;
 mod startable;
-mod terms;
 pub(super) mod view;
 mod watchdog;
 mod writer;
@@ -30,7 +27,7 @@ use kelda_proto::v1::{
 use tokio::time::timeout;
 
 use self::{
-    decoder::{Decoder, Version},
+    decoder::{Decoder, ValueOptions, Version},
     form::Form,
     group::GroupOptions,
     writer::Writer,
@@ -40,6 +37,7 @@ use crate::{
     commands::{
         group::QueueOptions,
         options::{filter, partition},
+        worker::Membership,
     },
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
@@ -97,9 +95,8 @@ pub(crate) struct Consume {
     /// a setting of the consumer group, which `kelda group alter` or `kelda apply` changes later; see --follow-declared-filter.
     #[arg(long, value_name = "EXPRESSION", value_parser = filter)]
     filter: Option<String>,
-    /// Show values as they are stored, although the topic has a schema
-    #[arg(long)]
-    raw: bool,
+    #[command(flatten)]
+    values: ValueOptions,
     /// Format of each record: %k key, %v or %s value, %o offset, %p partition, %t topic, %h headers, %T timestamp in ms,
     /// %K and %V length of key and value, %% percent sign; escapes: \n \r \t \0 \\ \xNN [default: %v\n]
     #[arg(long, value_name = "FORMAT", value_parser = Format::parse)]
@@ -118,6 +115,8 @@ pub(crate) struct Consume {
     output: OutputOption,
     #[command(flatten)]
     member: GroupOptions,
+    #[command(flatten)]
+    membership: Membership,
     #[command(flatten)]
     queue: QueueOptions,
 }
@@ -149,7 +148,7 @@ impl Consume {
         } else {
             options.connect().await?
         };
-        let decoder = Decoder::new(&client, self.raw).patient(self.follow);
+        let decoder = Decoder::new(&client, self.values).patient(self.follow);
         if let Some(group) = &self.member.group {
             if self.max == Some(0) {
                 write_stderr(

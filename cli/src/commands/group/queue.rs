@@ -1,4 +1,4 @@
-//! The mode of a consumer group and the options that configure a queue, for `group create`, `group alter` and `consume`.
+//! The mode of a consumer group and the options that configure a queue, for `group create`, `group alter`, `consume` and `push`.
 
 use clap::{Args, ValueEnum};
 use kelda_proto::v1::{ConsumerGroup, GroupMode, QueueConfig};
@@ -50,7 +50,7 @@ pub(crate) struct QueueOptions {
     lease: Option<i32>,
     /// A record becomes a dead letter after this many failed deliveries [new queue: 5]
     #[arg(long, value_name = "N")]
-    attempts_max: Option<i32>,
+    pub(crate) attempts_max: Option<i32>,
     /// Delay after the first failed delivery; it doubles with each further one [new queue: 1s]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     retry_delay: Option<i32>,

@@ -6,21 +6,22 @@ use std::{
 };
 
 use kelda_client::{Groups, Job, JobContext, StopReason, Verdict};
+use kelda_proto::v1::QueueConfig;
 
 use crate::output::write_stderr;
 
 /// Operators can change the limit, but asking at each failure would cost a call to the leaders of all partitions.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-pub(super) struct Attempts {
+pub(crate) struct Attempts {
     groups: Groups,
     group: String,
-    /// The last result of [`Attempts::max`], and its time.
-    known: Mutex<Option<(Option<u32>, Instant)>>,
+    /// The last result of [`Attempts::config`], and its time.
+    known: Mutex<Option<(Option<QueueConfig>, Instant)>>,
 }
 
 impl Attempts {
-    pub(super) fn new(groups: Groups, group: &str) -> Self {
+    pub(crate) fn new(groups: Groups, group: &str) -> Self {
         Self {
             groups,
             group: group.to_owned(),
@@ -28,15 +29,16 @@ impl Attempts {
         }
     }
 
-    /// Writes a note if the command of a job has failed.
-    pub(super) async fn note(&self, job: &Job, context: &JobContext, verdict: &Verdict) {
+    /// Writes a note if a job has failed.
+    pub(crate) async fn note(&self, job: &Job, context: &JobContext, verdict: &Verdict) {
         let (Verdict::Nack { detail, .. } | Verdict::Reject { detail }) = verdict else {
             return;
         };
         let (first, group) = (&job.records[0], &self.group);
         // A member that stops, or has lost its broker, should not wait for a call.
         let max = if context.stop_reason().is_none() {
-            self.max().await
+            let max = self.config().await.and_then(|it| it.attempts_max);
+            max.map(i32::unsigned_abs)
         } else {
             None
         };
@@ -60,17 +62,25 @@ impl Attempts {
         ));
     }
 
+    /// The delay of the queue after this attempt. Zero if the broker does not answer.
+    pub(crate) async fn delay(&self, attempt: u32) -> Duration {
+        let config = self.config().await.unwrap_or_default();
+        let doubled = i64::from(config.retry_delay_ms()) << attempt.saturating_sub(1).min(31);
+        let delay_ms = doubled.min(config.retry_delay_ms_max().into());
+        Duration::from_millis(delay_ms.unsigned_abs())
+    }
+
     /// None in mode log, or if the broker does not answer.
-    async fn max(&self) -> Option<u32> {
+    async fn config(&self) -> Option<QueueConfig> {
         let known = *self.known.lock().expect("no holder panics");
-        if let Some((max, at)) = known
+        if let Some((config, at)) = known
             && at.elapsed() < ASK_AGAIN
         {
-            return max;
+            return config;
         }
         let described = self.groups.describe(&self.group).await.ok();
-        let max = described.and_then(|it| it.group?.config?.attempts_max.map(i32::unsigned_abs));
-        *self.known.lock().expect("no holder panics") = Some((max, Instant::now()));
-        max
+        let config = described.and_then(|it| it.group?.config);
+        *self.known.lock().expect("no holder panics") = Some((config, Instant::now()));
+        config
     }
 }

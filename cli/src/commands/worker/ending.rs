@@ -1,4 +1,4 @@
-//! When `kelda consume --group` ends without `--follow`: no record is left, or all that are left wait for a stall.
+//! When a worker that does not follow ends: no record is left, or all that are left wait for a stall.
 
 use std::time::Duration;
 
