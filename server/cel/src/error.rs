@@ -46,6 +46,8 @@ pub(crate) enum Cause {
     Absent,
     #[error("no such key; test for it with has() or in")]
     NoSuchKey,
+    #[error("the message has no such field")]
+    NoSuchField,
     #[error("this operation is not defined for {0}")]
     Operand(&'static str),
     #[error("this operation is not defined for {0} and {1}")]

@@ -31,4 +31,4 @@ pub use fuel::{Fuel, OutOfFuel, RECORD_FUEL_MAX};
 pub use meaning::same_meaning;
 pub use parse::EXPRESSION_BYTES_MAX;
 pub use pattern::{Pattern, PatternError};
-pub use rule::{Rule, This, Verdict};
+pub use rule::{Predefined, Rule, This, Verdict};

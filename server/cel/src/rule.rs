@@ -1,8 +1,8 @@
-//! A custom rule of protovalidate.
+//! A custom or predefined rule of protovalidate.
 
 use std::sync::Arc;
 
-use prost_reflect::{FieldDescriptor, MessageDescriptor};
+use prost_reflect::{ExtensionDescriptor, FieldDescriptor, MessageDescriptor};
 
 use crate::check::{self, Environment, Type};
 use crate::context::{Arena, Context};
@@ -29,6 +29,15 @@ pub enum This<'a> {
     Item(&'a FieldDescriptor),
 }
 
+/// One use of a predefined rule, which gives `rule` and `rules` their values.
+#[derive(Clone, Copy, Debug)]
+pub struct Predefined<'a> {
+    /// The extension that declares the rule. `rule` is its value.
+    pub extension: &'a ExtensionDescriptor,
+    /// The encoded message that sets the extension, such as a `StringRules`.
+    pub rules: &'a Arc<[u8]>,
+}
+
 /// The result of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -45,6 +54,7 @@ impl Rule {
         compiler: &mut Compiler,
         text: &str,
         this: This<'_>,
+        predefined: Option<Predefined<'_>>,
     ) -> Result<Self, CompileError> {
         let (container, subject) = match this {
             This::Message(message) => (message, check::message(message)),
@@ -62,6 +72,7 @@ impl Rule {
             subject_name: "this",
             subject,
             container: Some(container),
+            predefined,
             is_filter: false,
             result: BOOL | STRING,
         };

@@ -20,7 +20,7 @@ pub struct Violation {
     pub message: String,
 }
 
-/// A schema has a rule that cannot be enforced.
+/// A rule that cannot be enforced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: rule {rule}: {message}")]
 pub struct RuleError {
@@ -43,13 +43,13 @@ impl Violation {
         })
     }
 
-    /// Replaces a complaint about the bytes of a value that is JSON, which would only confuse its sender.
+    /// Replaces a complaint about the bytes of a value that is JSON or has a registry's prefix, which would only confuse its sender.
     #[cold]
     pub(crate) fn explain_json(&mut self, value: &[u8]) {
-        let is_json = value.starts_with(b"{") && value.trim_ascii_end().ends_with(b"}");
-        if is_json && self.rule.starts_with("wire.") {
-            "not protobuf but JSON: send the binary form of the message"
-                .clone_into(&mut self.message);
+        if self.rule.starts_with("wire.")
+            && let Some(cause) = kelda_schema::json::instead_of_binary(value)
+        {
+            cause.clone_into(&mut self.message);
         }
     }
 

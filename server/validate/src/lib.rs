@@ -1,4 +1,4 @@
-//! Validates encoded messages against a schema and its protovalidate rules.
+//! Validates encoded messages against a schema and its rules of protovalidate and protoc-gen-validate.
 //!
 //! Nothing is decoded into a tree. `structure` reads all bytes once, and proves that they are a message of the type. `rules` then
 //! visits only the fields that have rules. `docs/use/typed-topics.md` states the rules and the limits.
@@ -19,7 +19,7 @@ use kelda_schema::Schema;
 pub use crate::error::{RuleError, TEXT_BYTES_MAX, Violation};
 use crate::{
     error::COST,
-    rules::{Rules, Source},
+    rules::{RuleSet, Rules},
     structure::Structure,
     table::Types,
 };
@@ -64,28 +64,56 @@ pub struct Batch<'a> {
 struct Passes {
     structure: Structure,
     rules: Vec<Rules>,
+    unenforced: Vec<RuleError>,
+    is_known_to_0_3: bool,
     memory_bytes: usize,
 }
 
 impl Validator {
     /// Compiles the rules of all messages that the schema's root reaches. Patterns and CEL can take milliseconds.
     ///
+    /// A rule that is unknown, does not fit its field or does not compile is left out. So ask for [`Validator::refusal`] before a
+    /// user's schema is stored.
+    ///
     /// # Errors
-    /// A rule is unknown, does not fit its field, or cannot be enforced.
+    /// The rules exceed the limits of a schema.
     pub fn new(schema: &Schema) -> Result<Self, RuleError> {
         let types = Types::new(schema);
-        let mut rules = Vec::<Rules>::new();
-        for source in [Source::Labels, Source::Options] {
-            rules.extend(Rules::compile(&types, source)?);
-        }
-        let structure = Structure::new(&types);
-        let cel_bytes: usize = rules.iter().map(|it| it.cel_bytes).sum();
-        let memory_bytes = schema.descriptor_set().len() * MEMORY_PER_SCHEMA_BYTE + cel_bytes;
+        let set = RuleSet::compile(&types)?;
+        let memory_bytes =
+            schema.descriptor_set().len() * MEMORY_PER_SCHEMA_BYTE + set.memory_bytes;
         Ok(Self(Arc::new(Passes {
-            structure,
-            rules,
+            structure: Structure::new(&types),
+            rules: set.passes,
+            unenforced: set.unenforced,
+            is_known_to_0_3: set.is_known_to_0_3 && schema.is_known_to_0_3(),
             memory_bytes,
         })))
+    }
+
+    /// The rules that it does not check.
+    pub fn unenforced(&self) -> &[RuleError] {
+        &self.0.unenforced
+    }
+
+    /// The error for a user who expects all rules to be enforced, unless they are.
+    pub fn refusal(&self) -> Option<String> {
+        let first = self.unenforced().first()?;
+        // The advice comes first, since the end of a long error is cut off.
+        let advice = "or accept that with --allow-unenforced-rules";
+        Some(match self.unenforced().len() {
+            1 => format!("a rule cannot be enforced (correct it, {advice}): {first}"),
+            count => {
+                format!(
+                    "{count} rules cannot be enforced (correct them, {advice}); the first: {first}"
+                )
+            }
+        })
+    }
+
+    /// Whether release 0.3 loads the schema and compiles all its rules too.
+    pub fn is_known_to_0_3(&self) -> bool {
+        self.0.is_known_to_0_3
     }
 
     /// Checks an encoded message, at a cost that is linear in its length.

@@ -70,12 +70,15 @@ func main() {
 	}
 }
 
-// declarations compares Kelda's validate.proto with the original, but for options and reservations.
+// declarations compares Kelda's validate.proto with the original, but for reservations and for options other than the Go package.
 func (c *comparison) declarations() {
 	var set descriptorpb.FileDescriptorSet
 	check(proto.Unmarshal(must(hex.DecodeString(c.answer())), &set))
 	original := protodesc.ToFileDescriptorProto(validate.File_buf_validate_validate_proto)
-	original.Options = nil
+	if ours := set.File[0].GetOptions().GetGoPackage(); ours != original.GetOptions().GetGoPackage() {
+		c.differ("validate.proto has the Go package %s", ours)
+	}
+	set.File[0].Options, original.Options = nil, nil
 	for _, enum := range original.EnumType {
 		enum.ReservedName, enum.ReservedRange = nil, nil
 	}

@@ -87,8 +87,16 @@ impl Checker<'_> {
                 "an enum is a number; compare it with 'NAME' directly, or write string(int(x))",
             ));
         }
+        // Only the checker knows the type of a message, so it keeps that.
+        if let ("dyn", [only], false) = (name, &arguments[..], is_method)
+            && only.ty.holds_message()
+            && !self.environment.is_filter
+        {
+            self.compiler.has_dyn_message = true;
+            return Ok(arguments.remove(0));
+        }
         if name == "matches" && accepts(&[STRING, STRING], &arguments) {
-            let argument = arguments.remove(1);
+            let argument = self.folded(arguments.remove(1));
             let at = argument.node.place;
             let text = argument
                 .literal_text()

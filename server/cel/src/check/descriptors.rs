@@ -1,7 +1,9 @@
 //! The type of a protobuf field in CEL, and how to read it.
 
-use kelda_schema::wire::WireType;
-use prost_reflect::{FieldDescriptor, Kind as Declared, MessageDescriptor, Value as Reflected};
+use kelda_schema::{editions::has_presence, wire::WireType};
+use prost_reflect::{
+    ExtensionDescriptor, FieldDescriptor, Kind as Declared, MessageDescriptor, Value as Reflected,
+};
 
 use super::Type;
 use crate::data::protobuf::{Field, Kind, Scalar, Slot};
@@ -39,10 +41,29 @@ pub(crate) fn field(descriptor: &FieldDescriptor) -> (Field, Type) {
             slot: own,
             oneof,
             default,
-            has_presence: descriptor.supports_presence(),
+            has_presence: has_presence(descriptor),
         },
         ty,
     )
+}
+
+/// An extension that is known to be set.
+pub(super) fn extension(descriptor: &ExtensionDescriptor) -> (Field, Type) {
+    let (slot, ty) = slot_of(
+        descriptor.number(),
+        &descriptor.kind(),
+        descriptor.is_group(),
+    );
+    if descriptor.is_list() {
+        return (Field::List(slot), Type::List(ty.into()));
+    }
+    let single = Field::Single {
+        slot,
+        oneof: Vec::new(),
+        default: None,
+        has_presence: true,
+    };
+    (single, ty)
 }
 
 pub(crate) fn item(declared: &Declared) -> (Kind, Type) {
@@ -89,12 +110,19 @@ fn well_known(descriptor: &MessageDescriptor) -> (Kind, Type) {
 }
 
 fn slot(descriptor: &FieldDescriptor) -> (Slot, Type) {
-    let declared = descriptor.kind();
-    let (kind, ty) = item(&declared);
-    let wire_type = WireType::of(&declared, descriptor.is_group());
+    slot_of(
+        descriptor.number(),
+        &descriptor.kind(),
+        descriptor.is_group(),
+    )
+}
+
+fn slot_of(number: u32, declared: &Declared, is_group: bool) -> (Slot, Type) {
+    let (kind, ty) = item(declared);
+    let wire_type = WireType::of(declared, is_group);
     (
         Slot {
-            number: descriptor.number(),
+            number,
             wire_type,
             kind,
         },

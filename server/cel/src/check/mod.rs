@@ -7,6 +7,7 @@ mod descriptors;
 mod macros;
 mod names;
 mod operators;
+mod predefined;
 mod reuse;
 mod types;
 
@@ -16,12 +17,12 @@ use prost_reflect::MessageDescriptor;
 pub(crate) use descriptors::{field, item, message};
 pub(crate) use types::Type;
 
-use crate::Compiler;
 use crate::data::{Constant, Value};
 use crate::error::{CompileError, Place};
 use crate::evaluate::{Node, Operation, Reader};
 use crate::functions::{BOOL, INT, STRING, Types, UINT};
 use crate::parse::{self, BRACKETS_MAX, Source, TOO_LARGE};
+use crate::{Compiler, Predefined};
 
 /// The most nodes that an expression may be expected to evaluate for one record.
 const STEPS_MAX: usize = 100_000;
@@ -34,6 +35,7 @@ pub(crate) struct Environment<'a> {
     pub subject: (Reader, Type),
     /// Enums are looked up from here outwards.
     pub container: Option<&'a MessageDescriptor>,
+    pub predefined: Option<Predefined<'a>>,
     pub is_filter: bool,
     pub result: Types,
 }

@@ -5,7 +5,7 @@ use prost_reflect::{EnumDescriptor, MessageDescriptor};
 
 use super::{Checked, Checker, Type, Typed, descriptors};
 use crate::data::{Constant, Value};
-use crate::error::{CompileError, Place};
+use crate::error::{Cause, CompileError, Place};
 use crate::evaluate::Operation;
 use crate::fit::Use;
 use crate::functions::operators;
@@ -34,10 +34,19 @@ impl Checker<'_> {
         if let Some((operation, ty)) = self.variable(name) {
             return Ok(Typed::new(place, operation, Vec::new(), ty.clone()));
         }
+        if let Some(parameter) = self.parameter(place, name) {
+            return Ok(parameter);
+        }
         type_name(place, name).ok_or_else(|| {
             let subject = self.environment.subject_name;
             let mut known = vec![subject];
             known.extend(self.environment.variables.iter().map(|variable| variable.0));
+            known.extend(
+                self.environment
+                    .predefined
+                    .iter()
+                    .flat_map(|_| ["rule", "rules"]),
+            );
             known.extend(self.locals.iter().map(|local| local.0.as_str()));
             let hint = match &self.environment.subject.1 {
                 Type::Message(message) if message.get_field_by_name(name).is_some() => {
@@ -120,6 +129,11 @@ impl Checker<'_> {
                 .filter(|_| self.environment.is_filter)
         };
         let Some(descriptor) = message.get_field_by_name(name).or_else(by_json_name) else {
+            // `dyn` asks for the error to wait until the field is read.
+            if matches!(&select.operand.expr, Expr::Call(call) if call.func_name == "dyn") {
+                let fail = Operation::Call(|_, _| Err(Cause::NoSuchField));
+                return Ok(Typed::new(place, fail, Vec::new(), Type::Dyn));
+            }
             if message.oneofs().any(|oneof| oneof.name() == name) {
                 return Err(place.error(format!("'{name}' is a oneof; name one of its fields")));
             }

@@ -7,6 +7,8 @@ pub(crate) mod compare;
 pub(crate) mod json;
 pub(crate) mod protobuf;
 
+use std::sync::Arc;
+
 pub(crate) use collections::{List, Map, Span};
 
 use crate::context::Context;
@@ -44,6 +46,7 @@ pub(crate) enum Constant {
     Plain(Value<'static>),
     String(Box<str>),
     Bytes(Box<[u8]>),
+    Message(Arc<[u8]>),
 }
 
 impl<'a> Value<'a> {
@@ -137,6 +140,7 @@ impl Constant {
             Self::Plain(value) => *value,
             Self::String(text) => Value::String(text),
             Self::Bytes(bytes) => Value::Bytes(bytes),
+            Self::Message(bytes) => Value::Message(bytes),
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use prost_reflect::{Cardinality, DescriptorPool, MessageDescriptor};
+use prost::Message as _;
+use prost_reflect::{Cardinality, DescriptorPool, ExtensionDescriptor, MessageDescriptor};
 
 use super::{RULES_FILE, RULES_PACKAGE};
 use crate::SchemaError;
@@ -73,6 +74,8 @@ impl Used {
             } else if let Some(extension) = message.get_extension(number) {
                 if extension.package_name() == RULES_PACKAGE {
                     self.0.insert(extension.full_name().to_owned());
+                } else if message.package_name() == RULES_PACKAGE {
+                    self.predefined(&extension, message);
                 }
                 (extension.kind(), extension.cardinality())
             } else {
@@ -89,6 +92,20 @@ impl Used {
             }
         }
         Ok(())
+    }
+
+    /// The CEL of a predefined rule may read a standard rule that no option sets, as in `has(rules.max_len)`.
+    fn predefined(&mut self, extension: &ExtensionDescriptor, rules: &MessageDescriptor) {
+        if !self.0.insert(extension.full_name().to_owned()) {
+            return;
+        }
+        let options = extension.options().encode_to_vec();
+        for rest in String::from_utf8_lossy(&options).split("rules.").skip(1) {
+            let mut words = rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+            let name = words.find(|it| !it.is_empty());
+            let read = name.and_then(|it| rules.get_field_by_name(it));
+            self.0.extend(read.map(|it| it.full_name().to_owned()));
+        }
     }
 
     fn rules(

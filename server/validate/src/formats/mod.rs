@@ -1,6 +1,7 @@
 //! The well-known formats of protovalidate, as standard rules and as functions of CEL. Each takes linear time.
 
 mod network;
+pub(crate) mod pgv;
 mod uri;
 
 use kelda_cel::{

@@ -21,7 +21,7 @@ pub(super) fn is_hostname(text: &[u8]) -> bool {
     name.len() <= 253 && is_domain(name) && !last_label.all(u8::is_ascii_digit)
 }
 
-fn is_domain(text: &[u8]) -> bool {
+pub(super) fn is_domain(text: &[u8]) -> bool {
     static LABEL: Alphabet = Alphabet::with(b"-");
     text.split(|it| *it == b'.').all(|label| {
         label.len() <= 63 && !matches!(label, [] | [b'-', ..] | [.., b'-']) && LABEL.spells(label)
@@ -67,6 +67,6 @@ fn decimal(text: &[u8]) -> Option<u16> {
     parse(text).filter(|_| matches!(text, [b'0'] | [b'1'..=b'9', ..]))
 }
 
-fn parse<T: FromStr>(text: &[u8]) -> Option<T> {
+pub(super) fn parse<T: FromStr>(text: &[u8]) -> Option<T> {
     str::from_utf8(text).ok()?.parse().ok()
 }

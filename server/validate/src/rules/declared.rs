@@ -1,25 +1,27 @@
 //! Reads the rules of a schema from its encoded options.
 //!
 //! Rules are read by number, so they mean the same with any copy of `validate.proto`. Reading a rule removes it, and a rule that is
-//! left at the end refuses the schema. So no rule is ever ignored.
+//! left at the end counts as unenforced. So no rule is ever ignored in silence.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::{cell::RefCell, collections::BTreeMap, fmt::Display, ops::RangeBounds};
 
+use kelda_cel::Compiler;
 use kelda_schema::wire::{self, Value, WireType};
 
 use super::scalar::Raw;
 use crate::error::{RuleError, clip};
 
-/// The number of protovalidate's extension in the options of fields, oneofs and messages.
-const PROTOVALIDATE: u32 = 1159;
-const PROTOC_GEN_VALIDATE: u32 = 1071;
-/// Users extend the standard rules from this number on.
-const PREDEFINED_MIN: u32 = 1000;
+const UNENFORCED_MAX: usize = 10_000;
 
+/// Only a limit fails the compilation.
 pub(super) type Compiled<T = ()> = Result<T, RuleError>;
+
+/// The rules that were left out so far.
+pub(super) type Unenforced = RefCell<Vec<RuleError>>;
 
 /// The unread fields of one message of rules.
 pub(super) struct Declared<'a> {
+    pub(super) unenforced: &'a Unenforced,
     place: &'a str,
     /// The start of the ids of its rules, such as `string`.
     pub(super) name: &'static str,
@@ -27,30 +29,35 @@ pub(super) struct Declared<'a> {
 }
 
 impl<'a> Declared<'a> {
-    /// The rules in the options of the `field`, `oneof` or `message` whose full name is `place`.
-    pub(super) fn of(place: &'a str, name: &'static str, options: &'a [u8]) -> Compiled<Self> {
-        let all = Self {
+    /// An encoded message that belongs to the `field`, `oneof` or `message` whose full name is `place`.
+    pub(super) fn of(
+        unenforced: &'a Unenforced,
+        place: &'a str,
+        name: &'static str,
+        message: &'a [u8],
+    ) -> Compiled<Self> {
+        let none = Self {
+            unenforced,
             place,
             name,
             fields: BTreeMap::new(),
         };
-        let mut all = all.parse(name, &[Raw::of_bytes(options)])?;
-        // On a message, that number only turns rules off.
-        if all.has(PROTOC_GEN_VALIDATE) && name != "message" {
-            let message = "protoc-gen-validate is not supported: write the rule with buf.validate";
-            return Err(all.refuse_as("validate.rules", message));
-        }
-        all.child(PROTOVALIDATE, name)
+        none.parse(name, &[Raw::of_bytes(message)])
     }
 
     /// Merges the parts of a message.
     pub(super) fn parse(&self, name: &'static str, parts: &[Raw<'a>]) -> Compiled<Self> {
         let mut fields = BTreeMap::<_, Vec<_>>::new();
         for field in parts.iter().flat_map(|it| wire::fields(it.bytes)) {
-            let field = field.map_err(|error| self.refuse(error))?;
+            let Ok(field) = field else {
+                self.skip_as(name, "the option is no message of rules")?;
+                fields.clear();
+                break;
+            };
             fields.entry(field.number).or_default().push(field.value);
         }
         Ok(Self {
+            unenforced: self.unenforced,
             place: self.place,
             name,
             fields,
@@ -65,6 +72,27 @@ impl<'a> Declared<'a> {
         self.fields.is_empty()
     }
 
+    /// The numbers of the unread fields.
+    pub(super) fn numbers(&self, range: impl RangeBounds<u32>) -> impl Iterator<Item = u32> {
+        self.fields.range(range).map(|(number, _)| *number)
+    }
+
+    /// The unread fields in this range as a message. They stay unread.
+    pub(super) fn encode(&self, range: impl RangeBounds<u32>) -> Vec<u8> {
+        let mut message = Vec::new();
+        for (number, values) in self.fields.range(range) {
+            for value in values {
+                wire::put(&mut message, *number, *value);
+            }
+        }
+        message
+    }
+
+    /// Counts a field as read.
+    pub(super) fn remove(&mut self, number: u32) {
+        self.fields.remove(&number);
+    }
+
     /// Drops all rules, because the schema turns them off.
     pub(super) fn clear(&mut self) {
         self.fields.clear();
@@ -73,14 +101,19 @@ impl<'a> Declared<'a> {
     pub(super) fn list(&mut self, number: u32, wire_type: WireType) -> Compiled<Vec<Raw<'a>>> {
         let mut list = Vec::new();
         for value in self.fields.remove(&number).unwrap_or_default() {
-            match value {
-                _ if value.wire_type() == wire_type => list.push(value.into()),
-                Value::Bytes(payload) => {
-                    for element in wire::packed(payload, wire_type) {
-                        list.push(element.map_err(|error| self.refuse(error))?.into());
-                    }
+            let is_read = match value {
+                _ if value.wire_type() == wire_type => {
+                    list.push(value.into());
+                    true
                 }
-                _ => return Err(self.refuse(format!("option {number} has the wrong type"))),
+                Value::Bytes(payload) => wire::packed(payload, wire_type)
+                    .try_for_each(|it| it.map(|it| list.push(it.into())))
+                    .is_ok(),
+                _ => false,
+            };
+            if !is_read {
+                self.skip(format!("option {number} has the wrong type"))?;
+                return Ok(Vec::new());
             }
         }
         Ok(list)
@@ -89,7 +122,8 @@ impl<'a> Declared<'a> {
     pub(super) fn one(&mut self, number: u32, wire_type: WireType) -> Compiled<Option<Raw<'a>>> {
         let mut list = self.list(number, wire_type)?;
         if list.len() > 1 {
-            return Err(self.refuse(format!("option {number} is set more than once")));
+            self.skip(format!("option {number} is set more than once"))?;
+            return Ok(None);
         }
         Ok(list.pop())
     }
@@ -105,7 +139,7 @@ impl<'a> Declared<'a> {
     pub(super) fn texts(&mut self, number: u32) -> Compiled<Vec<&'a str>> {
         let list = self.list(number, WireType::Bytes)?;
         let texts: Result<_, _> = list.iter().map(|it| str::from_utf8(it.bytes)).collect();
-        texts.map_err(|error| self.refuse(error))
+        texts.or_else(|error| self.skip(error).map(|()| Vec::new()))
     }
 
     pub(super) fn text(&mut self, number: u32) -> Compiled<Option<&'a str>> {
@@ -118,28 +152,59 @@ impl<'a> Declared<'a> {
         self.parse(name, &parts)
     }
 
-    /// Refuses the rules that nobody has read.
+    /// Leaves out the rules that nobody has read.
     pub(super) fn finish(self) -> Compiled {
-        match self.fields.keys().next() {
-            None => Ok(()),
-            Some(number @ PREDEFINED_MIN..) => Err(self.refuse(format!(
-                "predefined rules are not supported: write extension {number} as a cel rule"
-            ))),
-            Some(number) => Err(self.refuse(format!(
-                "option {number} is unknown: it belongs to another version of protovalidate"
-            ))),
+        self.numbers(..).try_for_each(|number| {
+            self.skip(format!(
+                "option {number} is unknown, or another one excludes it"
+            ))
+        })
+    }
+
+    /// Drops all rules if an option is not `known`, since that may be one that turns the others off. Returns whether it did.
+    pub(super) fn clear_unless(&mut self, known: impl Fn(u32) -> bool) -> Compiled<bool> {
+        let Some(number) = self.numbers(..).find(|it| !known(*it)) else {
+            return Ok(false);
+        };
+        self.clear();
+        self.skip(format!(
+            "option {number} is unknown and may turn rules off, so no rule here is checked"
+        ))?;
+        Ok(true)
+    }
+
+    /// The number of unenforced rules in the whole schema so far.
+    pub(super) fn skipped(&self) -> usize {
+        self.unenforced.borrow().len()
+    }
+
+    /// Leaves a rule unenforced, for this cause.
+    pub(super) fn skip(&self, cause: impl Display) -> Compiled {
+        self.skip_as(self.name, cause)
+    }
+
+    pub(super) fn skip_as(&self, rule: &str, cause: impl Display) -> Compiled {
+        if self.skipped() == UNENFORCED_MAX {
+            let cause = format!("more than {UNENFORCED_MAX} rules cannot be enforced: remove some");
+            return Err(self.error(rule, cause));
         }
+        self.unenforced.borrow_mut().push(self.error(rule, cause));
+        Ok(())
     }
 
-    pub(super) fn refuse(&self, message: impl Display) -> RuleError {
-        self.refuse_as(self.name, message)
+    /// For a pattern or an expression that `cel` has refused. Beyond its budget all further ones would fail too.
+    pub(super) fn skip_refused(&self, cel: &Compiler, rule: &str, cause: impl Display) -> Compiled {
+        if cel.is_exhausted() {
+            return Err(self.error(rule, cause));
+        }
+        self.skip_as(rule, cause)
     }
 
-    pub(super) fn refuse_as(&self, rule: &str, message: impl Display) -> RuleError {
+    fn error(&self, rule: &str, cause: impl Display) -> RuleError {
         RuleError {
             place: clip(self.place),
             rule: clip(rule),
-            message: clip(&message.to_string()),
+            message: clip(&cause.to_string()),
         }
     }
 }

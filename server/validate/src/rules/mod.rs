@@ -1,12 +1,15 @@
 //! The rules of a schema, as tables.
 //!
 //! `declared` reads the options, `compile` and `standard` turn them into the types below, and `walk` applies these to a value.
+//! `pgv` rewrites the options of protoc-gen-validate as those of protovalidate first.
 //! Rules judge the message that a parser would build: the last value wins, and the parts of a split message merge.
 
 mod check;
 mod compile;
+mod custom;
 mod declared;
 mod link;
+mod pgv;
 mod scalar;
 mod standard;
 mod walk;
@@ -14,24 +17,33 @@ mod walk;
 use kelda_schema::wire::WireType;
 
 use self::{check::Check, scalar::Scalar};
-use crate::table::Positions;
+use crate::{RuleError, table::Positions};
+
+/// All rules of a schema.
+pub(crate) struct RuleSet {
+    pub(crate) passes: Vec<Rules>,
+    pub(crate) unenforced: Vec<RuleError>,
+    pub(crate) is_known_to_0_3: bool,
+    /// The memory of patterns, CEL and `unenforced`.
+    pub(crate) memory_bytes: usize,
+}
 
 #[derive(Debug)]
 pub(crate) struct Rules {
     source: Source,
     messages: Vec<Message>,
     pub(crate) is_cheap: bool,
-    /// The memory of patterns and CEL.
-    pub(crate) cel_bytes: usize,
 }
 
-/// Where rules come from. Each source has a pass of its own, because `ignore` must not turn off a label.
+/// Where rules come from. Each source has a pass of its own, because its way to turn rules off must not affect the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+enum Source {
     /// The label `required` of proto2.
     Labels,
     /// The options of protovalidate.
-    Options,
+    Protovalidate,
+    /// The options of protoc-gen-validate.
+    Pgv,
 }
 
 #[derive(Debug)]

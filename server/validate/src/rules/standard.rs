@@ -7,6 +7,7 @@ use kelda_schema::wire::WireType;
 use prost_reflect::Kind;
 
 use super::{
+    Source,
     check::{Check, MASK_PATH_BYTES_MAX, Test, paths},
     declared::{Compiled, Declared},
     scalar::{INFINITY, NAN, Raw, Scalar},
@@ -18,7 +19,7 @@ use crate::{
 
 /// The members of `FieldRules.type`.
 #[rustfmt::skip]
-const FAMILIES: [(u32, &str); 22] = [
+pub(super) const FAMILIES: [(u32, &str); 22] = [
     (1, "float"), (2, "double"), (3, "int32"), (4, "int64"), (5, "uint32"), (6, "uint64"), (7, "sint32"), (8, "sint64"),
     (9, "fixed32"), (10, "fixed64"), (11, "sfixed32"), (12, "sfixed64"), (13, "bool"), (14, "string"), (15, "bytes"), (16, "enum"),
     (18, "repeated"), (19, "map"), (20, "any"), (21, "duration"), (22, "timestamp"), (28, "field_mask"),
@@ -28,6 +29,7 @@ const LOWEST: i128 = NAN + 1;
 /// The rules of one family, and the checks made of them so far.
 pub(super) struct Standard<'a> {
     pub(super) declared: Declared<'a>,
+    source: Source,
     scalar: Scalar,
     wire_type: WireType,
     checks: Vec<Check>,
@@ -74,22 +76,25 @@ pub(super) fn family(kind: &Kind) -> &'static str {
 }
 
 impl<'a> Standard<'a> {
-    /// Takes one family from the rules of a field, and refuses the others.
+    /// Takes one family from the rules of a field, and leaves the others unenforced.
     pub(super) fn take(
         rules: &mut Declared<'a>,
         family: &'static str,
         kind: &Kind,
+        source: Source,
     ) -> Compiled<Self> {
         let mut declared = rules.parse(family, &[])?;
         for (number, name) in FAMILIES {
             if name == family {
                 declared = rules.child(number, name)?;
             } else if rules.has(number) {
-                return Err(rules.refuse_as(name, format!("it does not apply to {family} fields")));
+                rules.remove(number);
+                rules.skip_as(name, format!("it does not apply to {family} fields"))?;
             }
         }
         Ok(Self {
             declared,
+            source,
             scalar: Scalar::of(kind),
             wire_type: WireType::of(kind, false),
             checks: Vec::new(),
@@ -183,15 +188,20 @@ impl<'a> Standard<'a> {
         self.part(23, "not_contains", "not contain", |it| {
             Test::Contains(it, false)
         })?;
+        let is_pgv = self.source == Source::Pgv;
+        if is_pgv {
+            self.formats(formats::pgv::OF_STRINGS)?;
+        }
         self.formats(formats::OF_STRINGS)?;
         let is_strict = self.declared.integer(25)? != Some(0);
-        let (name, value): (Format, Format) = if is_strict {
-            (formats::is_header_name, formats::is_header_value)
-        } else {
-            (
+        let (name, value): (Format, Format) = match (is_strict, is_pgv) {
+            (true, false) => (formats::is_header_name, formats::is_header_value),
+            (true, true) => (formats::pgv::is_header_name, formats::is_header_value),
+            (false, false) => (
                 |it| !it.is_empty() && formats::is_one_line(it),
                 formats::is_one_line,
-            )
+            ),
+            (false, true) => (formats::is_one_line, formats::is_one_line),
         };
         match self.declared.integer(24)?.unwrap_or(0) {
             0 => {}
@@ -201,11 +211,9 @@ impl<'a> Standard<'a> {
                 "an HTTP header value",
                 value,
             ),
-            other => {
-                return Err(self
-                    .declared
-                    .refuse(format!("well_known_regex {other} is unknown")));
-            }
+            other => self
+                .declared
+                .skip(format!("well_known_regex {other} is unknown"))?,
         }
         self.examples(34)
     }
@@ -214,7 +222,7 @@ impl<'a> Standard<'a> {
         self.constant(1)?;
         self.length(13, "len", "bytes", Test::Bytes)?;
         self.lengths(2, "len", "bytes", Test::Bytes)?;
-        if self.declared.has(4) {
+        if self.declared.has(4) && self.source != Source::Pgv {
             let test = Test::Format(|it| str::from_utf8(it).is_ok());
             self.add("pattern", "be valid UTF-8 to match a pattern", test);
         }
@@ -226,9 +234,15 @@ impl<'a> Standard<'a> {
     /// `pattern`, `prefix`, `suffix`, `contains`, `in` and `not_in` follow each other.
     fn content(&mut self, first: u32, cel: &mut Compiler) -> Compiled {
         if let Some(text) = self.declared.text(first)? {
-            let refuse = |error| self.declared.refuse_as(&self.id("pattern"), error);
-            let test = Test::Pattern(cel.pattern(text).map_err(refuse)?);
-            self.add("pattern", &format!("match the pattern {text:?}"), test);
+            match cel.pattern(text) {
+                Ok(pattern) => {
+                    let demand = format!("match the pattern {text:?}");
+                    self.add("pattern", &demand, Test::Pattern(pattern));
+                }
+                Err(error) => self
+                    .declared
+                    .skip_refused(cel, &self.id("pattern"), error)?,
+            }
         }
         self.part(first + 1, "prefix", "start with", Test::Prefix)?;
         self.part(first + 2, "suffix", "end with", Test::Suffix)?;
@@ -248,9 +262,8 @@ impl<'a> Standard<'a> {
             let list = self.declared.list(number, WireType::Bytes)?;
             if list.iter().any(|it| it.bytes.len() > MASK_PATH_BYTES_MAX) {
                 let message = format!("a path has more than {MASK_PATH_BYTES_MAX} bytes");
-                return Err(self.declared.refuse(message));
-            }
-            if !list.is_empty() {
+                self.declared.skip(message)?;
+            } else if !list.is_empty() {
                 let demand = format!("have {quantity} paths in {}", self.show(&list));
                 let texts = sorted(&list, |it| it.bytes.to_vec());
                 self.add(id, &demand, Test::MaskPaths(texts, id == "in"));
@@ -270,8 +283,7 @@ impl<'a> Standard<'a> {
     fn lists(&mut self, first: u32) -> Compiled {
         for (number, id, verb) in [(first, "in", "be"), (first + 1, "not_in", "not be")] {
             let list = self.declared.list(number, self.wire_type)?;
-            self.ensure_comparable(&list)?;
-            if !list.is_empty() {
+            if self.are_comparable(&list)? && !list.is_empty() {
                 let demand = format!("{verb} one of {}", self.show(&list));
                 self.add(id, &demand, self.membership(&list, id == "in"));
             }
@@ -287,11 +299,16 @@ impl<'a> Standard<'a> {
     }
 
     fn range(&mut self, first: u32) -> Compiled {
+        let skipped = self.declared.skipped();
         let upper = self.bound(first, [("lt", "less than", -1), ("lte", "at most", 0)])?;
         let lower = self.bound(
             first + 2,
             [("gt", "greater than", 1), ("gte", "at least", 0)],
         )?;
+        // One end of an exclusive range would refuse the values beyond the other.
+        if self.declared.skipped() > skipped {
+            return Ok(());
+        }
         let (id, text, test) = match (lower, upper) {
             (None, None) => return Ok(()),
             (Some(it), None) => (
@@ -319,7 +336,7 @@ impl<'a> Standard<'a> {
         Ok(())
     }
 
-    /// Reads the strict and the inclusive form of a bound, which are a oneof. A second one stays unread, and is refused.
+    /// Reads the strict and the inclusive form of a bound, which are a oneof. A second one stays unread.
     fn bound(
         &mut self,
         first: u32,
@@ -393,17 +410,18 @@ impl<'a> Standard<'a> {
 
     fn operand(&mut self, number: u32) -> Compiled<Option<Raw<'a>>> {
         let raw = self.declared.one(number, self.wire_type)?;
-        self.ensure_comparable(raw.as_slice())?;
-        Ok(raw)
+        let is_comparable = self.are_comparable(raw.as_slice())?;
+        Ok(raw.filter(|_| is_comparable))
     }
 
-    fn ensure_comparable(&self, list: &[Raw<'_>]) -> Compiled {
-        if list.iter().all(|it| self.scalar.is_comparable(*it)) {
-            return Ok(());
+    /// Otherwise their rule is unenforced.
+    fn are_comparable(&self, list: &[Raw<'_>]) -> Compiled<bool> {
+        let are_comparable = list.iter().all(|it| self.scalar.is_comparable(*it));
+        if !are_comparable {
+            self.declared
+                .skip("it compares with NaN or with a time out of range")?;
         }
-        Err(self
-            .declared
-            .refuse("it compares with NaN or with a time out of range"))
+        Ok(are_comparable)
     }
 
     fn show(&self, list: &[Raw<'_>]) -> String {

@@ -139,7 +139,7 @@ impl Walk<'_> {
             return match (field.is_required, self.rules.source) {
                 (false, _) => Ok(()),
                 (true, Source::Labels) => Err(Violation::new("wire.required", "must be set")),
-                (true, Source::Options) => Err(Violation::new("required", "must be set")),
+                (true, _) => Err(Violation::new("required", "must be set")),
             };
         }
         if let Some(collection) = &field.collection {

@@ -1,8 +1,11 @@
 //! Schemas are written as source, and values in protobuf's text format or as bytes.
 
+mod evolution;
 mod fields;
 mod formats;
 mod limits;
+mod pgv;
+mod predefined;
 mod refusals;
 mod standard;
 mod structure;
@@ -39,12 +42,14 @@ impl FileResolver for Sources {
         match name {
             "m.proto" => File::from_source(name, &self.main),
             VALIDATE_PROTO_PATH => File::from_source(name, &self.declarations),
+            "pgv.proto" => File::from_source(name, include_str!("pgv.proto")),
             _ => GoogleFileResolver::new().open_file(name),
         }
     }
 }
 
-/// The schema of a message `M` with this body. `@` stands for `(buf.validate.field)`, and `~` for `google.protobuf.`.
+/// The schema of a message `M` with this body. `@` stands for `(buf.validate.field)`, `§` for `(validate.rules)`, and `~` for
+/// `google.protobuf.`.
 fn schema(syntax: &str, body: &str, declarations: &str) -> Schema {
     let mut main = format!("syntax = '{syntax}'; import '{VALIDATE_PROTO_PATH}';");
     for name in [
@@ -57,7 +62,11 @@ fn schema(syntax: &str, body: &str, declarations: &str) -> Schema {
     ] {
         main += &format!("import 'google/protobuf/{name}.proto';");
     }
+    if body.contains('§') {
+        main += "import 'pgv.proto';";
+    }
     let body = body
+        .replace('§', "(validate.rules)")
         .replace('@', "(buf.validate.field)")
         .replace('~', "google.protobuf.");
     main += &format!("message M {{ {body} }} enum E {{ A = 0; B = 1; C = 5; reserved 7 to 8; }}");
@@ -86,7 +95,13 @@ fn delimited(number: u32, payload: &[u8]) -> Vec<u8> {
 
 impl Subject {
     fn new(syntax: &str, body: &str) -> Self {
-        let schema = schema(syntax, body, VALIDATE_PROTO);
+        let subject = Self::lenient(syntax, body, VALIDATE_PROTO);
+        assert_eq!(subject.validator.refusal(), None, "{body}");
+        subject
+    }
+
+    fn lenient(syntax: &str, body: &str, declarations: &str) -> Self {
+        let schema = schema(syntax, body, declarations);
         let validator = Validator::new(&schema).expect(body);
         Self { schema, validator }
     }

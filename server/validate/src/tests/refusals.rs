@@ -1,10 +1,14 @@
-use super::schema;
+use super::{Subject, proto2, schema};
 use crate::{VALIDATE_PROTO, Validator};
 
 #[track_caller]
 fn refused(body: &str, declarations: &str, start: &str) {
-    let error = Validator::new(&schema("proto2", body, declarations)).expect_err(body);
-    assert!(error.to_string().starts_with(start), "{body}: {error}");
+    let validator = Subject::lenient("proto2", body, declarations).validator;
+    let refusal = validator.refusal().expect(body);
+    let first = validator.unenforced()[0].to_string();
+    assert!(first.starts_with(start), "{body}: {first}");
+    assert!(refusal.contains("--allow-unenforced-rules") && refusal.ends_with(&first));
+    assert!(!validator.is_known_to_0_3(), "{body}");
 }
 
 #[test]
@@ -107,11 +111,19 @@ fn rules_that_would_have_no_effect_are_refused() {
     for (body, start) in [
         (
             "extend ~FieldOptions { optional bool rules = 1071; } optional M f = 1 [(M.rules) = true];",
-            "M.f: rule validate.rules: protoc-gen-validate",
+            "M.f: rule field: option 1071 has the wrong type",
         ),
         (
-            "extend buf.validate.BoolRules { optional bool own = 1000; } optional bool f = 1 [@.bool.(M.own) = true];",
-            "M.f: rule bool: predefined",
+            "optional string f = 1 [§.string.later = true];",
+            "M.f: rule string: option 27",
+        ),
+        (
+            "optional string f = 1 [§.message.required = true];",
+            "M.f: rule message: it applies only",
+        ),
+        (
+            "extensions 2; extend M { optional M x = 2 [§.message.required = true]; }",
+            "M.x: rule field: rules in extensions",
         ),
         (
             "extensions 2; extend M { optional bool x = 2 [@.required = true]; }",
@@ -123,5 +135,69 @@ fn rules_that_would_have_no_effect_are_refused() {
         ),
     ] {
         refused(body, VALIDATE_PROTO, start);
+    }
+}
+
+#[test]
+fn an_unenforced_rule_leaves_the_others_in_force_and_makes_none_stricter() {
+    let older = VALIDATE_PROTO
+        .replace(
+            "e FieldRules {",
+            "e FieldRules { optional bool skipped = 24;",
+        )
+        .replace(
+            "e MessageRules {",
+            "e MessageRules { optional bool disabled = 1;",
+        );
+    let body = "
+        optional string a = 1 [@.string = {pattern: '(', max_len: 1}, @.cel_expression = 'this.nope()'];
+        optional double b = 2 [@.double = {gt: 5, lt: nan}];
+        optional string c = 3 [@.skipped = true, @.string.len = 1];
+        message N { option (buf.validate.message).disabled = true; optional M m = 1 [@.required = true]; }
+        optional N n = 4;";
+    let subject = Subject::lenient("proto2", body, &older);
+    let unenforced = subject.validator.unenforced().iter();
+    let places = Vec::from_iter(unenforced.map(|it| it.place.as_str()));
+    assert_eq!(places, ["M.a", "M.a", "M.b", "M.c", "M.N"]);
+    subject.gives(&[
+        ("a: 'x' b: 1 c: 'xx' n {}", "ok"),
+        ("a: 'xx'", "a string.max_len"),
+    ]);
+}
+
+#[test]
+fn rules_beyond_the_budget_fail_the_whole_schema() {
+    let rules = "@.cel_expression = 'nope',".repeat(1100);
+    let body = format!("optional bool a = 1 [{rules} deprecated = true];");
+    let error = Validator::new(&schema("proto2", &body, VALIDATE_PROTO));
+    assert_eq!(error.expect_err("too many").place, "M.a");
+}
+
+#[test]
+fn only_the_rules_of_0_3_are_known_to_it() {
+    for (body, is_known) in [
+        (
+            "optional int32 a = 1 [@.cel_expression = 'dyn(this) > 0'];",
+            true,
+        ),
+        (
+            "optional M a = 1 [@.cel_expression = 'has(dyn(this).a)'];",
+            false,
+        ),
+        ("optional int32 a = 1 [§.int32.gt = 0];", false),
+        (
+            "option (validate.disabled) = true; optional int32 a = 1 [§.int32.gt = 0];",
+            false,
+        ),
+        (
+            "option (validate.disabled) = true; message Unused { optional M a = 1 [§.message.skip = true]; }",
+            true,
+        ),
+        (
+            "extend buf.validate.BoolRules { optional bool own = 1000; } optional bool f = 1 [@.bool.(M.own) = true];",
+            false,
+        ),
+    ] {
+        assert_eq!(proto2(body).validator.is_known_to_0_3(), is_known, "{body}");
     }
 }
