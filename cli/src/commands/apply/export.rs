@@ -20,6 +20,7 @@ use kelda_server::{
         quota::Subject,
     },
 };
+use kelda_validate::Validator;
 
 use super::{
     file::{
@@ -75,11 +76,20 @@ impl Export {
         let mut cluster = Box::pin(self.read(&remote)).await?;
         let typed = cluster.topics.values().filter(|it| it.schema.is_some());
         let schemas = Box::pin(remote.schemas(typed.map(|it| &it.name))).await?;
-        let mut sources = BTreeMap::new();
+        let (mut sources, mut unenforced) = (BTreeMap::new(), BTreeMap::new());
         for (topic, (version, schema)) in schemas {
             let source = match file {
                 Some(file) => beside(file, &version, &schema)?,
                 None => inline(&schema),
+            };
+            // Many topics may have one schema.
+            let key = (version.sha256, schema.message_name().to_owned());
+            let has_unenforced = *unenforced.entry(key).or_insert_with(|| {
+                Validator::new(&schema).is_ok_and(|it| !it.unenforced().is_empty())
+            });
+            let source = spec::TopicSchema {
+                allow_unenforced_rules: has_unenforced.then_some(Flag(true)),
+                ..source
             };
             sources.insert(topic.clone(), source);
             cluster.schemas.insert(topic, schema);

@@ -54,6 +54,8 @@ pub(super) struct Typed {
     pub(super) schema: Schema,
     pub(super) validation: ValidationMode,
     pub(super) allows_unknown: bool,
+    /// A line for each rule that the broker cannot check. The file has accepted them.
+    pub(super) unenforced: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

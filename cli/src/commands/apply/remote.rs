@@ -262,7 +262,7 @@ impl Remote {
         let ask = |(name, given): (&String, &Schema)| {
             let request = UpdateSchemaRequest {
                 topic: name.clone(),
-                schema: Some(to_wire(given)),
+                schema: Some(to_wire(given, true)),
                 validate_only: true,
                 list_incompatibilities: true,
                 force: true,
@@ -287,9 +287,10 @@ impl Remote {
         let mut problems = Vec::new();
         for typed in given.keys() {
             let full = match Principal::parse(typed) {
-                Ok(principal) => Some(principal.to_string()),
-                // It leaves out the OIDC issuer. Without a grant so far, its full name does not matter.
-                Err(_) => match self.client.auth().list_grants(typed).await {
+                Ok(it) if !it.as_str().starts_with("oidc") => Some(it.to_string()),
+                // It may leave out the OIDC issuer, or spell it otherwise than the node. Without a grant so far, its full name
+                // does not matter.
+                _ => match self.client.auth().list_grants(typed).await {
                     Ok(grants) => grants.into_iter().next().map(|it| it.principal),
                     Err(error) => {
                         problems.push(Problem::new(&["grants", typed], error.into()));

@@ -8,7 +8,10 @@ pub(crate) struct ValidationOptions {
     /// Treatment of a record that is no message of the type, or breaks a rule [first schema: enforce]
     #[arg(long, value_enum, value_name = "MODE")]
     validation: Option<Mode>,
-    /// Accept fields that the schema neither has nor reserves [first schema: false]
+    /// Accept fields that the schema neither has nor reserves; binary values keep them, JSON values lose them [first schema: false]
+    ///
+    /// A field in JSON has no number, so it cannot be stored. An unknown name of an enum value is stored as 2147483647, or left out
+    /// if the enum is closed, as in proto2.
     #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_unknown_fields: Option<bool>,

@@ -7,16 +7,19 @@ mod dependents;
 mod diff;
 mod list;
 mod revert;
+pub(super) mod rules;
 mod show;
 mod source;
 mod update;
+mod validate_proto;
 pub(super) mod view;
+pub(super) mod warnings;
 
 use clap::Subcommand;
 use kelda_client::{Client, Error};
 use kelda_proto::v1::{
     self, GetSchemaRequest, GetSchemaResponse, ListSchemaVersionsRequest,
-    ListSchemaVersionsResponse,
+    ListSchemaVersionsResponse, SchemaConfig, ValidationMode,
 };
 use kelda_schema::Schema;
 
@@ -36,6 +39,7 @@ pub(crate) enum Schemas {
     Update(update::Update),
     Revert(revert::Revert),
     Delete(delete::Delete),
+    ValidateProto(validate_proto::ValidateProto),
 }
 
 impl Schemas {
@@ -49,6 +53,7 @@ impl Schemas {
             Self::Update(command) => command.run(options).await,
             Self::Revert(command) => command.run(options).await,
             Self::Delete(command) => command.run(options).await,
+            Self::ValidateProto(command) => command.run(),
         }
     }
 }
@@ -79,10 +84,11 @@ pub(super) fn from_wire(response: &GetSchemaResponse) -> Result<Schema, Failure>
     })
 }
 
-pub(super) fn to_wire(schema: &Schema) -> v1::Schema {
+pub(super) fn to_wire(schema: &Schema, allow_unenforced_rules: bool) -> v1::Schema {
     v1::Schema {
         descriptor_set: schema.descriptor_set().clone(),
         message_name: schema.message_name().to_owned(),
+        allow_unenforced_rules,
     }
 }
 
@@ -94,18 +100,34 @@ async fn versions(client: &Client, topic: &str) -> Result<ListSchemaVersionsResp
     client.schemas().list(request).await
 }
 
-/// The request that gives a topic the schema in these files, if any are named.
+/// The request that gives a topic the schema in these files, if any are named, and this `config`.
 async fn update_request(
     client: &Client,
     topic: &str,
     source: &Source,
+    config: Option<SchemaConfig>,
 ) -> Result<v1::UpdateSchemaRequest, Failure> {
     let listed = versions(client, topic).await?;
+    let before = listed.current.as_ref().map(v1::SchemaSummary::validation);
+    let mode = match config.unwrap_or_default().validation() {
+        ValidationMode::Unspecified => before.unwrap_or(ValidationMode::Enforce),
+        asked => asked,
+    };
+    let begins_to_enforce = (before, mode) == (Some(ValidationMode::Count), ValidationMode::Enforce);
     let known = listed.current.map(|it| it.message_name);
+    let schema = match source.load(known.as_deref())? {
+        Some(schema) => Some(source.admit(&schema, mode)?),
+        None if begins_to_enforce && source.allow_unenforced_rules => {
+            source.admit(&from_wire(&fetch(client, topic, NEWEST).await?)?, mode)?;
+            Some(rules::consent())
+        }
+        None => None,
+    };
     Ok(v1::UpdateSchemaRequest {
         topic: topic.to_owned(),
         topic_id: Some(listed.topic_id),
-        schema: source.load(known.as_deref())?.as_ref().map(to_wire),
+        schema,
+        config,
         ..Default::default()
     })
 }

@@ -6,7 +6,7 @@ use kelda_proto::v1::CreateTopicRequest;
 use super::{config::ConfigOptions, silent, view};
 use crate::{
     client::ClientOptions,
-    commands::schema::{Source, ValidationOptions, to_wire},
+    commands::schema::{Source, ValidationOptions},
     failure::Failure,
     output::{OutputOption, write_stderr},
 };
@@ -45,6 +45,8 @@ impl Create {
                 "validation needs a schema: give --proto or --descriptor-set",
             ));
         }
+        let mode = schema_config.unwrap_or_default().validation();
+        let schema = schema.map(|it| self.source.admit(&it, mode)).transpose()?;
         let client = options.connect().await?;
         let request = CreateTopicRequest {
             name: self.name.clone(),
@@ -52,7 +54,7 @@ impl Create {
             replication_factor: self.replication_factor.unwrap_or(0),
             config: Some(self.config.config()),
             validate_only: false,
-            schema: schema.as_ref().map(to_wire),
+            schema: schema.clone(),
             schema_config,
             if_not_exists: self.if_not_exists,
         };

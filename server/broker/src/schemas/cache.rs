@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kelda_machine::catalog::Topic;
+use kelda_machine::{
+    catalog::Topic,
+    protocol::{SECOND, THIRD},
+};
 use kelda_schema::Schema;
 use kelda_types::lock::Locked as _;
 use kelda_validate::Validator;
@@ -107,6 +110,20 @@ impl Compiled {
         let schema = Schema::load(descriptor_set, message_name).map_err(SchemaError::invalid)?;
         let validator = Validator::new(&schema).map_err(SchemaError::invalid)?;
         Ok(Self { schema, validator })
+    }
+
+    /// Refuses it if it has a rule that the broker cannot check.
+    pub(super) fn require_enforced(&self) -> Result<(), SchemaError> {
+        let refusal = self.validator.refusal();
+        refusal.map_or(Ok(()), |it| Err(SchemaError::Invalid(it)))
+    }
+
+    /// The protocol from which on all nodes can compile it.
+    pub(super) fn protocol(&self) -> u32 {
+        match self.validator.is_known_to_0_3() {
+            true => SECOND,
+            false => THIRD,
+        }
     }
 }
 

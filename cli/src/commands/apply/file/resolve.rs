@@ -20,7 +20,6 @@ use kelda_server::{
         quota::{KINDS, Key},
     },
 };
-use kelda_validate::Validator;
 
 use super::{
     spec::{self, Spec},
@@ -30,7 +29,7 @@ use crate::{
     commands::{
         apply::model::{Group, Problem, Setting, Topic, Typed, Wanted},
         auth::permissions,
-        schema::Source,
+        schema::{Source, rules},
     },
     failure::Failure,
 };
@@ -51,6 +50,8 @@ struct Resolver {
     directory: PathBuf,
     /// Many topics may have one schema.
     compiled: HashMap<Origin, Result<Schema, Fault>>,
+    /// The rules of each schema that stay unenforced, by whether the file accepts that.
+    unenforced: HashMap<(Origin, bool), Result<Vec<String>, String>>,
     problems: Vec<Problem>,
 }
 
@@ -58,6 +59,7 @@ pub(super) fn resolve(spec: Spec, directory: PathBuf) -> (Wanted, Vec<Problem>) 
     let mut resolver = Resolver {
         directory,
         compiled: HashMap::new(),
+        unenforced: HashMap::new(),
         problems: Vec::new(),
     };
     let mut wanted = Wanted {
@@ -129,9 +131,21 @@ impl Resolver {
         if !self.compiled.contains_key(&origin) {
             self.compiled.insert(origin.clone(), self.compile(&origin));
         }
+        let schema = self.compiled[&origin].clone()?;
+        let validation = given.validation.map_or(ValidationMode::Enforce, |it| it.0);
+        let is_accepted = given.allow_unenforced_rules.is_some_and(|it| it.0)
+            || validation == ValidationMode::Count;
+        let unenforced = self.unenforced.entry((origin, is_accepted));
+        let unenforced =
+            unenforced.or_insert_with(|| rules::unenforced(&schema, is_accepted, validation));
+        let as_key = |cause: String| {
+            let key = "allow-unenforced-rules: true";
+            ("schema", cause.replacen("--allow-unenforced-rules", key, 1))
+        };
         Ok(Typed {
-            schema: self.compiled[&origin].clone()?,
-            validation: given.validation.map_or(ValidationMode::Enforce, |it| it.0),
+            schema,
+            validation,
+            unenforced: unenforced.clone().map_err(as_key)?,
             allows_unknown: given.allow_unknown_fields.is_some_and(|it| it.0),
         })
     }
@@ -176,10 +190,11 @@ impl Resolver {
 
     fn path(&self, typed: &str) -> PathBuf {
         // The file may have been written on Windows, and `-` must not mean standard input.
-        self.directory.join(match typed {
+        let name = match typed {
             "-" => "./-".to_owned(),
             _ => typed.replace('\\', "/"),
-        })
+        };
+        kelda_server::config::path::from_home(&name).unwrap_or_else(|| self.directory.join(name))
     }
 
     fn grants(
@@ -220,9 +235,7 @@ impl Resolver {
 fn decode(text: &str, message: &str) -> Result<Schema, String> {
     let set = BASE64_STANDARD.decode(String::from_iter(text.split_whitespace()));
     let set = set.map_err(|error| format!("the descriptor set is no base64: {error}"))?;
-    let schema = Schema::load(&set, message).map_err(|it| it.to_string())?;
-    Validator::new(&schema).map_err(|it| it.to_string())?;
-    Ok(schema)
+    Schema::load(&set, message).map_err(|it| it.to_string())
 }
 
 /// A prefix with or without its star.

@@ -140,6 +140,8 @@ section! {
         validation: Validation,
         /// Accept fields that the schema neither has nor reserves. Default: false.
         allow_unknown_fields: Flag,
+        /// Accept rules that the broker cannot check, and leave them unenforced. Default: false.
+        allow_unenforced_rules: Flag,
         /// A descriptor set in base64, as kelda export prints it.
         descriptor_set_base64: Text,
     }

@@ -1,0 +1,57 @@
+//! Refuses or lists the rules of a schema that the broker cannot check.
+
+use kelda_proto::v1::{self, ValidationMode};
+use kelda_schema::Schema;
+use kelda_validate::Validator;
+
+use super::{Source, to_wire};
+use crate::{failure::Failure, output::write_stderr};
+
+const LISTED_MAX: usize = 100;
+
+impl Source {
+    /// The schema as a request brings it to a topic that will have this `mode`. Warns of each rule that stays unenforced.
+    pub(crate) fn admit(
+        &self,
+        schema: &Schema,
+        mode: ValidationMode,
+    ) -> Result<v1::Schema, Failure> {
+        let warnings = unenforced(schema, self.allow_unenforced_rules, mode).map_err(|cause| {
+            match self.path() {
+                Some(path) => Failure::failed(cause).context(path.display()),
+                None => Failure::failed(cause),
+            }
+        })?;
+        for warning in warnings {
+            write_stderr(&format!("warning: {warning}"));
+        }
+        Ok(to_wire(schema, self.allow_unenforced_rules))
+    }
+}
+
+/// A line for each rule that stays unenforced, if the user allows that or the topic only counts.
+pub(crate) fn unenforced(
+    schema: &Schema,
+    is_allowed: bool,
+    mode: ValidationMode,
+) -> Result<Vec<String>, String> {
+    let validator = Validator::new(schema).map_err(|it| it.to_string())?;
+    let is_accepted = is_allowed || mode == ValidationMode::Count;
+    if let Some(refusal) = validator.refusal().filter(|_| !is_accepted) {
+        return Err(refusal);
+    }
+    let rules = validator.unenforced();
+    let listed = rules.iter().take(LISTED_MAX);
+    let mut lines = Vec::from_iter(listed.map(|it| format!("not enforced: {it}")));
+    let more = rules.len() - lines.len();
+    lines.extend((more > 0).then(|| format!("not enforced: {more} more")));
+    Ok(lines)
+}
+
+/// Stands for the stored schema in an update, and accepts its unenforced rules.
+pub(crate) fn consent() -> v1::Schema {
+    v1::Schema {
+        allow_unenforced_rules: true,
+        ..Default::default()
+    }
+}
