@@ -27,6 +27,11 @@ pub enum Error {
     /// An object is not as it was written.
     #[error("the object {object} is {damage}")]
     Damaged { object: String, damage: Damage },
+    /// The bucket has the object, but lets nobody read it yet.
+    #[error(
+        "the object {object} is archived: thaw it and the other objects of its backup, and run the command again; see docs/run/backup.md#archived-objects"
+    )]
+    Archived { object: String },
     /// A later version has written the manifest.
     #[error("backup {id} was written by a later version of kelda: use that version")]
     TooNew { id: String },
@@ -77,6 +82,9 @@ pub enum Damage {
     Checksum,
     #[error("damaged: it cannot be decoded")]
     Malformed,
+    /// Only in the report of `verify`. Elsewhere it is [`Error::Archived`], which no option skips.
+    #[error("archived: a restore cannot read it before it is thawed")]
+    Archived,
 }
 
 impl Error {

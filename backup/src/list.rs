@@ -1,13 +1,16 @@
-//! Describes backups by their manifests alone.
+//! Describes backups by their manifests, and by the storage classes of their objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use chrono::{DateTime, SecondsFormat};
 use serde::Serialize;
 
 use crate::{
     Damage, Error, Gap, Store, access,
-    format::manifest::{Manifest, Partition},
+    format::{
+        manifest::{Manifest, Partition},
+        names,
+    },
 };
 
 /// One backup.
@@ -37,6 +40,8 @@ pub struct Summary {
     pub damaged_group_partitions: Vec<i32>,
     /// Whether its consumer groups are those of the backup before it.
     pub groups_unavailable: bool,
+    /// Those that a restore cannot read before they are thawed.
+    pub archived_objects: usize,
 }
 
 /// The backups of a location.
@@ -44,21 +49,25 @@ pub struct Summary {
 pub struct Listed {
     /// Oldest first.
     pub backups: Vec<Summary>,
-    /// One for each manifest that is damaged or too new.
+    /// One for each manifest that is damaged, archived or too new.
     pub unreadable: Vec<Error>,
 }
 
 /// Lists all backups, or those that have `topic`, with only its figures.
 pub async fn list(store: &Store, topic: Option<&str>) -> Result<Listed, Error> {
     let mut listed = Listed::default();
-    for id in store.ids().await? {
+    let ids = store.ids().await?;
+    let archived = archived(store).await?;
+    for id in ids {
         let mut manifest = match store.manifest(&id).await {
             // A prune has deleted it since the listing.
             Err(Error::Damaged {
                 damage: Damage::Missing,
                 ..
             }) => continue,
-            Err(error @ (Error::Damaged { .. } | Error::TooNew { .. })) => {
+            Err(
+                error @ (Error::Damaged { .. } | Error::Archived { .. } | Error::TooNew { .. }),
+            ) => {
                 listed.unreadable.push(error);
                 continue;
             }
@@ -70,10 +79,27 @@ pub async fn list(store: &Store, topic: Option<&str>) -> Result<Listed, Error> {
             manifest.gaps.retain(|it| it.topic == topic);
         }
         if topic.is_none() || !manifest.topics.is_empty() {
-            listed.backups.push(Summary::of(&manifest));
+            let objects = manifest.objects().filter(|it| archived.contains(&it.0));
+            listed.backups.push(Summary {
+                archived_objects: if archived.is_empty() {
+                    0
+                } else {
+                    objects.count()
+                },
+                ..Summary::of(&manifest)
+            });
         }
     }
     Ok(listed)
+}
+
+async fn archived(store: &Store) -> Result<HashSet<String>, Error> {
+    if !store.is_bucket() {
+        return Ok(HashSet::new());
+    }
+    let mut objects = store.list(names::SEGMENTS).await?;
+    objects.extend(store.list(names::GROUPS).await?);
+    store.archived(&objects).await
 }
 
 impl Summary {
@@ -106,6 +132,7 @@ impl Summary {
             gaps: manifest.gaps.clone(),
             damaged_group_partitions: manifest.damaged_group_partitions.clone(),
             groups_unavailable: manifest.groups_unavailable,
+            archived_objects: 0,
         }
     }
 }

@@ -115,8 +115,10 @@ impl Verifier<'_> {
 
     /// Keeps damage for the report, and passes other errors on.
     fn note<T>(&mut self, read: Result<T, Error>) -> Result<Option<T>, Error> {
-        let Err(Error::Damaged { object, damage }) = read else {
-            return read.map(Some);
+        let (object, damage) = match read {
+            Err(Error::Damaged { object, damage }) => (object, damage),
+            Err(Error::Archived { object }) => (object, Damage::Archived),
+            read => return read.map(Some),
         };
         self.damaged.entry(object.clone()).or_insert(DamagedObject {
             object,

@@ -63,6 +63,8 @@ pub struct Created {
     pub other_cluster_backup: Option<String>,
     /// Topics that have lost records of their last backup, otherwise than by retention or a trim.
     pub gone_back_topics: Vec<String>,
+    /// Segments of the last backup that this one does not share, because the bucket has archived them.
+    pub replaced_archived_objects: usize,
 }
 
 /// What all steps of one run share.
@@ -167,6 +169,7 @@ impl Run<'_> {
             access_skipped,
             other_cluster_backup,
             gone_back_topics: earlier.gone_back(&manifest),
+            replaced_archived_objects: earlier.archived(&manifest),
         })
     }
 }

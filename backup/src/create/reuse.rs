@@ -19,7 +19,9 @@ use crate::{
 /// What the location holds, by the folder of each partition.
 #[derive(Default)]
 pub(super) struct Earlier {
+    /// Those that can be read.
     listed: HashMap<String, BTreeSet<Segment>>,
+    archived: HashMap<String, BTreeSet<Segment>>,
     /// As the newest manifest that has the partition describes it. One of this cluster comes before one of another.
     backed_up: HashMap<String, Partition>,
     pub(super) newest: Option<Origin>,
@@ -52,19 +54,10 @@ impl Earlier {
         let mut earlier = Self::default();
         // A salvage makes a new cluster with the old logs.
         let mut of_others = HashMap::new();
-        for object in store.list(names::SEGMENTS).await? {
-            if let Some((folder, segment)) = names::parse_segment(&object.name, object.bytes) {
-                earlier
-                    .listed
-                    .entry(folder.to_owned())
-                    .or_default()
-                    .insert(segment);
-            }
-        }
         for id in ids.iter().rev() {
             let manifest = match store.manifest(id).await {
                 // That is one more reason for a new backup.
-                Err(Error::Damaged { .. }) => continue,
+                Err(Error::Damaged { .. } | Error::Archived { .. }) => continue,
                 manifest => manifest?,
             };
             earlier.newest.get_or_insert_with(|| Origin::of(&manifest));
@@ -88,7 +81,51 @@ impl Earlier {
         for (folder, partition) in of_others {
             earlier.backed_up.entry(folder).or_insert(partition);
         }
+        earlier.list(store).await?;
         Ok(earlier)
+    }
+
+    /// Notes the segments that a restore could read.
+    async fn list(&mut self, store: &Store) -> Result<(), Error> {
+        let mut objects = store.list(names::SEGMENTS).await?;
+        // The bucket need not be asked about those that only older backups have.
+        objects.retain(|it| {
+            names::parse_segment(&it.name, it.bytes).is_some_and(|(folder, segment)| {
+                let last = self.backed_up.get(folder);
+                last.is_none_or(|last| last.log_start_offset < segment.end_offset)
+            })
+        });
+        let archived = store.archived(&objects).await?;
+        for object in &objects {
+            if let Some((folder, segment)) = names::parse_segment(&object.name, object.bytes) {
+                let found = match archived.contains(&object.name) {
+                    true => &mut self.archived,
+                    false => &mut self.listed,
+                };
+                found.entry(folder.to_owned()).or_default().insert(segment);
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the archived segments of the last backup that a new one would otherwise have shared.
+    pub(super) fn archived(&self, new: &Manifest) -> usize {
+        let count = |(folder, partition): (String, &Partition)| {
+            let (archived, last) = (self.archived.get(&folder)?, self.backed_up.get(&folder)?);
+            let is_needed = |it: &&Segment| partition.log_start_offset < it.end_offset;
+            Some(
+                last.segments
+                    .iter()
+                    .filter(is_needed)
+                    .filter(|it| archived.contains(it))
+                    .count(),
+            )
+        };
+        new.topics
+            .iter()
+            .flat_map(|it| it.folders())
+            .filter_map(count)
+            .sum()
     }
 
     /// The topics of a new manifest with a partition that does not continue its last backup.
@@ -109,7 +146,7 @@ impl Earlier {
         self.backed_up.get(&log.folder())
     }
 
-    /// The same without the segments that are missing by now, or an empty log.
+    /// The same without the segments that are missing or archived by now, or an empty log.
     pub(super) fn remains(&self, log: Log<'_>) -> Partition {
         let mut partition = self.backup(log).cloned().unwrap_or_default();
         let listed = self.listed.get(&log.folder());

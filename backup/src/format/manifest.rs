@@ -193,6 +193,13 @@ impl Manifest {
         })
     }
 
+    /// The names and sizes of its consumer groups and segments.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = (String, u64)> {
+        let groups = self.groups.iter();
+        let groups = groups.map(|it| (names::group(&self.id, it.number), it.bytes));
+        groups.chain(self.segments().map(|(name, it)| (name, it.bytes)))
+    }
+
     /// Whether it has everything that the cluster had when it began, and still needed.
     pub(crate) fn is_complete(&self) -> bool {
         let is_loss = |gap: &Gap| {

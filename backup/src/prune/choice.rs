@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 
-use super::{LastBackup, PruneOptions, UNKNOWN_CLUSTER, objects_of};
+use super::{LastBackup, PruneOptions, UNKNOWN_CLUSTER};
 use crate::format::{
     manifest::{Manifest, Partition},
     names,
@@ -58,7 +58,7 @@ impl<'a> Choice<'a> {
             Some(last) => Verdict::Last(last),
             None => return Verdict::Delete,
         };
-        self.needed.extend(objects_of(manifest).map(|it| it.0));
+        self.needed.extend(manifest.objects().map(|it| it.0));
         verdict
     }
 

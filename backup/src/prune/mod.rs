@@ -14,7 +14,7 @@ use serde::Serialize;
 use self::choice::{Choice, Verdict};
 use crate::{
     Damage, Error, Meter, Store,
-    format::{manifest::Manifest, names},
+    format::names,
     store::lock::{Access, Lock},
 };
 
@@ -88,7 +88,7 @@ async fn run(store: &Store, options: &PruneOptions, lock: &Lock<'_>) -> Result<P
             }
         }
         pruned.kept.push(id);
-        for (name, bytes) in objects_of(&manifest) {
+        for (name, bytes) in manifest.objects() {
             match sizes.get(&name) {
                 None => return Err(Damage::Missing.of(&name)),
                 Some(size) if *size != bytes => return Err(Damage::Size.of(&name)),
@@ -134,11 +134,4 @@ async fn run(store: &Store, options: &PruneOptions, lock: &Lock<'_>) -> Result<P
     }
     store.sweep().await?;
     Ok(pruned)
-}
-
-/// Their names and sizes.
-fn objects_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64)> {
-    let groups = manifest.groups.iter();
-    let groups = groups.map(|it| (names::group(&manifest.id, it.number), it.bytes));
-    groups.chain(manifest.segments().map(|(name, it)| (name, it.bytes)))
 }

@@ -1,37 +1,85 @@
 //! Where backups are kept, as a user writes it.
 
-use std::{fmt, path::PathBuf, str::FromStr};
+use std::{
+    ffi::OsString,
+    fmt,
+    os::unix::ffi::OsStringExt as _,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
 
-use object_store::path::Path;
+use percent_encoding::percent_decode_str;
+
+use crate::format::names;
+
+const EXPECTED: &str = "expected a directory, or s3://bucket/prefix";
 
 /// A directory, or `s3://bucket/prefix`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Location {
     Directory(PathBuf),
-    Bucket { name: String, prefix: Path },
+    /// The prefix has no slash at its ends. As in AWS's tools, a percent sign in it is no escape.
+    Bucket {
+        name: String,
+        prefix: String,
+    },
 }
 
 impl FromStr for Location {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected a directory, or s3://bucket/prefix";
         let (scheme, rest) = text.split_once(':').unwrap_or_default();
         match (scheme.to_lowercase().as_str(), rest.strip_prefix("//")) {
-            ("s3", Some(rest)) => {
-                let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                let prefix = Path::parse(prefix).map_err(|_| EXPECTED)?;
-                let name = is_host_name(name).then(|| name.to_owned());
-                name.map(|name| Self::Bucket { name, prefix })
+            ("s3", Some(rest)) => bucket(rest).ok_or(EXPECTED),
+            ("file", Some(rest)) => {
+                let (host, path) = rest.split_at(rest.find('/').ok_or(EXPECTED)?);
+                let is_local = host.is_empty() || host.eq_ignore_ascii_case("localhost");
+                is_local
+                    .then(|| directory(decoded(path), path))
                     .ok_or(EXPECTED)
             }
-            ("file", Some(path)) if path.starts_with('/') => Ok(Self::Directory(path.into())),
+            ("file", None) if rest.starts_with('/') => Ok(directory(decoded(rest), text)),
             // A mistyped address must not become a directory on the machine that the backup is to outlive.
             ("s3", None) | (_, Some(_)) => Err(EXPECTED),
             _ if text.is_empty() => Err(EXPECTED),
-            _ => Ok(Self::Directory(text.into())),
+            // A timer has no shell that would expand the tilde.
+            _ => Ok(match from_home(text, std::env::home_dir()) {
+                Some(path) => directory(path, text),
+                None => Self::Directory(text.into()),
+            }),
         }
     }
+}
+
+fn bucket(text: &str) -> Option<Location> {
+    let (name, prefix) = text.split_once('/').unwrap_or((text, ""));
+    let parts = Vec::from_iter(prefix.split('/').filter(|it| !matches!(*it, "" | ".")));
+    let is_valid = is_host_name(name)
+        && !parts.contains(&"..")
+        && !prefix.contains(|it: char| it.is_ascii_control());
+    is_valid.then(|| Location::Bucket {
+        name: name.to_owned(),
+        prefix: parts.join("/"),
+    })
+}
+
+fn decoded(path: &str) -> PathBuf {
+    OsString::from_vec(percent_decode_str(path).collect()).into()
+}
+
+/// Release 0.3 took each path literally. Its backups stay in use where it has put them.
+fn directory(meant: PathBuf, literal: &str) -> Location {
+    let has_backups = Path::new(literal).join(names::MANIFESTS).is_dir();
+    Location::Directory(if has_backups { literal.into() } else { meant })
+}
+
+/// Nothing unless the path starts with `~`, and the home is known.
+pub(super) fn from_home(path: &str, home: Option<PathBuf>) -> Option<PathBuf> {
+    let rest = path
+        .strip_prefix('~')
+        .filter(|it| it.is_empty() || it.starts_with('/'))?;
+    Some(home?.join(rest.trim_start_matches('/')))
 }
 
 impl fmt::Display for Location {
@@ -54,6 +102,37 @@ pub(super) fn is_host_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_spellings_of_a_place_are_one_location() {
+        let read = |text: &str| text.parse::<Location>().unwrap();
+        for (one, other) in [
+            ("s3://bucket/a b/100%", "S3://bucket//a b/./100%//"),
+            ("s3://bucket", "s3://bucket//"),
+            ("/no such/place", "FILE://localhost/no%20such//place/"),
+            ("/no such/place", "file:/no such/./place"),
+        ] {
+            assert_eq!(read(one), read(other));
+        }
+        assert_ne!(read("s3://bucket/a b"), read("s3://bucket/a%20b"));
+        let home = |path| from_home(path, Some("/home/a".into()));
+        assert_eq!(home("~//b"), Some("/home/a/b".into()));
+        assert_eq!(home("~b"), None);
+    }
+
+    #[test]
+    fn backups_at_the_literal_path_are_still_found() {
+        let root = tempfile::tempdir().unwrap();
+        let literal = root.path().join("a%20b");
+        let read = || {
+            format!("file://{}", literal.display())
+                .parse::<Location>()
+                .unwrap()
+        };
+        assert_eq!(read(), Location::Directory(root.path().join("a b")));
+        std::fs::create_dir_all(literal.join(names::MANIFESTS)).unwrap();
+        assert_eq!(read(), Location::Directory(literal.clone()));
+    }
 
     #[test]
     fn a_mistyped_address_is_no_directory() {

@@ -59,7 +59,9 @@ impl<'a> Lock<'a> {
         meter: &Meter,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let result = match self.acquire(meter).await {
+        let acquired = self.acquire(meter).await;
+        let is_acquired = acquired.is_ok();
+        let result = match acquired {
             Err(Error::Store { .. }) if self.access == Access::Read => work.await,
             Err(error) => Err(error),
             // Both may be dropped anywhere, as by a kill.
@@ -68,9 +70,16 @@ impl<'a> Lock<'a> {
                 error = self.keep() => Err(error),
             },
         };
-        // A lock that stays behind expires, so a store that is down need not delay the error for long.
         let deleting = self.store.delete(vec![self.name.clone()]);
-        let _ = tokio::time::timeout(RENEW_INTERVAL, deleting).await;
+        if !is_acquired || result.is_err() {
+            // A lock that stays behind expires, so a store that is down need not delay the error for long.
+            let _ = tokio::time::timeout(RENEW_INTERVAL, deleting).await;
+        } else if let Err(error) = deleting.await {
+            let name = &self.name;
+            (self.store.warn)(&format!(
+                "{name} stays, and expires after 5 minutes: {error}"
+            ));
+        }
         result
     }
 
@@ -85,14 +94,15 @@ impl<'a> Lock<'a> {
             let (held, stale): (Vec<_>, Vec<_>) =
                 others.into_iter().partition(|it| is_held(it, now));
             if self.access == Access::Prune {
-                return match held.into_iter().next() {
-                    Some(other) => Err(Error::Locked { lock: other.name }),
-                    None => {
-                        self.store
-                            .delete(stale.into_iter().map(|it| it.name).collect())
-                            .await
-                    }
-                };
+                if let Some(other) = held.into_iter().next() {
+                    return Err(Error::Locked { lock: other.name });
+                }
+                // A retention rule may still protect them, and they are in nobody's way.
+                let stale = stale.into_iter().map(|it| it.name).collect();
+                if let Err(error) = self.store.delete(stale).await {
+                    (self.store.warn)(&format!("expired locks stay: {error}"));
+                }
+                return Ok(());
             }
             let is_pruning = held
                 .iter()

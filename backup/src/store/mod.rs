@@ -1,29 +1,37 @@
 //! The directory or bucket that holds backups. An object is written whole or not at all, and is durable when the call returns.
 //!
-//! `objects` reads and verifies each kind of object; `lock` keeps a prune apart from the other commands.
+//! `directory` and `s3` are the two kinds of store. `objects` reads and verifies each kind of object; `lock` keeps a prune apart
+//! from the other commands.
 
-mod connector;
 mod directory;
 mod location;
 pub(crate) mod lock;
 mod objects;
 mod s3;
 
-use std::{fs::File, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 pub use location::Location;
-use object_store::{ObjectStore, ObjectStoreExt as _, local::LocalFileSystem, prefix::PrefixStore};
 
-use crate::{Damage, Error, format::names, task};
+use self::{
+    directory::Directory,
+    s3::{Bucket, Kind},
+};
+use crate::{Damage, Error, format::names};
 
 /// An open [`Location`]. Clones share its connections.
 #[derive(Clone)]
 pub struct Store {
-    objects: Arc<dyn ObjectStore>,
+    backend: Arc<Backend>,
     location: Arc<Location>,
+    warn: fn(&str),
+}
+
+enum Backend {
+    Directory(Directory),
+    Bucket(Box<Bucket>),
 }
 
 /// An entry of a listing.
@@ -32,32 +40,31 @@ pub(crate) struct Object {
     pub(crate) bytes: u64,
     /// By the clock of the store.
     pub(crate) modified: DateTime<Utc>,
+    /// Its storage class in a bucket, or empty.
+    class: String,
 }
 
 impl Store {
-    /// Opens a location that exists. A failed request to a bucket is retried for `timeout`.
+    /// Opens a location that exists. A failing or silent request to a bucket is repeated for `timeout`.
     pub fn open(location: &Location, timeout: Duration) -> Result<Self, Error> {
-        let failed = |error| failure("open", location.to_string(), &error);
-        let objects: Arc<dyn ObjectStore> = match location {
-            Location::Directory(root) => {
-                let listed = std::fs::read_dir(root);
-                listed.map_err(|error| failure("open", location.to_string(), &error))?;
-                let files = LocalFileSystem::new_with_prefix(root).map_err(failed)?;
-                Arc::new(files.with_fsync(true))
-            }
+        let backend = match location {
+            Location::Directory(root) => Directory::open(root)
+                .map(Backend::Directory)
+                .map_err(|error| failure("open", location.to_string(), &error))?,
             Location::Bucket { name, prefix } => {
-                let variables = std::env::vars_os().filter_map(|(name, value)| {
-                    name.into_string().ok().zip(value.into_string().ok())
-                });
-                let bucket = s3::configure(variables, timeout)?.with_bucket_name(name);
-                Arc::new(PrefixStore::new(
-                    bucket.build().map_err(failed)?,
-                    prefix.clone(),
-                ))
+                Backend::Bucket(Box::new(Bucket::open(name, prefix, timeout)?))
             }
         };
-        let location = Arc::new(location.clone());
-        Ok(Self { objects, location })
+        Ok(Self {
+            backend: Arc::new(backend),
+            location: Arc::new(location.clone()),
+            warn: |_| {},
+        })
+    }
+
+    /// Lets `warn` hear of the trouble that fails no command.
+    pub fn with_warnings(self, warn: fn(&str)) -> Self {
+        Self { warn, ..self }
     }
 
     /// The same, and creates a missing directory.
@@ -77,68 +84,88 @@ impl Store {
         }
     }
 
-    /// Never a multipart upload, whose parts would stay in the bucket after a kill.
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-        let written = self.objects.put(&name.into(), bytes.into()).await;
-        written
-            .map(drop)
-            .map_err(|error| self.failed("write", name, &error))
+        let failed = |error: &dyn std::error::Error| self.failed("write", name, error);
+        match &*self.backend {
+            Backend::Directory(it) => it.put(name, bytes).await.map_err(|error| failed(&error)),
+            Backend::Bucket(it) => Box::pin(it.put(name, bytes))
+                .await
+                .map_err(|fault| failed(&fault)),
+        }
     }
 
     async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, Error> {
-        let failed = |error| match error {
-            object_store::Error::NotFound { .. } => Damage::Missing.of(name),
-            error => self.failed("read", name, &error),
-        };
-        let found = self.objects.get(&name.into()).await.map_err(failed)?;
-        if found.meta.size > bytes_max {
-            return Err(Damage::Size.of(name));
+        match &*self.backend {
+            Backend::Directory(it) => match it.get(name, bytes_max).await {
+                Ok(found) => found.map_err(|damage| damage.of(name)),
+                Err(error) => Err(self.failed("read", name, &error)),
+            },
+            Backend::Bucket(it) => {
+                let found = Box::pin(it.get(name, bytes_max)).await;
+                found.map_err(|fault| match fault.kind {
+                    Kind::Missing => Damage::Missing.of(name),
+                    Kind::TooLarge => Damage::Size.of(name),
+                    Kind::Archived => Error::Archived {
+                        object: name.to_owned(),
+                    },
+                    _ => self.failed("read", name, &fault),
+                })
+            }
         }
-        found.bytes().await.map_err(failed)
     }
 
     /// All objects below a folder, in any order.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Object>, Error> {
-        let listing = self.objects.list(Some(&folder.into())).map_ok(|it| Object {
-            name: it.location.into(),
-            bytes: it.size,
-            modified: it.last_modified,
-        });
-        let listed = listing.try_collect().await;
-        listed.map_err(|error| self.failed("list", folder, &error))
+        let failed = |error: &dyn std::error::Error| self.failed("list", folder, error);
+        match &*self.backend {
+            Backend::Directory(it) => it.list(folder).await.map_err(|error| failed(&error)),
+            Backend::Bucket(it) => Box::pin(it.list(folder))
+                .await
+                .map_err(|fault| failed(&fault)),
+        }
+    }
+
+    /// Whether it can archive objects.
+    pub(crate) fn is_bucket(&self) -> bool {
+        matches!(*self.backend, Backend::Bucket(_))
+    }
+
+    /// The names of those listed objects that must be thawed before a read.
+    pub(crate) async fn archived(&self, objects: &[Object]) -> Result<HashSet<String>, Error> {
+        let Backend::Bucket(bucket) = &*self.backend else {
+            return Ok(HashSet::new());
+        };
+        let found = Box::pin(bucket.archived(objects)).await;
+        found.map_err(|fault| self.failed("look for archived objects in", "", &fault))
     }
 
     /// Succeeds also for objects that are gone.
     pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), Error> {
-        let paths = stream::iter(names).map(|name| Ok(name.into()));
-        let mut deleting = self.objects.delete_stream(paths.boxed());
-        while let Some(deleted) = deleting.next().await {
-            match deleted {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failed("delete in", "", &error)),
-            }
+        let failed = |error: &dyn std::error::Error| self.failed("delete in", "", error);
+        match &*self.backend {
+            Backend::Directory(it) => it.delete(names).await.map_err(|error| failed(&error)),
+            Backend::Bucket(it) => Box::pin(it.delete(&names))
+                .await
+                .map_err(|fault| failed(&fault)),
         }
-        Ok(())
     }
 
     /// Makes the deletions in a folder durable.
     pub(crate) async fn sync(&self, folder: &str) -> Result<(), Error> {
-        let Location::Directory(root) = &*self.location else {
+        let Backend::Directory(directory) = &*self.backend else {
             return Ok(());
         };
-        let path = root.join(folder);
-        let synced = task::blocking(move || File::open(path)?.sync_all()).await;
+        let synced = directory.sync(folder).await;
         synced.map_err(|error| self.failed("sync", folder, &error))
     }
 
     /// Removes the remains of killed writes. No other command may be writing.
     pub(crate) async fn sweep(&self) -> Result<(), Error> {
-        let Location::Directory(root) = &*self.location else {
+        let Backend::Directory(directory) = &*self.backend else {
             return Ok(());
         };
         for folder in [names::MANIFESTS, names::SEGMENTS, names::GROUPS] {
-            let root = root.clone();
-            let swept = task::blocking(move || directory::sweep(&root, folder)).await;
+            let swept = directory.sweep(folder).await;
             swept.map_err(|error| self.failed("clean", folder, &error))?;
         }
         Ok(())
@@ -160,22 +187,15 @@ impl Store {
     }
 }
 
-/// The innermost error says what is wrong, such as a refused connection or the answer of a bucket.
+/// The innermost error says what is wrong, such as a full disk.
 fn failure(action: &'static str, place: String, mut error: &dyn std::error::Error) -> Error {
     while let Some(source) = error.source() {
         error = source;
     }
-    let cause = error.to_string();
-    // The rest of the XML may repeat the signed request, with its session token.
-    let element = |name: &str| cause.split_once(name)?.1.split('<').next();
-    let cause = match (element("<Code>"), element("<Message>")) {
-        (Some(code), message) => format!("{code}: {}", message.unwrap_or("the bucket refused")),
-        (None, _) => cause,
-    };
     Error::Store {
         action,
         place,
-        cause,
+        cause: error.to_string(),
     }
 }
 

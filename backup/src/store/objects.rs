@@ -1,10 +1,11 @@
 //! Reads manifests, segments and consumer groups, and verifies each.
 
+use bytes::Bytes;
 use kelda_proto::v1::{GroupExport, StoredBatch};
 
 use super::Store;
 use crate::{
-    Error,
+    Damage, Error,
     format::{
         group::{self, Group},
         manifest::Manifest,
@@ -40,9 +41,9 @@ impl Store {
     }
 
     pub(crate) async fn manifest(&self, id: &str) -> Result<Manifest, Error> {
-        let bytes = self.get(&names::manifest(id), MANIFEST_BYTES_MAX).await?;
-        let id = id.to_owned();
-        task::blocking(move || Manifest::decode(&id, &bytes)).await
+        let (name, id) = (names::manifest(id), id.to_owned());
+        let decode = move |bytes: Bytes| Manifest::decode(&id, &bytes);
+        self.read(&name, MANIFEST_BYTES_MAX, decode).await
     }
 
     /// Completes a backup.
@@ -60,14 +61,38 @@ impl Store {
         name: &str,
         segment: Segment,
     ) -> Result<Vec<StoredBatch>, Error> {
-        let bytes = self.get(name, segment.bytes).await?;
-        let decoded = task::blocking(move || segment::decode(&segment, bytes)).await;
-        decoded.map_err(|damage| damage.of(name))
+        let object = name.to_owned();
+        let decode = move |bytes| segment::decode(&segment, bytes).map_err(|it| it.of(&object));
+        self.read(name, segment.bytes, decode).await
     }
 
     pub(crate) async fn group(&self, id: &str, group: &Group) -> Result<Vec<GroupExport>, Error> {
         let name = names::group(id, group.number);
-        let bytes = self.get(&name, group.bytes).await?;
-        group::decode(group, bytes).map_err(|damage| damage.of(&name))
+        let (object, expected) = (name.clone(), group.clone());
+        let decode = move |bytes| group::decode(&expected, bytes).map_err(|it| it.of(&object));
+        self.read(&name, group.bytes, decode).await
+    }
+
+    /// Damage in a bucket must show twice: a proxy may have cut or changed a response that looks whole.
+    async fn read<T: Send + 'static>(
+        &self,
+        name: &str,
+        bytes_max: u64,
+        decode: impl FnOnce(Bytes) -> Result<T, Error> + Clone + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut is_last = !self.is_bucket();
+        loop {
+            let decode = decode.clone();
+            let read = match self.get(name, bytes_max).await {
+                Ok(bytes) => task::blocking(move || decode(bytes)).await,
+                Err(error) => Err(error),
+            };
+            match read {
+                Err(Error::Damaged { damage, .. }) if damage != Damage::Missing && !is_last => {
+                    is_last = true;
+                }
+                read => return read,
+            }
+        }
     }
 }

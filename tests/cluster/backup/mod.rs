@@ -1,5 +1,6 @@
 //! `kelda backup` as an operator runs it. `tests/groups/restore/` has what a restore means to consumer groups and readers.
 
+mod bucket;
 mod choice;
 mod damage;
 mod gaps;

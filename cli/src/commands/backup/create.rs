@@ -1,7 +1,7 @@
 //! `kelda backup create`.
 
 use clap::Args;
-use kelda_backup::{CreateOptions, Created, Error, Meter, Store};
+use kelda_backup::{CreateOptions, Created, Error, Meter};
 use kelda_client::{Client, Code};
 use kelda_server::{rpc::public_id, telemetry::clock::now_ms};
 
@@ -21,7 +21,7 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 /// records are damaged, it saves the rest and exits with 6.
 ///
 /// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused),
-/// other_cluster_backup, gone_back_topics.
+/// other_cluster_backup, gone_back_topics, replaced_archived_objects.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(crate) struct Create {
 impl Create {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = connect(options).await?;
-        let store = Store::open_or_create(&self.store.location, self.store.store_timeout)?;
+        let store = self.store.open_or_create()?;
         // A kill costs the segments that are being filled.
         let default_bytes = SEGMENT_BYTES.min(self.limit.rate.map_or(u64::MAX, u64::from));
         let options = CreateOptions {
@@ -109,6 +109,12 @@ fn warn_of_last_backups(created: &Created) {
     if let Some(id) = &created.other_cluster_backup {
         write_stderr(&format!(
             "warning: the previous backup {id} is of another cluster; prune keeps it, and --backup restores it: {advice}"
+        ));
+    }
+    if created.replaced_archived_objects > 0 {
+        write_stderr(&format!(
+            "warning: the bucket has archived {} of the previous backup, so this one has copied their records again: see docs/run/backup.md#archived-objects",
+            counted(created.replaced_archived_objects, "object")
         ));
     }
     for topic in &created.gone_back_topics {

@@ -6,15 +6,15 @@ use kelda_backup::Summary;
 use super::{StoreOptions, view};
 use crate::{
     failure::Failure,
-    output::{OutputOption, Table, write_stderr},
+    output::{OutputOption, Table, counted, write_stderr},
 };
 
 /// List the backups of a location, oldest first; needs no broker
 ///
 /// JSON: [{id, start_time, cluster, selection, topics, topic_ids, groups, records, size_bytes, complete, gaps [{topic,
-/// partition, start_offset, end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants}]. The cluster
-/// is the cluster_digest of cluster status, or null. A gap excludes its end_offset. Its cause is missed, overtaken, settled,
-/// damaged, damaged_before or unavailable.
+/// partition, start_offset, end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants,
+/// archived_objects}]. The cluster is the cluster_digest of cluster status, or null. A gap excludes its end_offset. Its cause
+/// is missed, overtaken, settled, damaged, damaged_before or unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     #[command(flatten)]
@@ -30,6 +30,17 @@ impl List {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut listed = kelda_backup::list(&self.store.open()?, self.topic.as_deref()).await?;
         self.output.output.print(&listed.backups, |it| table(it))?;
+        let archived = listed
+            .backups
+            .iter()
+            .filter(|it| it.archived_objects > 0)
+            .count();
+        if archived > 0 {
+            write_stderr(&format!(
+                "warning: archived objects must be thawed before a restore of {}: see docs/run/backup.md#archived-objects",
+                counted(archived, "backup")
+            ));
+        }
         let last = listed.unreadable.pop();
         for error in listed.unreadable {
             write_stderr(&format!("warning: {error}"));
@@ -56,7 +67,12 @@ fn table(backups: &[Summary]) -> String {
             backup.groups.len().to_string(),
             backup.records.to_string(),
             view::bytes(backup.size_bytes),
-            if backup.complete { "yes" } else { "no" }.to_owned(),
+            match (backup.complete, backup.archived_objects) {
+                (false, _) => "no",
+                (true, 0) => "yes",
+                (true, _) => "archived",
+            }
+            .to_owned(),
             match backup.selection.as_slice() {
                 [] => "(all)".to_owned(),
                 topics => topics.join(","),

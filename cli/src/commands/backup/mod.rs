@@ -18,6 +18,7 @@ use kelda_client::{Client, Options};
 use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
+    output::write_stderr,
     parse::{duration::duration, size::size},
 };
 
@@ -37,7 +38,8 @@ pub(crate) enum Backup {
 struct StoreOptions {
     /// A directory, or s3://bucket/prefix
     ///
-    /// A bucket takes its settings from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+    /// A bucket takes its settings from the usual variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
+    /// AWS_ENDPOINT_URL and AWS_PROFILE.
     location: Location,
     /// How long to wait for a bucket that is silent or failing
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration)]
@@ -65,8 +67,16 @@ impl Backup {
 
 impl StoreOptions {
     fn open(&self) -> Result<Store, Failure> {
-        Ok(Store::open(&self.location, self.store_timeout)?)
+        Ok(Store::open(&self.location, self.store_timeout)?.with_warnings(warn))
     }
+
+    fn open_or_create(&self) -> Result<Store, Failure> {
+        Ok(Store::open_or_create(&self.location, self.store_timeout)?.with_warnings(warn))
+    }
+}
+
+fn warn(text: &str) {
+    write_stderr(&format!("warning: {text}"));
 }
 
 fn rate(typed: &str) -> Result<NonZeroU64, String> {

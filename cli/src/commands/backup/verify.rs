@@ -1,7 +1,7 @@
 //! `kelda backup verify`.
 
 use clap::Args;
-use kelda_backup::{Meter, Verified};
+use kelda_backup::{Damage, Meter, Verified};
 
 use super::{RateOption, StoreOptions, progress, view};
 use crate::{
@@ -11,9 +11,10 @@ use crate::{
 
 /// Read every object of the backups, and verify its checksums and offsets; needs no broker
 ///
-/// The exit code is 6 if an object is damaged or missing.
+/// The exit code is 6 if an object is damaged, missing or archived.
 ///
-/// JSON: backups, read_bytes, damaged [{object, damage, content, backups}]. The damage is missing, size, checksum or malformed.
+/// JSON: backups, read_bytes, damaged [{object, damage, content, backups}]. The damage is missing, size, checksum, malformed
+/// or archived.
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
     #[command(flatten)]
@@ -36,7 +37,14 @@ impl Verify {
         if verified.damaged.is_empty() {
             return Ok(());
         }
-        let message = "found damage: see docs/run/backup.md#damaged-objects";
+        let message = match verified
+            .damaged
+            .iter()
+            .all(|it| it.damage == Damage::Archived)
+        {
+            true => "found archived objects: see docs/run/backup.md#archived-objects",
+            false => "found damage: see docs/run/backup.md#damaged-objects",
+        };
         Err(Failure::new(Exit::Damaged, message))
     }
 }
