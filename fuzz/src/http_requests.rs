@@ -72,11 +72,8 @@ pub fn http_requests(input: &[u8]) {
         .build();
     runtime.expect("a runtime starts").block_on(async {
         let response = if kelda_rest::serves(request.uri().path()) {
-            let schemas = kelda_rest::Schemas {
-                type_of: Arc::new(|topic| (topic == "typed").then(|| "M".to_owned())),
-                ..kelda_rest::Schemas::default()
-            };
-            kelda_rest::serve(backend(), schemas, request, 1_769_860_800_000).await
+            let type_of = Arc::new(|topic: &str| (topic == "typed").then(|| "M".to_owned()));
+            kelda_rest::serve(backend(), type_of, request, 1_769_860_800_000).await
         } else {
             CONNECT.serve(request).await
         };

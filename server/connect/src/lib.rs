@@ -26,6 +26,6 @@ pub use encoding::Encoding;
 pub use error::{error_json, error_response, http_status, malformed, refusal};
 pub use gathered::Gathered;
 pub use json::{JSON_BYTES_MAX, JSON_DEPTH_MAX, JSON_ELEMENTS_MAX, check_json, from_json, to_json};
-pub use precheck::Precheck;
+pub use precheck::{FieldCheck, Precheck};
 pub use request::is_call;
 pub use service::{Call, Connect, NoCall};

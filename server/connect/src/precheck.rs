@@ -1,4 +1,4 @@
-//! Lets the service refuse a produce by its topic, before the records are translated for it.
+//! Lets the service refuse a produce by its topic, or tell of its type, before the records are translated for it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,10 +12,16 @@ use crate::error::malformed;
 pub(crate) const PRODUCE_REQUEST: &str = "kelda.v1.ProduceRequest";
 
 type Check = dyn Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync;
+type HasField =
+    dyn Fn(&str, &'static str) -> BoxFuture<'static, Result<bool, Status>> + Send + Sync;
 
 /// Among the extensions of a produce. The service fills it in before it reads the request, if it checks permissions.
 #[derive(Clone, Default)]
 pub struct Precheck(Arc<OnceLock<Box<Check>>>);
+
+/// Among the extensions of a produce whose records depend on the fields of the topic's type. The service fills it in likewise.
+#[derive(Clone, Default)]
+pub struct FieldCheck(Arc<OnceLock<Box<HasField>>>);
 
 #[derive(Deserialize)]
 #[serde(expecting = "an object")]
@@ -49,6 +55,30 @@ impl Precheck {
         match self.0.get() {
             Some(check) => check(topic).await,
             None => Ok(()),
+        }
+    }
+}
+
+impl FieldCheck {
+    /// Gives it the check of a topic and a name. Only the first one counts.
+    pub fn set(
+        &self,
+        check: impl Fn(&str, &'static str) -> BoxFuture<'static, Result<bool, Status>>
+        + Send
+        + Sync
+        + 'static,
+    ) {
+        self.0.get_or_init(|| Box::new(check));
+    }
+
+    /// Asks the service whether the type of a topic has a field of this name in JSON.
+    ///
+    /// # Errors
+    /// Its refusal.
+    pub async fn run(&self, topic: &str, name: &'static str) -> Result<bool, Status> {
+        match self.0.get() {
+            Some(check) => check(topic, name).await,
+            None => Ok(false),
         }
     }
 }

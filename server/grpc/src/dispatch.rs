@@ -86,7 +86,7 @@ impl<S: Grpc> Dispatch<S> {
         services: S,
         pages: axum::Router,
         console: ConsoleFiles,
-        schemas: kelda_rest::Schemas,
+        type_of: kelda_rest::TypeOf,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
         let reused = Arc::clone(&shared.grpc);
@@ -97,7 +97,7 @@ impl<S: Grpc> Dispatch<S> {
             grpc,
             &cors(&shared.browsers),
             console,
-            schemas,
+            type_of,
         ));
         Self {
             shared: Arc::new(shared),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use kelda_admission::{Client, ReceiveBody, auth::Authorizer};
 use kelda_broker::{Content, Cost, Producer, Proof, Quotas, Throttle, may};
-use kelda_connect::{Precheck, Translated};
+use kelda_connect::{FieldCheck, Precheck, Translated};
 use kelda_proto::{
     codec::GuardedCodec,
     limits::REQUEST_BYTES_MAX,
@@ -95,6 +95,20 @@ fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answeri
         precheck.set(move |topic| refuse_early(authorizer.clone(), topic.to_owned()).boxed());
     }
     let http = head.extensions.get::<Translated>().map(|_| head.headers);
+    if http.is_some()
+        && let Some(fields) = head.extensions.get::<FieldCheck>()
+    {
+        let (producer, authorizer) = (Arc::clone(&context.producer), context.authorizer.clone());
+        fields.set(move |topic, name| {
+            has_field(
+                Arc::clone(&producer),
+                authorizer.clone(),
+                topic.to_owned(),
+                name,
+            )
+            .boxed()
+        });
+    }
     let body = Body::new(Single::new(body));
     Box::pin(async move {
         let response = produce(&context, body, http.as_ref()).await;
@@ -110,6 +124,18 @@ async fn refuse_early(authorizer: Authorizer, topic: String) -> Result<(), Statu
     }
     let proof = Proof::<may::Produce>::for_name(&authorizer, &topic).await;
     proof.map(drop).map_err(|error| status(&error))
+}
+
+async fn has_field(
+    producer: Arc<Producer>,
+    authorizer: Authorizer,
+    topic: String,
+    name: &'static str,
+) -> Result<bool, Status> {
+    let proof = Proof::<may::Produce>::for_name(&authorizer, &topic).await;
+    let proof = proof.map_err(|error| status(&error))?;
+    let found = producer.has_field(&proof, name).await;
+    found.map_err(|error| status(&proof.visibility().redact(error)))
 }
 
 /// Decodes a request only if the caller may produce to its topic.

@@ -9,7 +9,7 @@ use prost::Message;
 use serde::Serialize;
 use tonic::{Status, body::Body};
 
-use crate::{HasField, TypeOf};
+use crate::TypeOf;
 
 /// Enough to recognise parameters that were sent as a body by mistake.
 const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
@@ -34,7 +34,6 @@ pub(crate) const BINARY_TYPES: [&str; 5] = [
 pub(crate) struct Caller {
     pub(crate) backend: Backend,
     pub(crate) type_of: TypeOf,
-    pub(crate) has_field: HasField,
     pub(crate) head: Parts,
 }
 

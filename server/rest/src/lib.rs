@@ -27,11 +27,10 @@ mod value;
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body as _;
 use kelda_connect::Backend;
-use tonic::{Status, body::Body};
+use tonic::body::Body;
 
 pub use self::handshake::{AllowedSender, SENDER_HEADER};
 use self::{call::Caller, route::Operation};
@@ -46,28 +45,6 @@ pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER, value::ERROR_HEADE
 /// response must not reveal its answer.
 pub type TypeOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
-/// Says whether the message type of a topic has a field of this name in JSON. It checks no permission either.
-pub type HasField =
-    Arc<dyn Fn(String, &'static str) -> BoxFuture<'static, Result<bool, Status>> + Send + Sync>;
-
-/// What the routes may ask about the schemas of topics. By default, no topic has one.
-#[derive(Clone)]
-pub struct Schemas {
-    /// See [`TypeOf`].
-    pub type_of: TypeOf,
-    /// See [`HasField`].
-    pub has_field: HasField,
-}
-
-impl Default for Schemas {
-    fn default() -> Self {
-        Self {
-            type_of: Arc::new(|_| None),
-            has_field: Arc::new(|_, _| Box::pin(async { Ok(false) })),
-        }
-    }
-}
-
 /// Whether a path belongs to these routes.
 pub fn serves(path: &str) -> bool {
     matches!(path.split('/').nth(1), Some("topics" | "groups"))
@@ -76,7 +53,7 @@ pub fn serves(path: &str) -> bool {
 /// Answers a request whose `Origin` and `Host` have been checked. Delays and ages count from `now_ms`.
 pub async fn serve(
     backend: Backend,
-    Schemas { type_of, has_field }: Schemas,
+    type_of: TypeOf,
     request: Request<Body>,
     now_ms: i64,
 ) -> Response<Body> {
@@ -89,7 +66,6 @@ pub async fn serve(
                 Caller {
                     backend,
                     type_of,
-                    has_field,
                     head,
                 },
                 body,

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use kelda_connect::{Precheck, Room};
+use kelda_connect::{FieldCheck, Precheck, Room};
 use kelda_proto::{
     payload,
     v1::{ErrorReason, LogRecord, ProduceRequest, ProduceResponse},
@@ -268,7 +268,10 @@ impl Produce {
         let (backend, mut head) = (caller.backend, caller.head);
         let precheck = Precheck::offer(&mut head.extensions);
         let sent_type = head.headers.get(header::CONTENT_TYPE).cloned();
-        let has_field = caller.has_field;
+        let fields = FieldCheck::default();
+        if self.envelope.is_some() {
+            head.extensions.insert(fields.clone());
+        }
         let own = Arc::new(OnceLock::new());
         let noted = Arc::clone(&own);
         let request = async move {
@@ -278,7 +281,7 @@ impl Produce {
                 (Some(Some(unwraps)), _) => unwraps,
                 // The type describes the data, unless it can hold a whole event.
                 (Some(None), Some(name)) if !JSON_MESSAGES.contains(&name.as_str()) => {
-                    !has_field(topic.clone(), "specversion").await?
+                    !fields.run(topic, "specversion").await?
                 }
                 _ => false,
             };

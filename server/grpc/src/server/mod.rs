@@ -159,13 +159,14 @@ impl Server {
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
         let routes = Routes::new(broker, &stopping, &options);
+        let schemas = Arc::clone(broker.schemas());
         let service = Dispatch::with_site(
             stack.clone(),
             browsers.clone(),
             routes.clone(),
             pages.clone(),
             options.console,
-            crate::web::schemas(broker),
+            Arc::new(move |topic| schemas.message_name(topic)),
         );
         let mut ports = vec![(listener, Either::Left(service))];
         if let Some(listener) = legacy_listener {

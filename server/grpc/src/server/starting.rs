@@ -78,8 +78,7 @@ impl Server {
             let refusal = Reply::new(ErrorReason::NotReady, why(&reason));
             ready(Ok::<_, Infallible>(refusal.into_response::<Body>()))
         });
-        let schemas = kelda_rest::Schemas::default();
-        let service = Dispatch::with_site(stack, browsers, calls, pages, &[], schemas);
+        let service = Dispatch::with_site(stack, browsers, calls, pages, &[], Arc::new(|_| None));
         let ports = listeners
             .into_iter()
             .map(|it| (it, service.clone()))

@@ -17,9 +17,8 @@ use http::{
     header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN},
 };
 use kelda_admission::{FromRoute, LateClient, stacks::ClientStack};
-use kelda_broker::Broker;
 use kelda_connect::{Backend, Connect, Grpc, Room};
-use kelda_rest::Schemas;
+use kelda_rest::TypeOf;
 use kelda_telemetry::clock;
 use tonic::body::Body;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
@@ -28,7 +27,7 @@ use tower_http::cors::CorsLayer;
 pub(super) use self::drain::drained;
 pub use self::files::ConsoleFiles;
 use self::files::Files;
-use super::{http::refused, reused::Reused, status::status};
+use super::{http::refused, reused::Reused};
 
 /// A browser must neither keep records, nor run them as the script of another origin's page.
 const PRIVATE: [(&str, &str); 3] = [
@@ -48,7 +47,7 @@ pub(super) struct Site {
 
 struct Translators {
     backend: Backend,
-    schemas: Schemas,
+    type_of: TypeOf,
     /// Made by the first call: most nodes never need the descriptors in this form.
     connect: OnceLock<Connect>,
 }
@@ -60,14 +59,14 @@ impl Site {
         grpc: Grpc,
         cors: &CorsLayer,
         console: ConsoleFiles,
-        schemas: Schemas,
+        type_of: TypeOf,
     ) -> Self {
         let budget = Arc::new(stack.clone());
         let backend = Backend::new(grpc).with_budget(move |request| room(&budget, request));
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
-            schemas,
+            type_of,
         });
         let calls =
             service_fn(move |request: Request<Body>| Arc::clone(&translators).translate(request));
@@ -106,21 +105,6 @@ impl Site {
     }
 }
 
-/// Lets the routes ask a broker about its schemas.
-pub(super) fn schemas(broker: &Broker) -> Schemas {
-    let (of_types, of_fields) = (Arc::clone(broker.schemas()), Arc::clone(broker.schemas()));
-    Schemas {
-        type_of: Arc::new(move |topic| of_types.message_name(topic)),
-        has_field: Arc::new(move |topic, name| {
-            let schemas = Arc::clone(&of_fields);
-            Box::pin(async move {
-                let found = schemas.has_field(&topic, name).await;
-                found.map_err(|error| status(&error))
-            })
-        }),
-    }
-}
-
 /// The room and the turns of a request. They are first used after its authentication, so they are those of its principal.
 fn room(stack: &Arc<ClientStack>, request: &Extensions) -> Room {
     let (stack, late, received) = (Arc::clone(stack), LateClient::of(request), OnceLock::new());
@@ -147,7 +131,7 @@ impl Translators {
             request.extensions_mut().insert(FromRoute);
             Box::pin(kelda_rest::serve(
                 self.backend.clone(),
-                self.schemas.clone(),
+                Arc::clone(&self.type_of),
                 request,
                 clock::now_ms(),
             ))
