@@ -74,17 +74,19 @@ async fn ask(server: &str, path: &str, security: &Security) -> Result<Response<B
         Some(settings) => {
             Box::pin(exchange(
                 server,
+                Some(settings),
                 tls::secure(stream, server, settings).await?,
                 request,
             ))
             .await
         }
-        None => exchange(server, stream, request).await,
+        None => exchange(server, None, stream, request).await,
     }
 }
 
 async fn exchange(
     server: &str,
+    settings: Option<&kelda_client::Tls>,
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
 ) -> Result<Response<Bytes>, Failure> {
@@ -95,7 +97,7 @@ async fn exchange(
     let response = async move {
         let response = sender.send_request(request).await;
         let (head, body) = response
-            .map_err(|it| tls::explain(server, &it))?
+            .map_err(|it| tls::explain(server, settings, &it))?
             .into_parts();
         match Limited::new(body, PAGE_BYTES_MAX).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
@@ -109,7 +111,7 @@ async fn exchange(
     // The connection ends with its sender. It keeps an error that comes before the request has gone out.
     match tokio::join!(response, connection) {
         (Err(failure), Err(error)) if failure.exit() == Exit::Unreachable => {
-            Err(tls::explain(server, &error))
+            Err(tls::explain(server, settings, &error))
         }
         (response, _) => response,
     }

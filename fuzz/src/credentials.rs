@@ -5,10 +5,13 @@
 #[path = "../../server/admission/src/auth/parse.rs"]
 mod parse;
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use kelda_jwt::{KeySet, Rules, Subjects, Verified};
 use kelda_proto::v1;
-use kelda_tls::{CertificateInfo, peer::Key, pem};
+use kelda_tls::{CertificateInfo, Fault, Refused, peer::Key, pem};
 use kelda_types::access::{Grant, Principal};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
@@ -36,7 +39,16 @@ pub fn credentials(input: &[u8]) {
     let Some((kind, edit)) = Edit::of(input) else {
         return;
     };
-    let checks: [fn(&Edit<'_>); 6] = [token, claims, key_set, secrets, grants, certificate];
+    let checks: [fn(&Edit<'_>); 8] = [
+        token,
+        claims,
+        key_set,
+        secrets,
+        grants,
+        certificate,
+        key,
+        super::buckets::buckets,
+    ];
     checks[kind % checks.len()](&edit);
 }
 
@@ -103,6 +115,52 @@ fn certificate(edit: &Edit<'_>) {
     if let Ok(certificate) = CertificateInfo::of_der(&edit.bytes(&valid[0])) {
         let _ = certificate.expires_soon(NOW_MS);
     }
+    let chain = [edit.bytes(&valid[0]).into(), valid[0].clone()];
+    for fault in [Fault::Expired, Fault::Signature, Fault::Malformed] {
+        let refused = Refused::new(fault, &chain, &valid);
+        assert!(!(refused.cause() + &refused.subject + &refused.issuer).contains(char::is_control));
+    }
+    let marked = [
+        &valid[0][..],
+        b"\x30\x0c\x30\x0a\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01",
+    ]
+    .concat();
+    let _ = pem::certificates(&section("TRUSTED CERTIFICATE", &edit.bytes(&marked)));
+}
+
+/// A key as Java writes it, and as much of a certificate as has its public point.
+fn key(edit: &Edit<'_>) {
+    // The point of the private key 1 is the generator of P-256.
+    let point =
+        "BGsX0fLhLEJH+Lzm5WOkQPJ3A32BLeszoPShOUXYmMKWT+NC4v4af5uO5+tKfA+eFivOM1drMV7Oy7ZAaDe/UfU=";
+    let point = STANDARD.decode(point).expect("the sample is valid");
+    let curve: &[u8] =
+        b"\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
+    let key = [
+        b"\x30\x22\x02\x01\x00",
+        curve,
+        b"\x04\x08\x30\x06\x02\x01\x01\x04\x01\x01",
+    ]
+    .concat();
+    let fields = b"\x30\x69\x30\x67\xa0\0\x02\0\x30\0\x30\0\x30\0\x30\0\x30\x59";
+    let certificate = [fields, curve, b"\x03\x42\x00", &point].concat();
+    let load = |certificate: &[u8], key: &[u8]| {
+        let _ = pem::keystore_advice(key);
+        pem::key_of(
+            &mut [certificate.to_vec().into()],
+            &section("PRIVATE KEY", key),
+        )
+    };
+    assert!(load(&certificate, &key).is_ok());
+    let _ = load(&edit.bytes(&certificate), &key);
+    let _ = load(&certificate, &edit.bytes(&key));
+}
+
+fn section(label: &str, der: &[u8]) -> String {
+    format!(
+        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+        STANDARD.encode(der)
+    )
 }
 
 fn signer() -> Ed25519KeyPair {

@@ -1,13 +1,13 @@
 //! TLS for pages, and the cause and cure of a failed handshake.
 
-use std::{error::Error as StdError, io, iter, path::Path, sync::Arc};
+use std::{error::Error as StdError, path::Path, sync::Arc};
 
-use kelda_client::Tls;
-use kelda_tls::{ServerVerifier, pem};
+use kelda_client::{Identity, Tls};
+use kelda_tls::{Fault, Invalid, Refused, ServerVerifier, pem, tls_error};
 use rustls::{
     AlertDescription as Alert, CertificateError, ClientConfig, Error, RootCertStore,
     client::WebPkiServerVerifier,
-    pki_types::{CertificateDer, ServerName},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -18,7 +18,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use crate::{failure::Failure, files, page};
 
 /// Reads the files. An error names the one that is wrong.
-pub(super) fn config(tls: &Tls) -> Result<ClientConfig, Failure> {
+pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, Failure> {
     let builder = ClientConfig::builder_with_provider(kelda_tls::provider())
         .with_safe_default_protocol_versions()
         .expect("the provider has cipher suites for them")
@@ -27,17 +27,33 @@ pub(super) fn config(tls: &Tls) -> Result<ClientConfig, Failure> {
     let Some(identity) = &tls.identity else {
         return Ok(builder.with_no_client_auth());
     };
-    let (certificate_file, key_file) = (&identity.certificate_file, &identity.key_file);
-    let key = pem::private_key(&files::read(key_file)?)
-        .map_err(|error| Failure::failed(error.to_string()).context(key_file.display()))?;
-    builder
-        .with_client_auth_cert(certificates(certificate_file)?, key)
-        .map_err(|error| {
-            let (key, certificate) = (key_file.display(), certificate_file.display());
-            Failure::failed(format!(
-                "the key {key} cannot be used with the certificate {certificate}: {error}"
-            ))
-        })
+    let (chain, key) = own(identity)?;
+    builder.with_client_auth_cert(chain, key).map_err(|error| {
+        let fault = Fault::within(&error).unwrap_or(Fault::Malformed);
+        Failure::failed(format!("the certificate {fault}"))
+            .context(identity.certificate_file.display())
+    })
+}
+
+/// The client certificate with its intermediates, and its key.
+fn own(
+    identity: &Identity,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
+    let (certificate, key) = (
+        identity.certificate_file.display(),
+        identity.key_file.display(),
+    );
+    let invalid = |error: Invalid| Failure::failed(error.to_string());
+    let mut chain = pem::client_certificates(&files::read(&identity.certificate_file)?)
+        .map_err(|error| invalid(error).context(&certificate))?;
+    match pem::key_of(&mut chain, &files::read(&identity.key_file)?) {
+        Ok(private) => Ok((chain, private)),
+        Err(error @ Invalid::Version) => Err(invalid(error).context(certificate)),
+        Err(error @ Invalid::Mismatch) => Err(Failure::failed(format!(
+            "the key {key} cannot be used with the certificate {certificate}: {error}"
+        ))),
+        Err(error) => Err(invalid(error).context(key)),
+    }
 }
 
 /// Trusts the CAs of a file, otherwise those of the system.
@@ -68,7 +84,7 @@ pub(crate) async fn secure(
     tls: &Tls,
 ) -> Result<TlsStream<TcpStream>, Failure> {
     let host = tls.server_name.clone().unwrap_or(page::host(server)?);
-    let name = ServerName::try_from(host.clone()).map_err(|_| {
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|_| {
         Failure::usage(format!(
             "no certificate can have the name {host}: correct --server or --tls-server-name"
         ))
@@ -76,7 +92,7 @@ pub(crate) async fn secure(
     let connector = TlsConnector::from(Arc::new(config(tls)?));
     Box::pin(connector.connect(name, stream))
         .await
-        .map_err(|error| explain(server, &error))
+        .map_err(|error| explain(server, Some(tls), &error))
 }
 
 /// Finds out whether `server` and this command accept each other. Returns the server's certificates.
@@ -92,7 +108,7 @@ pub(crate) async fn probe(
     stream
         .read_u8()
         .await
-        .map_err(|error| explain(server, &error))?;
+        .map_err(|error| explain(server, Some(tls), &error))?;
     Ok(stream
         .get_ref()
         .1
@@ -102,57 +118,62 @@ pub(crate) async fn probe(
 }
 
 /// The failure for an error of a connection. It is `Unreachable` unless another attempt would fail in the same way.
-pub(crate) fn explain(server: &str, error: &(dyn StdError + 'static)) -> Failure {
-    let mut causes = iter::successors(Some(error), |&it| it.source());
-    let cause = causes.find_map(|it| {
-        it.downcast_ref::<io::Error>()?
-            .get_ref()?
-            .downcast_ref::<Error>()
-    });
-    Failure::failed(match cause {
+pub(crate) fn explain(
+    server: &str,
+    tls: Option<&Tls>,
+    error: &(dyn StdError + 'static),
+) -> Failure {
+    Failure::failed(match tls_error(error) {
         Some(Error::InvalidCertificate(error)) => {
             format!("the certificate of {server} {}", fault(error))
         }
         Some(Error::InvalidMessage(_)) => format!(
             "{server} does not speak TLS: start the node with --secrets, or use --context none and neither --ca-file nor https://"
         ),
-        Some(Error::AlertReceived(Alert::CertificateExpired)) => format!(
-            "{server} refuses the client certificate, which has expired or is not valid yet: issue a new one with kelda secrets client-cert"
-        ),
-        Some(Error::AlertReceived(Alert::CertificateRevoked)) => {
-            format!("{server} refuses the client certificate, which was revoked: get a new one")
-        }
-        Some(Error::AlertReceived(
-            alert @ (Alert::UnknownCA
-            | Alert::BadCertificate
-            | Alert::DecryptError
-            | Alert::UnsupportedCertificate
-            | Alert::CertificateUnknown),
-        )) => format!(
-            "{server} refuses the client certificate ({alert:?}): use one that a CA in the node's client-ca.crt has issued for a client"
-        ),
+        Some(Error::AlertReceived(alert)) => match refusal(*alert, tls) {
+            Some(refusal) => format!("{server} refuses the client certificate{refusal}"),
+            None => return page::unreachable(server, error),
+        },
         _ => return page::unreachable(server, error),
     })
 }
 
+/// The names of the command's own certificate, and the cause of an alert about it.
+fn refusal(alert: Alert, tls: Option<&Tls>) -> Option<String> {
+    let fault = Fault::of_alert(alert)?;
+    let chain = tls.and_then(|it| own(it.identity.as_ref()?).ok());
+    // The node's CA often signs for clients too.
+    let trusted = tls.and_then(|it| certificates(it.ca_file.as_deref()?).ok());
+    let chain = chain.map(|it| it.0).unwrap_or_default();
+    let refused = Refused::new(fault, &chain, &trusted.unwrap_or_default());
+    let cause = match refused.fault {
+        // These alerts have several causes, and only the node has its CAs.
+        Fault::Signature => "its CA is unknown to the node, or has a P-521 key or an RSA key of less than 2048 bits: use one that a CA in the node's client-ca.crt has issued; the node's log has the cause".to_owned(),
+        Fault::Malformed => "it breaks a rule of its CA, such as name constraints, or has an unknown critical extension: the node's log has the cause".to_owned(),
+        Fault::UnknownIssuer | Fault::UnknownRoot => format!("{refused}; the node trusts the CAs in its client-ca.crt"),
+        Fault::Expired => format!("{refused}; kelda secrets client-cert issues one"),
+        _ => refused.to_string(),
+    };
+    let Refused {
+        subject, issuer, ..
+    } = refused;
+    Some(format!(" \"{subject}\" from \"{issuer}\": {cause}"))
+}
+
 fn fault(error: &CertificateError) -> String {
-    use CertificateError as Fault;
-    match error {
-        Fault::UnknownIssuer | Fault::BadSignature => {
-            "is from an unknown CA: give --ca-file with the ca.crt of that cluster".to_owned()
+    match (Fault::of(error), error) {
+        (Fault::UnknownIssuer | Fault::Signature, _) => {
+            "is from an unknown CA: give --ca-file with the ca.crt of that cluster, or append the missing intermediates to the node's certificate".to_owned()
         }
-        Fault::NotValidForNameContext { expected, .. } => {
+        (_, CertificateError::NotValidForNameContext { expected, .. }) => {
             let name = expected.to_str();
             format!(
                 "is not valid for the name {name}: add it with kelda secrets renew DIR --host {name}, or give one of its names with --tls-server-name"
             )
         }
-        Fault::Expired | Fault::ExpiredContext { .. } => {
+        (Fault::Expired, _) => {
             "has expired: replace it, as with kelda secrets renew DIR, or correct this machine's clock".to_owned()
         }
-        Fault::NotValidYet | Fault::NotValidYetContext { .. } => {
-            "is not valid yet: correct the clock of this machine, or of the one that issued it".to_owned()
-        }
-        other => format!("is not valid ({other}): give the node a server certificate that a CA has issued"),
+        (other, _) => other.to_string(),
     }
 }

@@ -62,6 +62,10 @@ mod log;
 mod member;
 mod mode;
 mod overrides;
+#[cfg(feature = "tls")]
+mod pem;
+#[cfg(feature = "tls")]
+mod pki;
 mod position;
 mod producer;
 mod random;

@@ -125,27 +125,23 @@ impl Contents {
 
     #[cfg(feature = "tls")]
     fn secure(&self, tls: &Tls, endpoint: Endpoint) -> Result<Endpoint, Error> {
-        use tonic::transport::{self, ClientTlsConfig};
+        use tonic::transport::ClientTlsConfig;
 
+        let name = tls.server_name.as_deref().or(endpoint.uri().host());
         // rustls takes an IPv6 address without the brackets that a URI has.
-        let host = endpoint
-            .uri()
-            .host()
-            .unwrap_or_default()
-            .trim_matches(['[', ']']);
-        let mut config =
-            ClientTlsConfig::new().domain_name(tls.server_name.as_deref().unwrap_or(host));
+        let name = name.unwrap_or_default().trim_matches(['[', ']']);
+        let mut config = ClientTlsConfig::new().domain_name(name);
         if let Some(timeout) = endpoint.get_connect_timeout() {
             config = config.timeout(timeout);
         }
         if let (Some(chain), Some(key)) = (&self.chain, &self.key) {
-            config = config.identity(transport::Identity::from_pem(chain, key));
+            config = config.identity(crate::pem::identity(chain, key)?);
         }
         let secured = match &self.roots {
             Some(roots) => {
                 let verifier = crate::verifier::ServerVerifier::new(roots);
                 let verifier = verifier.ok_or_else(|| Error::Credentials {
-                    detail: "the CA file has a malformed certificate".to_owned(),
+                    detail: "the CA file has a malformed certificate, or none that is trusted for servers".to_owned(),
                 })?;
                 endpoint.tls_config_with_verifier(config, std::sync::Arc::new(verifier))
             }
@@ -185,6 +181,10 @@ pub(crate) fn is_unverified(_: &(dyn std::error::Error + 'static)) -> bool {
 /// Requires a block with this label, so that the error names a file that was mixed up.
 fn read_pem(path: &Path, label: &str) -> Result<String, Error> {
     let bytes = std::fs::read(path).map_err(|error| Error::unreadable(path, &error))?;
+    #[cfg(feature = "tls")]
+    if let Some(advice) = crate::pki::keystore_advice(&bytes) {
+        return Err(Error::unreadable(path, &std::io::Error::other(advice)));
+    }
     let pem = text::trim(&text::decode(&bytes)).to_owned();
     if !pem.contains(&format!(" {label}-----")) {
         return Err(Error::Credentials {

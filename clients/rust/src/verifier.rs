@@ -12,10 +12,11 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as _},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
+
+use crate::{pem, pki};
 
 /// The verifier of rustls, but a server may also show one of the trusted certificates itself.
 #[derive(Debug)]
@@ -26,16 +27,11 @@ pub(crate) struct ServerVerifier {
 
 impl ServerVerifier {
     /// None if the text is malformed, or has no certificate.
-    pub(crate) fn new(pem: &str) -> Option<ServerVerifier> {
-        let trusted: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-        let trusted = trusted.ok()?;
+    pub(crate) fn new(text: &str) -> Option<ServerVerifier> {
+        let trusted = pem::certificates(text, pki::SERVERS)?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        // The one that tonic takes for the connection.
-        let provider = CryptoProvider::get_default().cloned();
-        #[allow(deprecated, reason = "tonic uses ring too")]
-        let provider = provider.unwrap_or_else(|| Arc::new(ring::default_provider()));
-        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), pem::provider());
         Some(ServerVerifier {
             trusted,
             inner: inner.build().ok()?,

@@ -147,7 +147,7 @@ impl Client {
     }
 
     /// Its whole address.
-    pub(super) fn ip(&self) -> Option<IpAddr> {
+    pub fn ip(&self) -> Option<IpAddr> {
         self.ip.map(|ip| ip.to_canonical())
     }
 

@@ -20,8 +20,9 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{
-    ClientAuthorities, ClientCertificate, Revocations, ServerCertificate, provider,
-    revocation_verifier::RevocationVerifier,
+    ClientAuthorities, ClientCertificate, Fault, Refused, Revocations, ServerCertificate,
+    client_verifier::{ClientVerifier, noting},
+    provider, tls_error,
 };
 
 /// How long and how much a refused client may still send.
@@ -57,27 +58,39 @@ impl Acceptor {
         }
     }
 
-    /// Shakes hands. The caller sets the deadline.
+    /// Shakes hands. The caller sets the deadline. If either side refuses a certificate, the error wraps a [`Refused`].
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
     ) -> io::Result<(TlsStream<S>, Option<ClientCertificate>)> {
         let changes = self.authority_changes();
         let config = Arc::clone(&self.current.locked().config);
-        let stream = match TlsAcceptor::from(config)
-            .accept(stream)
-            .into_fallible()
-            .await
-        {
-            Ok(stream) => stream,
-            Err((error, stream)) => {
+        let handshake = TlsAcceptor::from(config).accept(stream).into_fallible();
+        let stream = match noting(Box::pin(handshake)).await {
+            (Ok(stream), _) => stream,
+            (Err((error, stream)), noted) => {
                 linger(stream).await;
-                return Err(error);
+                let refused = noted.map(|it| *it).or_else(|| self.refusal_of_own(&error));
+                return Err(refused.map_or(error, io::Error::other));
             }
         };
-        let chain = stream.get_ref().1.peer_certificates();
-        let client = chain.map(|chain| ClientCertificate::new(chain, self.clone(), changes));
-        Ok((stream, client.transpose().map_err(io::Error::other)?))
+        let client = stream.get_ref().1.peer_certificates().map(|chain| {
+            ClientCertificate::new(chain, self.clone(), changes)
+                .map_err(|_| io::Error::other(Refused::new(Fault::Malformed, chain, &[])))
+        });
+        Ok((stream, client.transpose()?))
+    }
+
+    fn refusal_of_own(&self, error: &io::Error) -> Option<Refused> {
+        let rustls::Error::AlertReceived(alert) = tls_error(error)? else {
+            return None;
+        };
+        Fault::of_alert(*alert)?;
+        Some(Refused::new(
+            Fault::NotAccepted,
+            &self.certificate().key.cert,
+            &[],
+        ))
     }
 
     /// The certificate that new connections get.
@@ -139,8 +152,8 @@ impl Current {
         revocations: Arc<Revocations>,
     ) -> Self {
         let verifier: Arc<dyn ClientCertVerifier> = match &authorities {
-            Some(authorities) => Arc::new(RevocationVerifier {
-                inner: Arc::clone(&authorities.verifier),
+            Some(authorities) => Arc::new(ClientVerifier {
+                authorities: Arc::clone(authorities),
                 revocations: Arc::clone(&revocations),
             }),
             None => WebPkiClientVerifier::no_client_auth(),

@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
 
-use crate::{CertificateInfo, Invalid, pem};
+use crate::{CertificateInfo, Invalid, pem, pki, provider};
 
 /// Default lifetime of a CA.
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * 86_400);
@@ -58,9 +58,6 @@ pub enum IssueError {
     /// The certificate may not sign others.
     #[error("the certificate is not that of a CA")]
     NoAuthority,
-    /// The CA's key is in another format.
-    #[error("the CA's key must be PKCS #8: convert it with `openssl pkey -in OLD -out NEW`")]
-    KeyFormat,
     /// The CA has expired.
     #[error("the CA has expired: make a new one")]
     Expired,
@@ -97,26 +94,24 @@ impl Authority {
 
     /// Reads a CA. Of a bundle it takes the certificate that the key belongs to.
     pub fn load(certificate: &str, key: &str) -> Result<Self, IssueError> {
-        let pair = KeyPair::try_from(&pem::private_key(key)?).map_err(|_| IssueError::KeyFormat)?;
-        for der in pem::certificates(certificate)? {
-            let (_, parsed) = parse_x509_certificate(&der).map_err(|_| Invalid::Certificate)?;
-            if *parsed.public_key().subject_public_key.data != *pair.public_key_raw() {
-                continue;
-            }
-            if !parsed.is_ca() {
-                return Err(IssueError::NoAuthority);
-            }
-            return Ok(Self {
-                expire_time_ms: CertificateInfo::of_der(&der)?.expire_time_ms,
-                issuer: Issuer::from_ca_cert_der(&der, pair)?,
-                der: der.clone(),
-                pem: Issued {
-                    certificate: certificate.to_owned(),
-                    key: key.to_owned(),
-                },
-            });
+        let (private, mut bundle) = (pem::private_key(key)?, pem::certificates(certificate)?);
+        let found = pki::find_certificate(&bundle, &private, &provider());
+        let (at, private) = found.map_err(Invalid::from)?;
+        let pair = KeyPair::try_from(&private).map_err(|_| Invalid::UnsupportedKey)?;
+        let der = bundle.swap_remove(at);
+        let (_, parsed) = parse_x509_certificate(&der).map_err(|_| Invalid::Certificate)?;
+        if !parsed.is_ca() {
+            return Err(IssueError::NoAuthority);
         }
-        Err(Invalid::Mismatch.into())
+        Ok(Self {
+            expire_time_ms: CertificateInfo::of_der(&der)?.expire_time_ms,
+            issuer: Issuer::from_ca_cert_der(&der, pair)?,
+            der: der.clone(),
+            pem: Issued {
+                certificate: certificate.to_owned(),
+                key: key.to_owned(),
+            },
+        })
     }
 
     /// Its own certificate and key.

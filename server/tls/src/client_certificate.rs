@@ -4,13 +4,17 @@ use std::sync::{Arc, Mutex};
 
 use kelda_types::lock::Locked as _;
 use rustls::{
-    RootCertStore,
+    Error, RootCertStore,
     pki_types::{CertificateDer, UnixTime},
-    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
+    server::{
+        WebPkiClientVerifier,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
 };
 use tokio::sync::watch;
+use x509_parser::parse_x509_certificate;
 
-use crate::{Acceptor, CertificateInfo, Invalid, pem, provider};
+use crate::{Acceptor, CertificateInfo, Fault, Invalid, pem, provider};
 
 /// The certificate that a client proved to be its own when it connected.
 #[derive(Debug)]
@@ -39,6 +43,7 @@ enum Verdict {
 #[derive(Clone, Debug)]
 pub struct ClientAuthorities {
     pub(crate) verifier: Arc<dyn ClientCertVerifier>,
+    pub(crate) trusted: Vec<CertificateDer<'static>>,
     certificates: Vec<CertificateInfo>,
 }
 
@@ -93,11 +98,8 @@ impl ClientCertificate {
         if changes.has_changed().unwrap_or(true) {
             changes.mark_unchanged();
             let (leaf, issuers) = (&self.chain[0], &self.chain[1..]);
-            let has_signed = |it: Arc<ClientAuthorities>| {
-                it.verifier
-                    .verify_client_cert(leaf, issuers, self.verify_time)
-                    .is_ok()
-            };
+            let has_signed =
+                |it: Arc<ClientAuthorities>| it.verify(leaf, issuers, self.verify_time).is_ok();
             *verdict = if self.acceptor.revocations().covers(leaf, issuers) {
                 Verdict::Revoked
             } else if self.acceptor.client_authorities().is_some_and(has_signed) {
@@ -114,20 +116,56 @@ impl ClientAuthorities {
     /// Reads a bundle.
     pub fn from_pem(text: &str) -> Result<Self, Invalid> {
         let mut roots = RootCertStore::empty();
-        for certificate in pem::certificates(text)? {
-            roots.add(certificate).map_err(|_| Invalid::Certificate)?;
+        let trusted = pem::client_certificates(text)?;
+        for certificate in &trusted {
+            roots
+                .add(certificate.clone())
+                .map_err(|_| Invalid::Certificate)?;
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
         // A client without a certificate may have a token.
         let verifier = verifier.allow_unauthenticated().build();
         Ok(Self {
             verifier: verifier.map_err(|_| Invalid::NoCertificate)?,
-            certificates: CertificateInfo::of_pem(text)?,
+            certificates: trusted
+                .iter()
+                .map(|it| CertificateInfo::of_der(it))
+                .collect::<Result<_, _>>()?,
+            trusted,
         })
+    }
+
+    /// As rustls, but a client may also show one of the trusted certificates itself, which `openssl req -x509` marks as a CA.
+    /// Its key could issue any name anyway.
+    pub(crate) fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match self.verifier.verify_client_cert(leaf, issuers, now) {
+            // The dates are checked before the role, and the usage after it.
+            Err(Error::InvalidCertificate(error))
+                if Fault::of(&error) == Fault::AuthorityAsLeaf
+                    && self.trusted.iter().any(|it| it[..] == leaf[..])
+                    && is_for_clients(leaf) =>
+            {
+                Ok(ClientCertVerified::assertion())
+            }
+            verdict => verdict,
+        }
     }
 
     /// In the order of the bundle.
     pub fn certificates(&self) -> &[CertificateInfo] {
         &self.certificates
     }
+}
+
+fn is_for_clients(der: &[u8]) -> bool {
+    parse_x509_certificate(der).is_ok_and(|(_, it)| {
+        let (usage, extended) = (it.key_usage(), it.extended_key_usage());
+        usage.is_ok_and(|it| it.is_none_or(|it| it.value.digital_signature()))
+            && extended.is_ok_and(|it| it.is_none_or(|it| it.value.client_auth))
+    })
 }

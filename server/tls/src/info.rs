@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use x509_parser::{extensions::GeneralName, parse_x509_certificate, x509::AttributeTypeAndValue};
+use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
-use crate::{Invalid, pem};
+use crate::{Fault, Invalid, name, pem, refused};
 
 const WARNING_MS_MAX: i64 = 30 * 86_400_000;
 /// cert-manager and ACME clients renew when a third is left, so a quarter means that they have failed.
@@ -23,6 +23,8 @@ pub struct CertificateInfo {
     pub organizations: Vec<String>,
     /// DNS names in lower case, and IP addresses.
     pub hosts: Vec<String>,
+    /// Why its key can verify no signature here.
+    pub key_fault: Option<Fault>,
     /// Start of the validity.
     pub start_time_ms: i64,
     /// End of the validity.
@@ -37,15 +39,18 @@ impl CertificateInfo {
         let names = names.map_err(|_| Invalid::Certificate)?;
         let names = names.map_or(&[][..], |it| &it.value.general_names);
         let (subject, validity) = (certificate.subject(), certificate.validity());
-        let text = |it: &AttributeTypeAndValue<'_>| it.as_str().ok().map(str::to_owned);
         // Directories put containers first, as in CN=Users,CN=alice.
-        let common_name = subject.iter_common_name().last().and_then(text);
+        let common_name = subject.iter_common_name().last().and_then(name::value);
         Ok(Self {
-            subject: subject.to_string(),
+            subject: name::text(subject),
             serial: certificate.serial.to_str_radix(16),
             name: client_name(names, common_name),
-            organizations: subject.iter_organization().filter_map(text).collect(),
+            organizations: subject
+                .iter_organization()
+                .filter_map(name::value)
+                .collect(),
             hosts: names.iter().filter_map(host).collect(),
+            key_fault: refused::of_key(&certificate),
             start_time_ms: validity.not_before.timestamp() * 1000,
             expire_time_ms: validity.not_after.timestamp() * 1000,
         })

@@ -1,5 +1,7 @@
 //! Why a certificate or a key cannot be used.
 
+use crate::pki::{ENCRYPTED_KEY, MISMATCH, OLD_VERSION, UNSUPPORTED_KEY, Unusable};
+
 /// Each message says what to do, and none quotes the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
@@ -13,16 +15,24 @@ pub enum Invalid {
     #[error("found no BEGIN PRIVATE KEY: use PEM, and convert DER or PKCS #12 with openssl")]
     NoKey,
     /// The key needs a passphrase.
-    #[error("the key is encrypted: remove its passphrase with `openssl pkey -in OLD -out NEW`")]
+    #[error("{ENCRYPTED_KEY}")]
     EncryptedKey,
     /// ring cannot sign with the key.
-    #[error("the key is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")]
+    #[error("{UNSUPPORTED_KEY}")]
     UnsupportedKey,
     /// A certificate cannot be parsed.
     #[error("a certificate is not valid X.509 version 3: issue it again, with a subjectAltName")]
     Certificate,
+    /// The certificate of a key has an older version.
+    #[error("{OLD_VERSION}")]
+    Version,
+    /// The trust settings of each section rule the purpose out.
+    #[error(
+        "each TRUSTED CERTIFICATE is marked as not for this use: remove the marks with `openssl x509 -in OLD -out NEW`, if they are wrong"
+    )]
+    Distrusted,
     /// No certificate has the public half of the key.
-    #[error("the key does not belong to the certificate: replace both together")]
+    #[error("{MISMATCH}")]
     Mismatch,
     /// The file is neither DER nor PEM with a revocation list.
     #[error("found no BEGIN X509 CRL: give a certificate revocation list, as PEM or DER")]
@@ -38,4 +48,14 @@ pub enum Invalid {
         "a revocation list lacks a valid signature of the CA that it names: get a new list from that CA, with SHA-256"
     )]
     RevocationListSignature,
+}
+
+impl From<Unusable> for Invalid {
+    fn from(unusable: Unusable) -> Self {
+        match unusable {
+            Unusable::Key => Self::UnsupportedKey,
+            Unusable::Mismatch => Self::Mismatch,
+            Unusable::Version => Self::Version,
+        }
+    }
 }

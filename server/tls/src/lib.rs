@@ -5,13 +5,19 @@
 mod acceptor;
 mod authority;
 mod client_certificate;
+mod client_verifier;
+mod fault;
 mod info;
 mod invalid;
+mod name;
 pub mod peer;
 pub mod pem;
+// The library is published, and so cannot depend on this crate.
+#[path = "../../../clients/rust/src/pki.rs"]
+mod pki;
 mod read_ahead;
+mod refused;
 mod revocation;
-mod revocation_verifier;
 mod revoking;
 mod server_certificate;
 mod server_verifier;
@@ -24,9 +30,11 @@ pub use self::{
     acceptor::Acceptor,
     authority::{AUTHORITY_LIFETIME, Authority, IssueError, Issued, SERVER_LIFETIME, Validity},
     client_certificate::{ClientAuthorities, ClientCertificate},
+    fault::{Fault, tls_error},
     info::CertificateInfo,
     invalid::Invalid,
     read_ahead::ReadAhead,
+    refused::Refused,
     revocation::Revocations,
     server_certificate::ServerCertificate,
     server_verifier::ServerVerifier,

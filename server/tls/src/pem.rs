@@ -1,16 +1,47 @@
 //! Reads PEM as people have it: pasted, indented, joined with `cat`, or with text between the sections.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
     pem::{Error, PemObject},
 };
 
-use crate::Invalid;
+use crate::{
+    Invalid,
+    pki::{self, Purpose, tidy},
+    provider,
+};
 
-/// All certificates of a text, at least one.
+/// All certificates of a text for servers or their CAs, at least one.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Invalid> {
-    sections(text, " CERTIFICATE-----", Invalid::NoCertificate)
+    certificates_for(text, pki::SERVERS)
+}
+
+/// All certificates of a text for clients or their CAs, at least one.
+pub fn client_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Invalid> {
+    certificates_for(text, pki::CLIENTS)
+}
+
+fn certificates_for(text: &str, purpose: Purpose) -> Result<Vec<CertificateDer<'static>>, Invalid> {
+    let text = pki::relabel(text);
+    let all: Vec<CertificateDer<'_>> =
+        sections(&text, " CERTIFICATE-----", Invalid::NoCertificate)?;
+    let trusted = Vec::from_iter(all.iter().filter_map(|it| pki::trusted_for(it, purpose)));
+    (!trusted.is_empty())
+        .then_some(trusted)
+        .ok_or(Invalid::Distrusted)
+}
+
+/// The key of a text in the form that rustls takes. Puts its certificate first in `chain`.
+pub fn key_of(
+    chain: &mut [CertificateDer<'static>],
+    text: &str,
+) -> Result<PrivateKeyDer<'static>, Invalid> {
+    Ok(pki::pair(chain, &private_key(text)?, &provider())?)
+}
+
+/// How to convert a file to PEM, if it is a keystore.
+pub fn keystore_advice(file: &[u8]) -> Option<&'static str> {
+    pki::keystore_advice(file)
 }
 
 /// All revocation lists of a text, at least one.
@@ -21,11 +52,7 @@ pub(crate) fn revocation_lists(
 }
 
 pub(crate) fn revocation_list_text(der: &[u8]) -> String {
-    let lines: String = der
-        .chunks(48)
-        .map(|it| STANDARD.encode(it) + "\n")
-        .collect();
-    format!("-----BEGIN X509 CRL-----\n{lines}-----END X509 CRL-----\n")
+    pki::section("X509 CRL", der)
 }
 
 /// `label` ends the first and the last line of each section.
@@ -44,20 +71,11 @@ fn sections<T: PemObject>(text: &str, label: &str, none: Invalid) -> Result<Vec<
 
 /// The first private key of a text, as PKCS #1, PKCS #8 or SEC1.
 pub fn private_key(text: &str) -> Result<PrivateKeyDer<'static>, Invalid> {
-    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
+    if pki::is_encrypted(text) {
         return Err(Invalid::EncryptedKey);
     }
     PrivateKeyDer::from_pem_slice(tidy(text).as_bytes()).map_err(|error| match error {
         Error::NoItemsFound => Invalid::NoKey,
         _ => Invalid::Pem,
     })
-}
-
-fn tidy(text: &str) -> String {
-    let text = text.replace('\u{feff}', "");
-    // `cat` joins two lines if the first file does not end with a line feed.
-    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
-    let lines = text.split(['\r', '\n']).map(str::trim);
-    let lines = lines.filter(|line| !line.starts_with('#'));
-    lines.flat_map(|line| [line, "\n"]).collect()
 }

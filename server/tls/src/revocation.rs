@@ -13,7 +13,7 @@ use x509_parser::{
     x509::ReasonCode,
 };
 
-use crate::{Invalid, pem, provider};
+use crate::{Invalid, name, pem, provider};
 
 /// See the module. The default has none.
 #[derive(Debug, Default)]
@@ -33,10 +33,10 @@ impl Revocations {
         let mut this = Self::default();
         for der in lists(file)? {
             let list = parse_list(&der)?;
-            let issuer = list.issuer().to_string();
+            let issuer = name::text(list.issuer());
             let namesakes = authorities
                 .iter()
-                .filter(|it| it.subject().to_string() == issuer);
+                .filter(|it| name::text(it.subject()) == issuer);
             if namesakes.clone().count() > 0 && !namesakes.clone().any(|it| has_signed(it, &list)) {
                 return Err(Invalid::RevocationListSignature);
             }
@@ -53,7 +53,7 @@ impl Revocations {
         let revoked = revoked
             .into_iter()
             .filter(|old| valid.iter().all(|it| it.subject() != old.subject()));
-        this.revoked_authorities = revoked.map(|it| it.subject().to_string()).collect();
+        this.revoked_authorities = revoked.map(|it| name::text(it.subject())).collect();
         Ok(this)
     }
 
@@ -72,12 +72,12 @@ impl Revocations {
         let mut chain = issuers.iter().chain([leaf]).filter_map(parse_certificate);
         !self.serials.is_empty()
             && chain.any(|it| {
-                self.names(&it) || self.revoked_authorities.contains(&it.issuer().to_string())
+                self.names(&it) || self.revoked_authorities.contains(&name::text(it.issuer()))
             })
     }
 
     fn names(&self, certificate: &X509Certificate<'_>) -> bool {
-        let serials = self.serials.get(&certificate.issuer().to_string());
+        let serials = self.serials.get(&name::text(certificate.issuer()));
         serials.is_some_and(|it| it.contains(&certificate.serial))
     }
 }

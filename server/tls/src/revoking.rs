@@ -12,7 +12,7 @@ use x509_parser::{
 use crate::{
     Authority, Invalid, IssueError,
     authority::time,
-    pem,
+    name, pem,
     revocation::{has_signed, lists, parse_list, verifies},
 };
 
@@ -49,7 +49,7 @@ impl Authority {
                 revoked.extend(
                     entries.map(|it| (it.serial().clone(), it.revocation_date.to_datetime())),
                 );
-            } else if list.issuer().to_string() == own.subject().to_string() {
+            } else if name::text(list.issuer()) == name::text(own.subject()) {
                 return Err(Invalid::RevocationListSignature.into());
             } else {
                 text += &pem::revocation_list_text(&der);

@@ -16,24 +16,17 @@ pub struct ServerCertificate {
 impl ServerCertificate {
     /// Reads a chain in any order, and its key. One text may have both.
     pub fn from_pem(chain: &str, key: &str) -> Result<Self, Invalid> {
+        // First, or a malformed certificate would seem to be that of another key.
+        CertificateInfo::of_pem(chain)?;
         let mut chain = pem::certificates(chain)?;
-        let key = provider()
-            .key_provider
-            .load_private_key(pem::private_key(key)?);
-        let key = key.map_err(|_| Invalid::UnsupportedKey)?;
-        let matches =
-            |at: usize| CertifiedKey::new(vec![chain[at].clone()], Arc::clone(&key)).keys_match();
-        let Some(leaf) = (0..chain.len()).find(|at| matches(*at).is_ok()) else {
-            return Err(match matches(0) {
-                Err(rustls::Error::InconsistentKeys(_)) => Invalid::Mismatch,
-                _ => Invalid::Certificate,
-            });
-        };
-        chain[..=leaf].reverse();
+        let key = pem::key_of(&mut chain, key)?;
         let infos = chain.iter().map(|it| CertificateInfo::of_der(it));
         Ok(Self {
             chain: infos.collect::<Result<_, _>>()?,
-            key: Arc::new(CertifiedKey::new(chain, key)),
+            key: Arc::new(
+                CertifiedKey::from_der(chain, key, &provider())
+                    .map_err(|_| Invalid::Certificate)?,
+            ),
         })
     }
 

@@ -15,7 +15,7 @@ use super::{DAY_MS, days, who};
 const BY_ROOT: &str = "-CA ca.crt -CAkey operator/ca.key";
 
 /// Skips the test unless `openssl` has the options of OpenSSL 3. That of macOS is LibreSSL.
-fn has_openssl_3() -> bool {
+pub(super) fn has_openssl_3() -> bool {
     let version = Command::new("openssl").arg("version").output();
     let version = version.expect("openssl is installed").stdout;
     let is_older = version.starts_with(b"LibreSSL") || version.starts_with(b"OpenSSL 1.");
@@ -26,7 +26,7 @@ fn has_openssl_3() -> bool {
 }
 
 /// Runs it in the directory, and returns what it prints.
-fn openssl(secrets: &Secrets, arguments: &str) -> String {
+pub(super) fn openssl(secrets: &Secrets, arguments: &str) -> String {
     let mut command = Command::new("openssl");
     command
         .current_dir(secrets.path())

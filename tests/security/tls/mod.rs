@@ -2,8 +2,10 @@
 
 mod files;
 mod handshakes;
+mod keystores;
 mod library;
 mod ports;
+mod refusals;
 mod reload;
 mod revocation;
 

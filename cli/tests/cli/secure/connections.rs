@@ -94,6 +94,7 @@ fn each_mistake_names_its_cause_and_its_cure() {
     site.ok("init other");
     site.ok("secrets client-cert other stranger");
     site.write("wrong", "wrong");
+    site.write("large", &"e".repeat(70 << 10));
     let bare = format!("--context none --server {}", broker.address);
     for (flags, part) in [
         (bare.as_str(), "give --ca-file"),
@@ -110,13 +111,14 @@ fn each_mistake_names_its_cause_and_its_cure() {
         ),
         (
             "--cert-file stranger.crt --key-file stranger.key",
-            "refuses the client certificate",
+            "refuses the client certificate \"CN=stranger\" from \"CN=Kelda CA",
         ),
         (
             "--cert-file stranger.crt --key-file s/tls.key",
             "cannot be used with",
         ),
         ("--token-file wrong", "not valid"),
+        ("--token-file large", "too large"),
     ] {
         assert_all_fail_at_once(&site, flags, 1, part);
     }

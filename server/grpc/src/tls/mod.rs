@@ -2,6 +2,7 @@
 
 mod plaintext;
 mod turns;
+mod warnings;
 
 use std::{
     future::pending,
@@ -16,12 +17,13 @@ use std::{
 use http::Request;
 use kelda_admission::{KeyedStream, Keys, LoadedKey};
 use kelda_telemetry::{Counted, Instruments, clock::now_ms};
-use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead, peer};
+use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead, Refused, peer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{sleep, timeout},
 };
 
+use self::warnings::Warnings;
 pub(super) use self::{plaintext::LacksTls, turns::Turns};
 use super::{connections::Connection, socket::Socket};
 
@@ -66,6 +68,7 @@ enum Side {
 struct Counts {
     failed_handshakes: AtomicU64,
     plaintext_requests: AtomicU64,
+    warnings: Warnings,
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -113,6 +116,9 @@ impl Tls {
             self.counts.failed_handshakes.fetch_add(1, Relaxed);
             let from = connection.client.site().map(tracing::field::display);
             tracing::debug!(%error, from, "a TLS handshake failed");
+            if let Some(refused) = error.get_ref().and_then(|it| it.downcast_ref::<Refused>()) {
+                self.counts.warnings.warn(refused, connection.client.ip());
+            }
         }
         // A node that has shown the key must not make room for strangers, even before its first request.
         if let Ok((_, Transport::Peer(_))) = &opened {

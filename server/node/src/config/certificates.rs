@@ -84,7 +84,7 @@ impl CertificateFiles {
         // By itself first, so that damaged PEM is blamed on the right file.
         pem::certificates(chain).map_err(|error| self.chain.mistake(error))?;
         ServerCertificate::from_pem(chain, key).map_err(|error| match error {
-            Invalid::Certificate => self.chain.mistake(error),
+            Invalid::Certificate | Invalid::Version => self.chain.mistake(error),
             _ => self.key.mistake(error),
         })
     }
@@ -103,7 +103,7 @@ impl RevocationFiles {
         let Some((lists, authorities)) = content else {
             return Ok(Revocations::default());
         };
-        let authorities = pem::certificates(authorities).unwrap_or_default();
+        let authorities = pem::client_certificates(authorities).unwrap_or_default();
         Revocations::parse(lists, &authorities).map_err(|error| self.lists.mistake(error))
     }
 }

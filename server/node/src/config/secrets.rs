@@ -46,7 +46,11 @@ pub(crate) struct SecretFile {
 
 /// The text of a file, however it was saved. Blocks.
 pub fn read(path: &Path) -> io::Result<String> {
-    Ok(decode(&read_bytes(path, FILE_MIB_MAX)?))
+    let bytes = read_bytes(path, FILE_MIB_MAX)?;
+    match kelda_tls::pem::keystore_advice(&bytes) {
+        Some(advice) => Err(io::Error::other(advice)),
+        None => Ok(decode(&bytes)),
+    }
 }
 
 /// The bytes of a file of revocation lists, which may be DER. Blocks.

@@ -25,7 +25,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, client, server};
 
 pub use key::Key;
 
-use crate::provider;
+use crate::{Fault, Refused, provider, tls_error};
 
 /// Precedes the seed of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
@@ -103,7 +103,7 @@ impl Tls {
 /// The handshake of the node that is called. Returns the one of `keys` that the caller has. It has no timeout.
 ///
 /// # Errors
-/// If the caller has none of them. Unless it knows a fingerprint, it is not even sent a certificate.
+/// If the caller has none of them, the error wraps a [`Refused`]. Unless it knows a fingerprint, it is not even sent a certificate.
 pub async fn accept<S, K>(
     stream: S,
     keys: impl IntoIterator<Item = K>,
@@ -116,9 +116,17 @@ where
     let is_named =
         |key: &K| start.client_hello().server_name() == Some(&key.as_ref().name.to_str());
     let key = keys.into_iter().find(is_named);
-    let key = key.ok_or_else(|| io::Error::other("the caller has another cluster key"))?;
+    let refused = || io::Error::other(Refused::from(Fault::ClusterKey));
+    let key = key.ok_or_else(refused)?;
     let config = Arc::clone(&key.as_ref().server);
-    Ok((start.into_stream(config).await?, key))
+    let stream = start.into_stream(config).await;
+    let stream = stream.map_err(|error| match tls_error(&error) {
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented) => {
+            refused()
+        }
+        _ => error,
+    })?;
+    Ok((stream, key))
 }
 
 /// The server name by which a caller chooses `key`.

@@ -176,10 +176,17 @@ fn parse_authorities(
     file: &Option<SecretFile>,
     text: &Option<String>,
 ) -> Result<Option<ClientAuthorities>, Error> {
-    file.as_ref()
-        .zip(text.as_ref())
-        .map(|(file, text)| file.parse_authorities(text))
-        .transpose()
+    let Some((file, text)) = file.as_ref().zip(text.as_ref()) else {
+        return Ok(None);
+    };
+    let authorities = file.parse_authorities(text)?;
+    for authority in authorities.certificates() {
+        if let Some(fault) = authority.key_fault {
+            let (path, subject) = (file.path.display(), authority.subject.as_str());
+            tracing::warn!(%path, subject, "no client of a CA can connect, since its certificate {fault}");
+        }
+    }
+    Ok(Some(authorities))
 }
 
 fn parse_revocations(

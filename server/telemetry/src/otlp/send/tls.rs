@@ -3,16 +3,9 @@
 use std::sync::Arc;
 
 use hyper_rustls::ConfigBuilderExt as _;
-use kelda_tls::ServerVerifier;
-use rustls::{
-    ClientConfig, RootCertStore,
-    client::WebPkiServerVerifier,
-    crypto::ring,
-    pki_types::{
-        CertificateDer, PrivateKeyDer,
-        pem::{self, PemObject},
-    },
-};
+use kelda_tls::{Invalid, ServerVerifier, pem};
+use kelda_types::parse::text::decode;
+use rustls::{ClientConfig, RootCertStore, client::WebPkiServerVerifier, crypto::ring};
 
 use crate::otlp::collector::{Collector, PemFile, Protocol};
 
@@ -21,8 +14,8 @@ use crate::otlp::collector::{Collector, PemFile, Protocol};
 pub(super) enum Error {
     #[error("cannot read the file that {0} names: {1}")]
     Unreadable(String, std::io::Error),
-    #[error("the file that {0} names is not a PEM file of that kind")]
-    Malformed(String),
+    #[error("the file that {0} names is not a PEM file of that kind: {1}")]
+    Malformed(String, Invalid),
     #[error(
         "this system has no CA certificates: install them, or set OTEL_EXPORTER_OTLP_CERTIFICATE"
     )]
@@ -50,13 +43,13 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
     }
     let builder = match &collector.certificate {
         Some(file) => {
-            let trusted = read::<CertificateDer<'static>>(file)?;
+            let trusted = read(file, pem::certificates)?;
             for certificate in &trusted {
                 roots.add(certificate.clone())?;
             }
             let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
                 .build()
-                .map_err(|_| Error::Malformed(file.variable.clone()))?;
+                .map_err(|_| Error::Malformed(file.variable.clone(), Invalid::Certificate))?;
             builder
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(ServerVerifier { trusted, inner }))
@@ -65,8 +58,9 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
     };
     let mut config = match (&collector.client_certificate, &collector.client_key) {
         (Some(chain), Some(key)) => {
-            let key = read::<PrivateKeyDer<'static>>(key)?.swap_remove(0);
-            builder.with_client_auth_cert(read(chain)?, key)?
+            let mut chain = read(chain, pem::client_certificates)?;
+            let key = read(key, |text| pem::key_of(&mut chain, text))?;
+            builder.with_client_auth_cert(chain, key)?
         }
         (None, None) => builder.with_no_client_auth(),
         _ => return Err(Error::IncompleteIdentity),
@@ -77,12 +71,11 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// All objects of this kind, and at least one.
-fn read<T: PemObject>(file: &PemFile) -> Result<Vec<T>, Error> {
-    let objects: Result<Vec<T>, _> = T::pem_file_iter(&file.path).and_then(Iterator::collect);
-    match objects {
-        Ok(objects) if !objects.is_empty() => Ok(objects),
-        Err(pem::Error::Io(error)) => Err(Error::Unreadable(file.variable.clone(), error)),
-        _ => Err(Error::Malformed(file.variable.clone())),
+fn read<T>(file: &PemFile, parse: impl FnOnce(&str) -> Result<T, Invalid>) -> Result<T, Error> {
+    let unreadable = |error| Error::Unreadable(file.variable.clone(), error);
+    let bytes = std::fs::read(&file.path).map_err(unreadable)?;
+    if let Some(advice) = pem::keystore_advice(&bytes) {
+        return Err(unreadable(std::io::Error::other(advice)));
     }
+    parse(&decode(&bytes)).map_err(|error| Error::Malformed(file.variable.clone(), error))
 }
