@@ -14,7 +14,9 @@ use crate::{failure::Failure, files, page};
 /// No flag stands for it, so that a token is in no list of processes and in no help.
 pub(crate) const VARIABLE: &str = "KELDA_TOKEN";
 /// As much as the library reads.
-const BYTES_MAX: u64 = 64 << 10;
+const BYTES_MAX: u64 = 256 << 10;
+/// As much as a node takes.
+const TOKEN_BYTES_MAX: usize = 32 << 10;
 
 /// The token of the environment.
 pub(super) fn of_variable() -> Result<Option<String>, Failure> {
@@ -69,6 +71,11 @@ fn parse(text: &str) -> Result<String, Failure> {
     let token = clean(text);
     if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) {
         return Err(Failure::usage("expected one token, and nothing else"));
+    }
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Failure::failed(
+            "the token is too large, with more than 32 KiB: let its issuer send fewer groups or claims",
+        ));
     }
     // cluster.key lies near the administrator's token, and must not leave this machine by a slip.
     if token.len() == 64 && token.bytes().all(|it| it.is_ascii_hexdigit()) {

@@ -14,8 +14,10 @@ use crate::credentials::FRESH_FOR;
 use crate::error::Error;
 use crate::text;
 
-/// More than any server takes in a header.
-const FILE_BYTES_MAX: u64 = 64 << 10;
+/// A node names its limit for a token up to this size. Beyond it, the node may only close the connection.
+const TOKEN_BYTES_MAX: usize = 60 << 10;
+/// More than that, also as UTF-16.
+const FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// The token that each call carries as `authorization: Bearer <token>`. White space and a byte order mark around it do not
 /// count.
@@ -101,6 +103,11 @@ fn read(path: &Path) -> Result<HeaderValue, Error> {
 
 fn header(token: &str) -> Result<HeaderValue, Error> {
     let token = text::trim(token);
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Error::Credentials {
+            detail: "the token is too large, since a node takes at most 32 KiB: let its issuer send fewer groups or claims".to_owned(),
+        });
+    }
     let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
     let header =
         header.filter(|_| !token.is_empty() && !token.contains(char::REPLACEMENT_CHARACTER));
@@ -139,6 +146,9 @@ mod tests {
             let error = Bearer::new(&Token::Text(bad.to_owned())).expect_err("refused");
             assert!(!error.to_string().contains("secret"), "{error}");
         }
+        let error =
+            Bearer::new(&Token::Text("a".repeat(TOKEN_BYTES_MAX + 1))).expect_err("refused");
+        assert!(error.to_string().contains("too large"), "{error}");
         let token = Token::Text("secret".to_owned());
         let shown = format!("{token:?} {:?}", Bearer::new(&token).expect("valid"));
         assert!(!shown.contains("secret"), "{shown}");

@@ -116,6 +116,11 @@ fn as_grpc(response: Response<Body>) -> Response<Body> {
     let code = match status {
         StatusCode::BAD_REQUEST => Code::Internal,
         StatusCode::UNAUTHORIZED => Code::Unauthenticated,
+        // No other header of this library can be large.
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
+            let message = "the token is too large for the server or a proxy (HTTP status 431): let its issuer send fewer groups or claims";
+            return Status::unauthenticated(message).into_http();
+        }
         StatusCode::FORBIDDEN => Code::PermissionDenied,
         StatusCode::TOO_MANY_REQUESTS
         | StatusCode::BAD_GATEWAY

@@ -176,7 +176,8 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(128 << 10)
         .max_concurrent_streams(streams_max)
-        .max_header_list_size(16 << 10)
+        // Twice the largest JWT, so that a larger one still gets an error that says so.
+        .max_header_list_size(64 << 10)
         .keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(10));
     protocol

@@ -56,6 +56,7 @@ mod tests {
         let groups = std::iter::repeat_n(principal.clone(), NAMES_MAX / 2 - 1).collect();
         let verified = Verified {
             identity: Identity { principal, groups }.into(),
+            has_omitted_groups: false,
             expire_time_ms: 1,
             trust: crate::Trust::default(),
         };

@@ -13,9 +13,9 @@ const ISSUER_BYTES_MAX: usize = 250;
 /// Settings of a [`Verifier`](crate::Verifier).
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// URLs, exactly as the claim `iss` has them.
+    /// URLs. Principals have these spellings, while tokens must have those of the discovery documents.
     pub oidc_issuers: Vec<String>,
-    /// The value that their tokens must have in `aud`.
+    /// The value that their tokens must have in `aud`, or several with commas between them.
     pub oidc_audience: String,
     /// The claim that lists groups. Dots lead into nested objects.
     pub oidc_groups_claim: String,
@@ -56,8 +56,6 @@ pub enum ConfigError {
         "--kubernetes-auth needs the API server's address in KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT"
     )]
     ApiServer,
-    #[error("--kubernetes-auth covers the issuer {issuer}: remove it from --oidc-issuer")]
-    IssuerTwice { issuer: String },
 }
 
 /// The URL of the API server, from the variables that every pod has. Empty outside a pod.
@@ -87,7 +85,10 @@ pub(crate) fn protected_url(text: &str) -> Option<Uri> {
     let host = authority.host().trim_matches(['[', ']']);
     let is_protected = match url.scheme_str()? {
         "https" => !host.is_empty(),
-        "http" => host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback()),
+        "http" => {
+            host.eq_ignore_ascii_case("localhost")
+                || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+        }
         _ => false,
     };
     is_protected.then_some(url)
@@ -103,6 +104,7 @@ mod tests {
             ("https://id.example/realms/a", true),
             ("https://id.example:8443/", true),
             ("http://localhost:8080", true),
+            ("HTTP://LocalHost:8080", true),
             ("http://127.0.0.2", true),
             ("http://[::1]:8080", true),
             ("http://id.example", false),

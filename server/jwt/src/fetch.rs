@@ -15,13 +15,15 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use kelda_tls::ServerVerifier;
+use kelda_tls::{Fault, ServerVerifier, pem};
+use kelda_types::access::is_same_issuer;
 use rustls::{
     ClientConfig, RootCertStore, client::WebPkiServerVerifier, pki_types::CertificateDer,
 };
 use serde::Deserialize;
+use serde_json::Value;
 
-use crate::config::protected_url;
+use crate::{config::protected_url, keys::ISSUER_MEMBER};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
@@ -50,15 +52,21 @@ pub(crate) enum Error {
         path: PathBuf,
         expected: &'static str,
     },
+    #[error("cannot read {}: {advice}", path.display())]
+    Keystore { path: PathBuf, advice: &'static str },
+    #[error("the certificate of {url} {fault}")]
+    Certificate { url: String, fault: Fault },
     #[error("cannot get {url}: {cause}")]
     Transport { url: String, cause: String },
     #[error("{url} answers {status}")]
     Status { url: String, status: StatusCode },
+    #[error("{url} answers with a Content-Encoding, although the request allows none")]
+    Encoded { url: String },
     #[error("no answer within {TIMEOUT:?}")]
     Timeout,
     #[error("the discovery document is not JSON with issuer and jwks_uri")]
     NoDiscovery,
-    #[error("the provider calls itself \"{0:.250}\": --oidc-issuer must be exactly the same")]
+    #[error("the provider calls itself \"{0:.250}\": --oidc-issuer must be that URL")]
     OtherIssuer(String),
     #[error("jwks_uri is not an https:// URL")]
     Unprotected,
@@ -89,7 +97,8 @@ impl Source {
                     let base = issuer.trim_end_matches('/');
                     let url = protected_url(&format!("{base}/.well-known/openid-configuration"));
                     let document = session.get(&url.ok_or(Error::Unprotected)?).await?;
-                    session.get(&key_set_url(issuer, &document)?).await
+                    let (spelled, url) = discover(issuer, &document)?;
+                    with_issuer(&session.get(&url).await?, spelled)
                 }
             }
         };
@@ -156,6 +165,7 @@ impl Session {
     async fn get(&self, url: &Uri) -> Result<Bytes, Error> {
         let mut request = Request::get(url)
             .header(header::ACCEPT, "application/json, application/jwk-set+json")
+            .header(header::ACCEPT_ENCODING, "identity")
             .header(header::USER_AGENT, "kelda");
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
@@ -167,14 +177,27 @@ impl Session {
             let (url, status) = (url.to_string(), response.status());
             return Err(Error::Status { url, status });
         }
+        let encoding = response.headers().get(header::CONTENT_ENCODING);
+        // Some servers write a character set there, so the header alone is no reason to refuse.
+        let is_encoded = encoding.is_some();
         let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX);
         let body = body.collect().await.map_err(|it| failed(url, &*it))?;
-        Ok(body.to_bytes())
+        let body = body.to_bytes();
+        if is_encoded && !body.trim_ascii_start().starts_with(b"{") {
+            return Err(Error::Encoded {
+                url: url.to_string(),
+            });
+        }
+        Ok(body)
     }
 }
 
 /// Only the innermost error says what happened.
-fn failed(url: &Uri, mut error: &dyn StdError) -> Error {
+fn failed(url: &Uri, mut error: &(dyn StdError + 'static)) -> Error {
+    if let Some(fault) = Fault::within(error) {
+        let url = url.to_string();
+        return Error::Certificate { url, fault };
+    }
     while let Some(source) = error.source() {
         error = source;
     }
@@ -182,20 +205,30 @@ fn failed(url: &Uri, mut error: &dyn StdError) -> Error {
     Error::Transport { url, cause }
 }
 
-fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<Uri, Error> {
+/// The issuer as it spells itself, and the address of its keys.
+fn discover(issuer: &str, discovery: &[u8]) -> Result<(String, Uri), Error> {
     #[derive(Deserialize)]
     struct Discovery {
         issuer: String,
         jwks_uri: String,
     }
     let found: Discovery = serde_json::from_slice(discovery).map_err(|_| Error::NoDiscovery)?;
-    if found.issuer != issuer {
+    if !is_same_issuer(&found.issuer, issuer) {
         return Err(Error::OtherIssuer(found.issuer.escape_debug().collect()));
     }
     // A remote issuer must not send the node to a plain port of its own machine.
-    protected_url(&found.jwks_uri)
-        .filter(|url| url.scheme_str() == Some("https") || issuer.starts_with("http:"))
-        .ok_or(Error::Unprotected)
+    let is_plain = |url: &Uri| url.scheme_str() == Some("http");
+    let is_local = protected_url(issuer).is_some_and(|it| is_plain(&it));
+    let url = protected_url(&found.jwks_uri).filter(|url| is_local || !is_plain(url));
+    Ok((found.issuer, url.ok_or(Error::Unprotected)?))
+}
+
+fn with_issuer(key_set: &[u8], issuer: String) -> Result<Bytes, Error> {
+    let Ok(Value::Object(mut members)) = serde_json::from_slice(key_set) else {
+        return Err(Error::NoKeySet);
+    };
+    members.insert(ISSUER_MEMBER.to_owned(), issuer.into());
+    Ok(Value::Object(members).to_string().into())
 }
 
 pub(crate) fn read_pod_token<T>(
@@ -206,7 +239,7 @@ pub(crate) fn read_pod_token<T>(
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let parse = |text: &str| kelda_tls::pem::certificates(text).ok();
+    let parse = |text: &str| pem::certificates(text).ok();
     read(path, "certificate in PEM format", parse)
 }
 
@@ -216,11 +249,15 @@ fn read<T>(
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Result<T, Error> {
     let path = path.to_owned();
-    let text = match std::fs::read(&path) {
-        // The content is ASCII, so this drops a byte order mark and undoes UTF-16.
-        Ok(bytes) => String::from_utf8_lossy(&bytes).replace(['\u{feff}', '\u{fffd}', '\0'], ""),
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
         Err(source) => return Err(Error::File { path, source }),
     };
+    if let Some(advice) = pem::keystore_advice(&bytes) {
+        return Err(Error::Keystore { path, advice });
+    }
+    // The content is ASCII, so this drops a byte order mark and undoes UTF-16.
+    let text = String::from_utf8_lossy(&bytes).replace(['\u{feff}', '\u{fffd}', '\0'], "");
     parse(text.trim()).ok_or(Error::Content { path, expected })
 }
 
@@ -234,13 +271,15 @@ mod tests {
         for (issuer, named, keys, is_valid) in [
             (remote, remote, "https://keys.example/?tenant=a", true),
             (local, local, local, true),
-            (remote, "https://id.example/", remote, false),
+            (remote, "https://ID.example:443/", remote, true),
+            (remote, "https://id.example/a", remote, false),
+            (remote, "https://id.example:444", remote, false),
             (remote, remote, "http://id.example", false),
             (remote, remote, local, false),
             (local, local, "http://id.example", false),
         ] {
             let document = serde_json::json!({"issuer": named, "jwks_uri": keys}).to_string();
-            let url = key_set_url(issuer, document.as_bytes());
+            let url = discover(issuer, document.as_bytes());
             assert_eq!(url.is_ok(), is_valid, "{issuer}: {document}");
         }
     }

@@ -19,7 +19,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
-    KeySet, Refusal, Rules, Verified,
+    KeySet, Refusal, Rules, Subjects, Verified,
     fetch::{Error, Source},
     rules::{UNKNOWN_KEY, WRONG_SIGNATURE, claimed_issue_time_ms},
 };
@@ -64,7 +64,12 @@ struct State {
 
 impl Issuer {
     pub(crate) fn new(rules: Rules, source: Source, cache_dir: Option<&Path>) -> Self {
-        let name = URL_SAFE_NO_PAD.encode(digest(&SHA256, rules.issuer.as_bytes()));
+        // Service accounts have two sources, and each has its own file.
+        let owner = match (&rules.subjects, &source) {
+            (Subjects::ServiceAccounts, Source::Discovery { .. }) => format!("{}#", rules.issuer),
+            _ => rules.issuer.clone(),
+        };
+        let name = URL_SAFE_NO_PAD.encode(digest(&SHA256, owner.as_bytes()));
         let file = cache_dir.map(|dir| dir.join(SAVED_KEYS_DIR).join(format!("{name}.json")));
         // The first download replaces a missing or damaged file.
         let saved = file.as_ref().and_then(|it| std::fs::read(it).ok());
@@ -82,6 +87,26 @@ impl Issuer {
                 ..State::default()
             }),
             wanted: Notify::new(),
+        }
+    }
+
+    /// Judges a token by the keys that are known already.
+    pub(crate) fn check(&self, token: &str, now_ms: i64) -> Result<Verified, Refusal> {
+        let keys = self.state.borrow().keys.clone();
+        self.rules.check(token, &keys, now_ms)
+    }
+
+    /// Whether it has no keys, and the last attempt to get them has failed.
+    pub(crate) fn is_out_of_reach(&self) -> bool {
+        let state = self.state.borrow();
+        state.has_failed && state.keys.count() == 0
+    }
+
+    /// Returns once a token has needed its keys, in this run of the node or an earlier one.
+    pub(crate) async fn needed(&self) {
+        let has_keys = self.state.borrow().keys.count() > 0;
+        if !has_keys {
+            self.wanted.notified().await;
         }
     }
 

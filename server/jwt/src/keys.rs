@@ -14,9 +14,16 @@ const KEYS_MAX: usize = 1_000;
 /// Bounds the work for a token without a key id.
 const CANDIDATES_MAX: usize = 8;
 
+/// The member that a download adds to a key set, so that it is saved with the keys.
+pub(crate) const ISSUER_MEMBER: &str = "kelda_issuer";
+
 /// The keys of a JWK set that can verify signatures.
 #[derive(Debug, Default)]
-pub struct KeySet(Vec<Key>);
+pub struct KeySet {
+    keys: Vec<Key>,
+    /// The issuer as its discovery document spells it.
+    pub(crate) issuer: Option<String>,
+}
 
 /// Whether the issuer still publishes a key.
 #[derive(Clone, Debug, Default)]
@@ -54,16 +61,19 @@ impl KeySet {
         let document: Value = serde_json::from_slice(document).ok()?;
         let keys = document.get("keys")?.as_array()?.iter();
         let keys = keys.filter_map(|it| Key::new(Jwk::deserialize(it).ok()?));
-        Some(Self(keys.take(KEYS_MAX).collect()))
+        Some(Self {
+            keys: keys.take(KEYS_MAX).collect(),
+            issuer: document[ISSUER_MEMBER].as_str().map(str::to_owned),
+        })
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.0.len()
+        self.keys.len()
     }
 
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
-        let others = other.0.iter().map(|it| &it.jwk);
-        self.0.iter().map(|it| &it.jwk).eq(others)
+        let others = other.keys.iter().map(|it| &it.jwk);
+        self.issuer == other.issuer && self.keys.iter().map(|it| &it.jwk).eq(others)
     }
 
     /// The keys that may have signed a token.
@@ -72,18 +82,18 @@ impl KeySet {
             let ids = header.kid.as_ref().zip(key.jwk.kid.as_ref());
             ids.is_none_or(|(named, own)| named == own) && key.algorithms.contains(&header.alg)
         };
-        self.0.iter().filter(fits).take(CANDIDATES_MAX)
+        self.keys.iter().filter(fits).take(CANDIDATES_MAX)
     }
 
     /// Takes over the trust in the keys that stay, and ends the trust in the others. Returns whether any has ended.
     pub(crate) fn succeed(&mut self, former: &Self) -> bool {
-        for key in &mut self.0 {
+        for key in &mut self.keys {
             if let Some(same) = former.find(key) {
                 key.trust = same.trust.clone();
             }
         }
         let mut has_withdrawn = false;
-        for key in former.0.iter().filter(|key| self.find(key).is_none()) {
+        for key in former.keys.iter().filter(|key| self.find(key).is_none()) {
             key.trust.is_withdrawn.store(true, Ordering::Release);
             has_withdrawn = true;
         }
@@ -91,7 +101,7 @@ impl KeySet {
     }
 
     fn find(&self, key: &Key) -> Option<&Key> {
-        self.0.iter().find(|it| it.jwk == key.jwk)
+        self.keys.iter().find(|it| it.jwk == key.jwk)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Verifies the JWTs of OIDC issuers and Kubernetes for the Kelda broker.
 //!
 //! Start reading at [`Verifier`]. [`Rules`] and [`KeySet`] judge a token without I/O or a clock; `issuer` keeps the keys
-//! current. Nothing in a token decides which address is called, and no part of a token appears in an error or a log.
+//! current. Nothing in a caller's token decides which address is called, and no part of a token appears in an error or a log.
 
+mod accounts;
 mod cache;
 mod config;
 mod crypto;

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::{KeySet, Trust, crypto};
 
-const TOKEN_BYTES_MAX: usize = 16 << 10;
+/// It has room for the most groups, if they are UUIDs.
+const TOKEN_BYTES_MAX: usize = 32 << 10;
 /// Each call looks up the grants of each group.
 const GROUPS_MAX: usize = 512;
 /// A fresh token must pass although the issuer's clock is a little ahead. Expiry has no leeway.
@@ -25,9 +26,9 @@ pub(crate) const WRONG_SIGNATURE: Refusal = Refusal::Invalid("the JWT's signatur
 /// The demands on the tokens of one issuer.
 #[derive(Debug)]
 pub struct Rules {
-    /// The value of `iss`.
+    /// The issuer in the names of principals. It is also the value of `iss`, unless the key set spells it otherwise.
     pub issuer: String,
-    /// A value of `aud`.
+    /// A value of `aud`. For OIDC, it may list several with commas between them.
     pub audience: String,
     /// The meaning of `sub`.
     pub subjects: Subjects,
@@ -47,6 +48,8 @@ pub enum Subjects {
 pub struct Verified {
     /// Its principal and groups.
     pub identity: Arc<Identity>,
+    /// The token only says that its bearer has groups, and not which.
+    pub has_omitted_groups: bool,
     /// The first moment at which the token is not valid, in milliseconds since 1970.
     pub expire_time_ms: i64,
     /// Ends earlier if the issuer withdraws the key.
@@ -74,7 +77,9 @@ pub fn claimed_issuer(token: &str) -> Result<String, Refusal> {
         iss: Option<String>,
     }
     if token.len() > TOKEN_BYTES_MAX {
-        return Err(Refusal::Invalid("the JWT is larger than 16 KiB"));
+        return Err(Refusal::Invalid(
+            "the JWT is too large, with more than 32 KiB: let the issuer send fewer groups or claims",
+        ));
     }
     let claims: Claims = dangerous::insecure_decode_claims(token).map_err(|_| MALFORMED)?;
     claims.iss.ok_or(missing("iss"))
@@ -90,6 +95,7 @@ impl Rules {
     /// Checks the signature and all claims.
     pub fn check(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Verified, Refusal> {
         let (claims, trust) = self.signed_claims(token, keys)?;
+        self.check_audience(&claims)?;
         let expire_time_ms = time_ms(&claims["exp"]).ok_or(missing("exp"))?;
         // Many providers leave nbf out.
         let not_before = claims.get("nbf").unwrap_or(&claims["iat"]);
@@ -104,6 +110,7 @@ impl Rules {
         }
         Ok(Verified {
             identity: Arc::new(self.identity(&claims)?),
+            has_omitted_groups: matches!(&self.subjects, Subjects::Oidc { groups_claim } if omits(&claims, groups_claim)),
             expire_time_ms,
             trust,
         })
@@ -117,10 +124,15 @@ impl Rules {
             "the JWT's header names no supported algorithm: use RS*, PS*, ES256, ES384 or EdDSA",
         ))?;
         let mut validation = Validation::new(header.alg);
-        validation.set_issuer(&[&self.issuer]);
-        validation.set_audience(&[&self.audience]);
-        // Otherwise the library checks these only where they are present.
-        validation.set_required_spec_claims(&["iss", "aud"]);
+        let spelled = match self.subjects {
+            Subjects::Oidc { .. } => keys.issuer.as_ref(),
+            Subjects::ServiceAccounts => None,
+        };
+        validation.set_issuer(&[spelled.unwrap_or(&self.issuer)]);
+        // Otherwise the library checks it only where it is present.
+        validation.set_required_spec_claims(&["iss"]);
+        // It knows only `aud`.
+        validation.validate_aud = false;
         // It would read the wall clock.
         validation.validate_exp = false;
 
@@ -137,6 +149,27 @@ impl Rules {
         Err(refusal)
     }
 
+    fn check_audience(&self, claims: &Value) -> Result<(), Refusal> {
+        let is_oidc = matches!(self.subjects, Subjects::Oidc { .. });
+        let is_ours = |value: &Value| {
+            let mut listed = self.audience.split(',').map(str::trim);
+            *value == self.audience || is_oidc && listed.any(|it| !it.is_empty() && *value == it)
+        };
+        let other = Refusal::Invalid("the JWT is for another audience (aud)");
+        match &claims["aud"] {
+            Value::Array(values) => values.iter().any(is_ours).then_some(()).ok_or(other),
+            value @ Value::String(_) => is_ours(value).then_some(()).ok_or(other),
+            // Only Cognito writes token_use. For other issuers, a token of our client may be meant for any server.
+            Value::Null if is_oidc && claims["token_use"] == "access" => {
+                let other = "the JWT has no audience (aud), and is of another client (client_id) than --oidc-audience names";
+                is_ours(&claims["client_id"])
+                    .then_some(())
+                    .ok_or(Refusal::Invalid(other))
+            }
+            _ => Err(missing("aud")),
+        }
+    }
+
     fn identity(&self, claims: &Value) -> Result<Identity, Refusal> {
         let subject = claims["sub"].as_str().filter(|it| !it.is_empty());
         let subject = subject.ok_or(missing("sub"))?;
@@ -150,7 +183,9 @@ impl Rules {
         })?;
         let names = listed(claims, groups_claim);
         if names.len() > GROUPS_MAX {
-            return Err(Refusal::Invalid("the JWT has more than 512 groups"));
+            return Err(Refusal::Invalid(
+                "the JWT is too large, with more than 512 groups: let the issuer send only those that have grants",
+            ));
         }
         // No grant can name a malformed group, so nothing is lost with it.
         let group = |name: &Value| Principal::oidc_group(&self.issuer, name.as_str()?).ok();
@@ -171,11 +206,19 @@ fn service_account(subject: &str) -> Option<Identity> {
 /// The values of a claim. Its whole name is tried before the path, since names are often URLs with dots.
 fn listed<'a>(claims: &'a Value, name: &str) -> &'a [Value] {
     let nested = || name.split('.').try_fold(claims, |it, step| it.get(step));
-    match claims.get(name).or_else(nested) {
+    let of_cognito = || claims.get("cognito:groups").filter(|_| name == "groups");
+    match claims.get(name).or_else(nested).or_else(of_cognito) {
         Some(Value::Array(values)) => values,
         Some(value) => std::slice::from_ref(value),
         None => &[],
     }
+}
+
+/// Whether the issuer sends a pointer in place of a claim (OpenID Connect Core, section 5.6.2), or Entra ID's bare flag.
+fn omits(claims: &Value, name: &str) -> bool {
+    let has_flag = claims["hasgroups"] == true || claims["hasgroups"] == "true";
+    let is_announced = claims["_claim_names"].get(name).is_some() || name == "groups" && has_flag;
+    is_announced && listed(claims, name).is_empty()
 }
 
 /// Seconds may have a fraction. The cast saturates.
@@ -187,7 +230,6 @@ fn explain(error: &ErrorKind) -> Refusal {
     match error {
         ErrorKind::InvalidSignature => WRONG_SIGNATURE,
         ErrorKind::InvalidIssuer => UNKNOWN_ISSUER,
-        ErrorKind::InvalidAudience => Refusal::Invalid("the JWT is for another audience (aud)"),
         ErrorKind::MissingRequiredClaim(claim) => missing(claim),
         _ => MALFORMED,
     }

@@ -1,12 +1,14 @@
 //! Finds a token's issuer, and remembers the tokens that passed.
 
-use std::{fmt, path::Path, sync::Arc};
+use std::{fmt, sync::Arc};
 
+use kelda_types::access::{find_issuer, is_same_issuer};
 use rustls::RootCertStore;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Config, ConfigError, Kubernetes, Refusal, Rules, Subjects, Verified,
+    accounts::Accounts,
     cache::Cache,
     check_issuer, claimed_issuer,
     config::protected_url,
@@ -19,6 +21,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Verifier {
     issuers: Arc<[Arc<Issuer>]>,
+    accounts: Option<Arc<Accounts>>,
     cache: Arc<Cache>,
     withdrawals: watch::Sender<()>,
 }
@@ -29,18 +32,18 @@ impl Verifier {
         let mut urls = config.oidc_issuers.clone();
         urls.sort();
         urls.dedup();
-        let issuers = urls.iter().map(|url| oidc(url, config));
-        let mut issuers = issuers.collect::<Result<Vec<_>, _>>()?;
-        if let Some(cluster) = &config.kubernetes {
-            let accounts = kubernetes(cluster, config.cache_dir.as_deref())?;
-            if urls.contains(&accounts.rules.issuer) {
-                let issuer = accounts.rules.issuer;
-                return Err(ConfigError::IssuerTwice { issuer });
-            }
-            issuers.push(accounts);
-        }
+        let accounts = config.kubernetes.as_ref().map(|it| kubernetes(it, config));
+        let accounts = accounts.transpose()?;
+        // The tokens of the cluster's issuer are those of service accounts, even if it is named here too.
+        urls.retain(|url| {
+            accounts
+                .as_ref()
+                .is_none_or(|it| !is_same_issuer(url, &it.api_server.rules.issuer))
+        });
+        let issuers = urls.iter().map(|url| oidc(url, config).map(Arc::new));
         Ok(Self {
-            issuers: issuers.into_iter().map(Arc::new).collect(),
+            issuers: issuers.collect::<Result<_, _>>()?,
+            accounts: accounts.map(Arc::new),
             cache: Arc::default(),
             withdrawals: watch::Sender::new(()),
         })
@@ -50,10 +53,21 @@ impl Verifier {
     pub fn run(&self) -> impl Future<Output = ()> + Send + use<> {
         let this = self.clone();
         async move {
-            let issuers = this.issuers.iter().cloned();
-            let tasks: JoinSet<()> = issuers
-                .map(|issuer| issuer.keep_current(this.withdrawals.clone()))
-                .collect();
+            let mut tasks = JoinSet::new();
+            for issuer in this.all() {
+                tasks.spawn(issuer.clone().keep_current(this.withdrawals.clone()));
+            }
+            if let Some(accounts) = &this.accounts
+                && let Some(published) = accounts.published.clone()
+            {
+                let (is_named, withdrawals) = (accounts.is_named, this.withdrawals.clone());
+                tasks.spawn(async move {
+                    if !is_named {
+                        published.needed().await;
+                    }
+                    published.keep_current(withdrawals).await;
+                });
+            }
             tasks.join_all().await;
         }
     }
@@ -63,11 +77,18 @@ impl Verifier {
         self.cache.get(token, now_ms)
     }
 
-    /// Judges a token. If no known key has signed it, waits up to 3 s for the issuer's keys. Safe to cancel.
+    /// Judges a token. If no known key has signed it, waits up to 3 s for each source of keys. Safe to cancel.
     pub async fn verify(&self, token: &str, now_ms: i64) -> Result<Verified, Refusal> {
         let claimed = claimed_issuer(token)?;
-        let issuer = self.issuers.iter().find(|it| it.rules.issuer == claimed);
-        let verified = issuer.ok_or(UNKNOWN_ISSUER)?.verify(token, now_ms).await?;
+        let issuer = find_issuer(self.all(), &claimed, |it| it.rules.issuer.as_str());
+        let issuer = issuer.ok_or(UNKNOWN_ISSUER)?;
+        let verified = match &self.accounts {
+            // Boxed, so that it does not make every call larger.
+            Some(it) if Arc::ptr_eq(&it.api_server, issuer) => {
+                Box::pin(it.verify(token, now_ms)).await?
+            }
+            _ => issuer.verify(token, now_ms).await?,
+        };
         self.cache.insert(token, verified.clone());
         Ok(verified)
     }
@@ -76,11 +97,17 @@ impl Verifier {
     pub fn withdrawals(&self) -> watch::Receiver<()> {
         self.withdrawals.subscribe()
     }
+
+    /// One for each URL.
+    fn all(&self) -> impl Iterator<Item = &Arc<Issuer>> + Clone {
+        let accounts = self.accounts.iter().map(|it| &it.api_server);
+        self.issuers.iter().chain(accounts)
+    }
 }
 
 impl fmt::Debug for Verifier {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rules = self.issuers.iter().map(|it| &it.rules);
+        let rules = self.all().map(|it| &it.rules);
         formatter.debug_list().entries(rules).finish()
     }
 }
@@ -94,10 +121,14 @@ fn oidc(issuer: &str, config: &Config) -> Result<Issuer, ConfigError> {
             groups_claim: config.oidc_groups_claim.clone(),
         },
     };
+    discovered(rules, config)
+}
+
+fn discovered(rules: Rules, config: &Config) -> Result<Issuer, ConfigError> {
     let mut system_roots = RootCertStore::empty();
     system_roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let source = Source::Discovery {
-        issuer: issuer.to_owned(),
+        issuer: rules.issuer.clone(),
         system_roots,
         ca_file: config.oidc_ca_file.clone(),
     };
@@ -107,24 +138,36 @@ fn oidc(issuer: &str, config: &Config) -> Result<Issuer, ConfigError> {
     Ok(Issuer::new(rules, source, config.cache_dir.as_deref()))
 }
 
-fn kubernetes(config: &Kubernetes, cache_dir: Option<&Path>) -> Result<Issuer, ConfigError> {
+fn kubernetes(cluster: &Kubernetes, config: &Config) -> Result<Accounts, ConfigError> {
     let unusable = |error: fetch::Error| ConfigError::Account {
         problem: error.to_string(),
     };
     // Each distribution of Kubernetes names its issuer differently.
-    let issuer = fetch::read_pod_token(&config.account_dir, |it| claimed_issuer(it).ok());
-    let rules = Rules {
-        issuer: issuer.map_err(unusable)?,
-        audience: audience(&config.audience, "--kubernetes-audience")?,
+    let issuer = fetch::read_pod_token(&cluster.account_dir, |it| claimed_issuer(it).ok());
+    let issuer = issuer.map_err(unusable)?;
+    let audience = audience(&cluster.audience, "--kubernetes-audience")?;
+    let rules = || Rules {
+        issuer: issuer.clone(),
+        audience: audience.clone(),
         subjects: Subjects::ServiceAccounts,
     };
-    let url = protected_url(&format!("{}/openid/v1/jwks", config.api_server));
+    let url = protected_url(&format!("{}/openid/v1/jwks", cluster.api_server));
     let source = Source::ApiServer {
         url: url.ok_or(ConfigError::ApiServer)?,
-        account_dir: config.account_dir.clone(),
+        account_dir: cluster.account_dir.clone(),
     };
     source.check().map_err(unusable)?;
-    Ok(Issuer::new(rules, source, cache_dir))
+    let published = check_issuer(&issuer)
+        .is_ok()
+        .then(|| discovered(rules(), config));
+    Ok(Accounts {
+        api_server: Arc::new(Issuer::new(rules(), source, config.cache_dir.as_deref())),
+        published: published.transpose()?.map(Arc::new),
+        is_named: config
+            .oidc_issuers
+            .iter()
+            .any(|it| is_same_issuer(it, &issuer)),
+    })
 }
 
 fn audience(value: &str, flag: &'static str) -> Result<String, ConfigError> {

@@ -78,7 +78,7 @@ async fn every_claim_is_required_and_checked() {
         (json!({"nbf": null, "iat": NOW_S}), "oidc:#ada"),
         (json!({"nbf": null, "iat": NOW_S + 11}), "not valid yet"),
         (json!({"groups": vec!["g"; 513]}), "512 groups"),
-        (json!({"photo": "x".repeat(16 << 10)}), "16 KiB"),
+        (json!({"photo": "x".repeat(24 << 10)}), "too large"),
     ] {
         let verdict = judge(&issuer.sign(&claims(&changes)), &json!([issuer.jwk()]));
         assert!(verdict.contains(expected), "{changes}: {verdict}");
@@ -178,4 +178,27 @@ async fn groups_come_from_the_named_claim_or_from_the_namespace() {
     let account = judge_as(Subjects::ServiceAccounts, &token, &keys);
     assert_eq!(account.unwrap(), "k8s:shop/cart k8s-group:shop");
     assert!(judge(&token, &keys).starts_with("oidc:#system:"));
+}
+
+#[tokio::test]
+async fn only_an_access_token_of_cognito_passes_by_its_client_id() {
+    let issuer = Issuer::start().await;
+    let keys = json!([issuer.jwk()]);
+    let access = claims(&json!({"aud": null, "client_id": AUDIENCE, "token_use": "access"}));
+    for (changes, expected) in [
+        (json!({}), "oidc:#ada"),
+        (json!({"cognito:groups": ["a"]}), "oidc:#ada oidc-group:#a"),
+        (json!({"aud": AUDIENCE, "token_use": "id"}), "oidc:#ada"),
+        (json!({"client_id": "other"}), "another client"),
+        (json!({"client_id": null}), "another client"),
+        (json!({"aud": "other"}), "another audience"),
+        (json!({"aud": []}), "another audience"),
+        (json!({"token_use": null}), "no audience"),
+        (json!({"token_use": "id"}), "no audience"),
+    ] {
+        let verdict = judge(&issuer.sign(&changed(access.clone(), &changes)), &keys);
+        assert!(verdict.contains(expected), "{changes}: {verdict}");
+    }
+    let account = changed(access, &json!({"sub": "system:serviceaccount:shop:cart"}));
+    assert!(judge_as(Subjects::ServiceAccounts, &issuer.sign(&account), &keys).is_err());
 }

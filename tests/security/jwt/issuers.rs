@@ -217,15 +217,84 @@ async fn the_token_of_the_pod_names_the_issuer_and_goes_to_the_api_server_alone(
 
     let renewed = named.token("renewed");
     fs::write(dir.path().join("token"), format!("{renewed}\n")).unwrap();
+    assert!(named.requests().is_empty());
     let look = || async {
-        invalid(&verifier, &named.sign(&claims)).await;
+        invalid(&verifier, &oidc.sign(&claims)).await;
         api.requests().concat().find(&format!("Bearer {renewed}"))
     };
     eventually("the renewed token is sent", look).await;
     accepted(&verifier, &oidc.token("ada")).await;
-    assert!(named.requests().is_empty());
-    assert!(!oidc.requests().concat().contains("Bearer"));
+    let caller = accepted(&verifier, &named.sign(&claims)).await;
+    assert_eq!(caller.identity.principal.to_string(), "k8s:shop/cart");
+    for request in [oidc.requests(), named.requests()].concat() {
+        assert!(!request.contains("Bearer"));
+        assert!(request.contains("accept-encoding: identity"));
+    }
 
-    config.oidc_issuers.push(named.url());
-    assert!(Verifier::new(&config).is_err());
+    config.oidc_issuers.push(named.url() + "/");
+    let caller = accepted(&start(&config), &named.sign(&claims)).await;
+    assert_eq!(caller.identity.principal.to_string(), "k8s:shop/cart");
+}
+
+#[tokio::test]
+async fn the_url_of_a_cluster_s_issuer_may_lead_nowhere_and_its_keys_outlast_a_restart() {
+    let ((api, certificate), named) = (secure_issuer().await, Issuer::start().await);
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("ca.crt"), certificate).unwrap();
+    fs::write(dir.path().join("token"), named.token("pod")).unwrap();
+    let config = Config {
+        kubernetes: Some(Kubernetes {
+            audience: AUDIENCE.to_owned(),
+            account_dir: dir.path().to_owned(),
+            api_server: api.url(),
+        }),
+        cache_dir: Some(dir.path().to_owned()),
+        ..Config::default()
+    };
+    let claims = named.claims("system:serviceaccount:shop:cart");
+    let tokens = [api.sign(&claims), named.sign(&claims)];
+    let verifier = start(&config);
+    for token in &tokens {
+        accepted(&verifier, token).await;
+    }
+    named.set_down(true);
+    let restarted = Verifier::new(&config).unwrap();
+    for token in &tokens {
+        assert_eq!(refusal(&restarted, token).await, None);
+    }
+
+    let verifier = start(&Config {
+        cache_dir: None,
+        ..config
+    });
+    invalid(&verifier, &tokens[1]).await;
+    api.rotate();
+    accepted(&verifier, &api.sign(&claims)).await;
+}
+
+#[tokio::test]
+async fn the_settings_may_spell_an_issuer_otherwise_and_list_audiences() {
+    let (issuer, dir) = (Issuer::start().await, tempfile::tempdir().unwrap());
+    let spelled = issuer.url().to_uppercase() + "/";
+    let config = Config {
+        oidc_issuers: vec![spelled.clone()],
+        oidc_audience: format!("other, {AUDIENCE},"),
+        cache_dir: Some(dir.path().to_owned()),
+        ..Config::default()
+    };
+    let (verifier, token) = (start(&config), issuer.token("ada"));
+    let caller = accepted(&verifier, &token).await;
+    assert_eq!(
+        caller.identity.principal.to_string(),
+        format!("oidc:{spelled}#ada")
+    );
+    assert_eq!(
+        refusal(&Verifier::new(&config).unwrap(), &token).await,
+        None
+    );
+    for (claim, value) in [("iss", spelled.as_str()), ("aud", "")] {
+        let mut claims = issuer.claims("ada");
+        claims[claim] = json!(value);
+        invalid(&verifier, &issuer.sign(&claims)).await;
+    }
 }

@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::{
     self, ErrorReason, auth_service_client::AuthServiceClient,
-    cluster_service_client::ClusterServiceClient,
+    cluster_service_client::ClusterServiceClient, topic_service_client::TopicServiceClient,
 };
 use kelda_server::config::Config;
 use serde_json::json;
@@ -79,4 +79,98 @@ async fn a_withdrawn_key_ends_the_streams_and_calls_of_its_tokens() {
     assert_refused(&status, Code::Unauthenticated, reason);
     let again = service.watch_cluster(v1::WatchClusterRequest::default());
     assert!(again.await.is_err(), "the connection remembers the token");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_most_groups_fit_and_a_larger_token_hears_why_it_is_refused() {
+    let issuer = Issuer::start().await;
+    let node = SecureNode::start_with(|config| trust(&issuer, config)).await;
+    let with_groups = |count: usize| {
+        let mut claims = issuer.claims("ada");
+        claims["groups"] = (0..count).map(|it| format!("{it:036}")).collect();
+        issuer.sign(&claims)
+    };
+    assert_eq!(accepted(&node, &with_groups(512)).await.groups.len(), 512);
+    for token in [513, 1000].map(with_groups) {
+        let status = who(&node, &token).await.unwrap_err();
+        assert_refused(
+            &status,
+            Code::Unauthenticated,
+            ErrorReason::CredentialsInvalid,
+        );
+        assert!(status.message().contains("too large"), "{status}");
+        let page = node
+            .secrets
+            .bearer(&token)
+            .get(node.address(), "/metrics")
+            .await;
+        assert!(page.status == 401 && String::from_utf8_lossy(&page.body).contains("too large"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_says_that_the_issuer_has_left_the_groups_out() {
+    let issuer = Issuer::start().await;
+    let node = SecureNode::start_with(|config| trust(&issuer, config)).await;
+    for (claim, value, is_omitted) in [
+        ("_claim_names", json!({"groups": "src1"}), true),
+        ("hasgroups", json!(true), true),
+        ("_claim_names", json!({"address": "src1"}), false),
+    ] {
+        let mut claims = issuer.claims("ada");
+        claims[claim] = value;
+        let token = issuer.sign(&claims);
+        assert_eq!(accepted(&node, &token).await.groups_omitted, is_omitted);
+        let request = v1::DeleteTopicRequest {
+            name: "orders".to_owned(),
+            ..Default::default()
+        };
+        let mut service = TopicServiceClient::new(node.bearer(&token));
+        let status = service.delete_topic(request).await.unwrap_err();
+        assert_refused(
+            &status,
+            Code::PermissionDenied,
+            ErrorReason::PermissionDenied,
+        );
+        assert_eq!(status.message().contains("left the groups out"), is_omitted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_may_spell_its_issuer_otherwise() {
+    let issuer = Issuer::start().await;
+    let node = SecureNode::start_with(|config| trust(&issuer, config)).await;
+    let permission = v1::Permission {
+        operation: v1::Operation::Describe.into(),
+        resource_kind: v1::ResourceKind::Cluster.into(),
+        ..Default::default()
+    };
+    let grants = vec![v1::Grant {
+        principal: format!("oidc:{}/#ada", issuer.url()),
+        permission: Some(permission),
+    }];
+    let (mut admin, token) = (AuthServiceClient::new(node.admin()), issuer.token("ada"));
+    let request = v1::AddGrantsRequest {
+        grants: grants.clone(),
+    };
+    admin.add_grants(request).await.unwrap();
+    assert_eq!(accepted(&node, &token).await.grant_count, 1);
+
+    // As it was stored while the settings had that spelling.
+    let page = v1::AccessExport {
+        tokens: Vec::new(),
+        grants: grants.clone(),
+    };
+    admin
+        .import_access(v1::ImportAccessRequest { page: Some(page) })
+        .await
+        .unwrap();
+    for left in [1, 0] {
+        let grants = grants.clone();
+        admin
+            .remove_grants(v1::RemoveGrantsRequest { grants })
+            .await
+            .unwrap();
+        assert_eq!(accepted(&node, &token).await.grant_count, left);
+    }
 }

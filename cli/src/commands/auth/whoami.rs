@@ -19,7 +19,7 @@ const SOON_MS: i64 = 7 * 24 * 3600 * 1000;
 /// Show the caller as the broker sees it, with its grants
 ///
 /// JSON: principal, groups, token_id, expire_time_ms, mode (off, report or enforce), grants (the first 1,000, as in auth grants),
-/// grant_count, grants_age_ms.
+/// grant_count, grants_age_ms, groups_omitted.
 #[derive(Debug, Args)]
 pub(crate) struct Whoami {
     #[command(flatten)]
@@ -36,6 +36,7 @@ struct Caller {
     grants: Vec<GrantView>,
     grant_count: i32,
     grants_age_ms: i64,
+    groups_omitted: bool,
 }
 
 impl Whoami {
@@ -57,8 +58,14 @@ impl Whoami {
             grants: GrantView::all(&response.grants)?,
             grant_count: response.grant_count,
             grants_age_ms: response.grants_age_ms,
+            groups_omitted: response.groups_omitted,
         };
         self.output.output.print(&caller, |it| it.text(meaning))?;
+        if caller.groups_omitted {
+            write_stderr(
+                "warning: the issuer has left the groups out of this JWT, as Entra ID does for too many groups (overage), so no grant of a group applies: let it send only the groups that are assigned to the application",
+            );
+        }
         if let (Some(_), Some(end_ms)) = (&caller.token_id, caller.expire_time_ms)
             && end_ms < now_ms() + SOON_MS
         {

@@ -127,6 +127,11 @@ impl Authorizer {
         self.call()?.caller.expire_time_ms
     }
 
+    /// Whether the issuer has left the groups out of the caller's JWT.
+    pub fn has_omitted_groups(&self) -> bool {
+        self.call().is_some_and(|it| it.caller.has_omitted_groups)
+    }
+
     /// Id of the caller's token, if it has one.
     pub fn token_id(&self) -> Option<String> {
         self.call()?.caller.token_id()
@@ -160,7 +165,7 @@ async fn reconsider(
     resource: Resource<'_>,
 ) -> Result<(), Denied> {
     let protects_audit = protects_audit(operation, resource);
-    let lacks_grant = matches!(denied, Denied::Permission(..) | Denied::Missing);
+    let lacks_grant = matches!(denied, Denied::Permission { .. } | Denied::Missing);
     if !lacks_grant || !(call.is_enforced || protects_audit) {
         return call.refuse(denied, protects_audit);
     }
@@ -168,7 +173,9 @@ async fn reconsider(
     match call.acquire(operation, resource) {
         Ok(()) => Ok(()),
         // Clients take a missing grant as final, and another node may know better.
-        Err(Denied::Permission(..)) if !is_current => call.refuse(Denied::BEHIND, protects_audit),
+        Err(Denied::Permission { .. }) if !is_current => {
+            call.refuse(Denied::BEHIND, protects_audit)
+        }
         Err(denied) => call.refuse(denied, protects_audit),
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct Caller {
     pub(super) credentials: Credentials,
     pub(super) identity: Arc<Identity>,
     pub(super) expire_time_ms: Option<i64>,
+    /// See [`Verified::has_omitted_groups`].
+    pub(super) has_omitted_groups: bool,
     /// What `view` says of the credentials.
     verdict: Result<(), Denied>,
     client: OnceLock<Arc<Client>>,
@@ -62,6 +64,7 @@ impl Caller {
             credentials: Credentials::None,
             identity: Arc::new(Identity::anonymous()),
             expire_time_ms: None,
+            has_omitted_groups: false,
             verdict: Err(Denied::Missing),
             client: OnceLock::new(),
         }
@@ -76,6 +79,7 @@ impl Caller {
             Ok(verified) => {
                 self.identity = verified.identity;
                 self.expire_time_ms = Some(verified.expire_time_ms);
+                self.has_omitted_groups = verified.has_omitted_groups;
                 self.with(Credentials::Jwt(verified.trust))
             }
             Err(Refusal::Expired) => self.refused(Denied::Expired("token")),
@@ -183,7 +187,11 @@ impl Caller {
     /// The refusal for a missing grant. An anonymous caller is asked for credentials instead.
     pub(super) fn lacks(&self, permission: Permission) -> Denied {
         match self.identified() {
-            Some(it) => Denied::Permission(it.principal.clone(), Box::new(permission)),
+            Some(it) => Denied::Permission {
+                principal: it.principal.clone(),
+                permission: Box::new(permission),
+                has_omitted_groups: self.has_omitted_groups,
+            },
             None => Denied::Missing,
         }
     }

@@ -36,8 +36,15 @@ pub enum Denied {
     #[error("the client certificate was revoked: get a new one")]
     RevokedCertificate,
     /// The principal lacks the permission.
-    #[error("{0} lacks a permission: {advice}", advice = advice(.0, .1))]
-    Permission(Principal, Box<Permission>),
+    #[error("{principal} lacks a permission: {advice}", advice = advice(.principal, .permission, *.has_omitted_groups))]
+    Permission {
+        /// The caller.
+        principal: Principal,
+        /// The one that it lacks.
+        permission: Box<Permission>,
+        /// Its issuer has left its groups out. This depends on the JWT alone, so it tells nothing of any group's grants.
+        has_omitted_groups: bool,
+    },
     /// The node cannot tell, for this reason.
     #[error(
         "the node cannot check the caller, because {0}: try again, at another node if there is one"
@@ -50,11 +57,15 @@ pub enum Denied {
     TooManyFailures,
 }
 
-fn advice(principal: &Principal, permission: &Permission) -> String {
+fn advice(principal: &Principal, permission: &Permission, has_omitted_groups: bool) -> String {
     match (permission.operation, permission.resource()) {
         (Operation::Produce | Operation::Create, Resource::Topic(AUDIT_TOPIC)) => {
             "only the broker writes the audit log".to_owned()
         }
+        _ if has_omitted_groups => format!(
+            "the issuer has left the groups out of its JWT, as Entra ID does for too many groups (overage), so no grant of a group applies: let the issuer send only the groups that are assigned to the application, or ask an administrator to run `{}`",
+            permission.command_for(principal)
+        ),
         _ => format!(
             "ask an administrator to run `{}`",
             permission.command_for(principal)
@@ -74,7 +85,7 @@ impl Denied {
             Self::Invalid(_) => ErrorReason::CredentialsInvalid,
             Self::Expired(_) => ErrorReason::CredentialsExpired,
             Self::Revoked | Self::RevokedCertificate => ErrorReason::CredentialsRevoked,
-            Self::Permission(..) => ErrorReason::PermissionDenied,
+            Self::Permission { .. } => ErrorReason::PermissionDenied,
             Self::Unavailable(_) => ErrorReason::AuthUnavailable,
             Self::TooManyFailures => ErrorReason::TooManyAuthFailures,
         }
@@ -84,7 +95,11 @@ impl Denied {
     pub fn reply(&self) -> Reply {
         let reply = Reply::new(self.reason(), self.to_string());
         match self {
-            Self::Permission(principal, permission) => reply
+            Self::Permission {
+                principal,
+                permission,
+                ..
+            } => reply
                 .with("principal", principal)
                 .with("operation", &permission.operation)
                 .with("resource_kind", &permission.scope.kind_name())

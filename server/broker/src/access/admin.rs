@@ -112,11 +112,20 @@ impl AccessAdmin {
         proof: &Proof<may::Admin>,
         grants: &[v1::Grant],
     ) -> Result<v1::RemoveGrantsResponse, Error> {
-        let grants = self.parse_grants(grants)?;
+        let (typed, mut grants) = (grants, self.parse_grants(grants)?);
         proof
             .authorizer()
             .audit_detail(|| described("remove", &grants));
         let before = self.newest().await?;
+        // A stored grant may spell its issuer otherwise than the node's settings do now.
+        for (grant, typed) in grants.iter_mut().zip(typed) {
+            if let Some(stored) = Grant::parse(typed, &[])
+                .ok()
+                .filter(|it| before.has_grant(it))
+            {
+                *grant = stored;
+            }
+        }
         let remove = RemoveGrants {
             grants: grants.iter().map(Into::into).collect(),
         };

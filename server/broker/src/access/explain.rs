@@ -24,6 +24,7 @@ impl AccessAdmin {
             groups: identity.groups.iter().map(Principal::to_string).collect(),
             expire_time_ms: caller.expire_time_ms(),
             token_id: caller.token_id(),
+            groups_omitted: caller.has_omitted_groups(),
             grant_count: (grants.len() + all.count()) as i32,
             grants,
             mode: v1::AuthMode::from(caller.mode()).into(),

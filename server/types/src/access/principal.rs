@@ -102,7 +102,8 @@ impl Principal {
         Self::parse_with_issuers(text, &[])
     }
 
-    /// As [`Principal::parse`], but the name may leave out the OIDC issuer if there is only one.
+    /// As [`Principal::parse`], but the name may leave out the OIDC issuer if there is only one, and gets the spelling that
+    /// `issuers` has.
     pub fn parse_with_issuers(text: &str, issuers: &[String]) -> Result<Self, Invalid> {
         if [Self::ANONYMOUS, BOOTSTRAP_ADMIN].contains(&text) {
             return Ok(Self(text.into()));
@@ -113,7 +114,8 @@ impl Principal {
             "cert" | "cert-group" => Self::new(source, name),
             "oidc" | "oidc-group" => match (name.split_once('#'), issuers) {
                 (Some((issuer, name)), _) if issuer.contains("://") => {
-                    Self::of_issuer(source, issuer, name)
+                    let known = find_issuer(issuers.iter(), issuer, |it| it.as_str());
+                    Self::of_issuer(source, known.map_or(issuer, String::as_str), name)
                 }
                 (_, [issuer]) => Self::of_issuer(source, issuer, name),
                 _ => Err(Invalid(
@@ -187,6 +189,36 @@ impl Principal {
         )?;
         Ok(Self(format!("{source}:{name}").into()))
     }
+}
+
+/// The issuer that has this URL, or otherwise the first that only spells it differently.
+pub fn find_issuer<'a, T>(
+    mut issuers: impl Iterator<Item = &'a T> + Clone,
+    url: &str,
+    url_of: impl Fn(&'a T) -> &'a str,
+) -> Option<&'a T> {
+    let exact = issuers.clone().find(|it| url_of(it) == url);
+    exact.or_else(|| issuers.find(|it| is_same_issuer(url_of(it), url)))
+}
+
+/// Whether two URLs lead to the same discovery document.
+pub fn is_same_issuer(one: &str, other: &str) -> bool {
+    url_parts(one) == url_parts(other)
+}
+
+/// Scheme, host, port and path, without case, final dots, default ports and final slashes where these have no meaning.
+fn url_parts(url: &str) -> (String, String, &str, &str) {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let scheme = scheme.to_ascii_lowercase();
+    let with_port = authority.rsplit_once(':').filter(|it| !it.1.contains(']'));
+    let (host, port) = match (with_port, scheme.as_str()) {
+        (Some(parts), _) => parts,
+        (None, "http") => (authority, "80"),
+        (None, _) => (authority, "443"),
+    };
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    (scheme, host, port, path.trim_end_matches('/'))
 }
 
 fn check_kubernetes_name(name: &str) -> Result<(), Invalid> {

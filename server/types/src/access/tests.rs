@@ -11,6 +11,10 @@ fn a_principal_has_one_full_name() {
         ("cert:bootstrap:admin", "cert:bootstrap:admin"),
         ("k8s:shop/api", "k8s:shop/api"),
         ("oidc:ann#EXT#@b", "oidc:https://id#ann#EXT#@b"),
+        ("oidc:HTTPS://Id.:443/#Ann", "oidc:https://id#Ann"),
+        ("oidc:https://id:8443#ann", "oidc:https://id:8443#ann"),
+        ("oidc:http://id#ann", "oidc:http://id#ann"),
+        ("oidc:https://id/A#ann", "oidc:https://id/A#ann"),
         (
             "oidc-group:https://other#ops",
             "oidc-group:https://other#ops",
