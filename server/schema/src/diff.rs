@@ -22,7 +22,7 @@ pub struct Change {
 /// For each name, its statements in the old and in the new version.
 type Sides = BTreeMap<String, [BTreeSet<String>; 2]>;
 
-/// The changes to all that the roots reach, sorted by name. The order of declarations does not count.
+/// The changes to all that the roots reach, also through an `Any`, sorted by name. The order of declarations does not count.
 pub fn between(old: &Schema, new: &Schema) -> Vec<Change> {
     let mut sides = Sides::new();
     for (side, schema) in [old, new].into_iter().enumerate() {

@@ -3,9 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use prost_reflect::{
-    Cardinality, DescriptorPool, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind,
-    MessageDescriptor, OneofDescriptor, Value,
+    Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, ExtensionDescriptor,
+    FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor, Value,
 };
+
+use crate::editions::features::{self, Setting};
+use crate::editions::has_presence;
+
+/// These packages come along as imports. Their users neither change them nor send their types as their own.
+const LIBRARIES: [&str; 3] = ["google.protobuf", "google.api", "buf.validate"];
 
 /// The types that can occur in a value, nearest to the root first.
 pub(crate) struct Reach {
@@ -24,16 +30,51 @@ pub(crate) struct Member {
     pub(crate) is_group: bool,
     pub(crate) is_map: bool,
     pub(crate) is_extension: bool,
+    /// Whether its default value differs from no value.
+    pub(crate) has_presence: bool,
     pub(crate) json_name: String,
     pub(crate) default: Value,
     /// Never the oneof that a compiler makes for `optional`.
     pub(crate) oneof: Option<OneofDescriptor>,
+    source: Source,
+}
+
+enum Source {
+    Field(FieldDescriptor),
+    Extension(ExtensionDescriptor),
 }
 
 impl Reach {
+    /// The types that `root` reaches through fields and extensions.
     pub(crate) fn of(root: &MessageDescriptor) -> Self {
-        let (mut messages, mut enums) = (vec![root.clone()], Vec::new());
-        let mut names = HashSet::from([root.full_name().to_owned()]);
+        Self::of_all(vec![root.clone()])
+    }
+
+    /// Also the types that can be in an `Any`, if `root` reaches one: all messages of the schema but those that serve in options.
+    pub(crate) fn with_payloads(root: &MessageDescriptor) -> Self {
+        let direct = Self::of(root);
+        if !direct.has_any() {
+            return direct;
+        }
+        let pool = root.parent_pool();
+        let options = pool
+            .all_extensions()
+            .filter(|it| is_library(&it.containing_message()))
+            .filter_map(|it| it.kind().as_message().cloned());
+        let in_options = Self::of_all(options.collect()).names;
+        let payloads = pool.all_messages().filter(|it| {
+            !it.is_map_entry() && !is_library(it) && !in_options.contains(it.full_name())
+        });
+        Self::of_all(direct.messages.into_iter().chain(payloads).collect())
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        self.names.contains("google.protobuf.Any")
+    }
+
+    pub(crate) fn of_all(mut messages: Vec<MessageDescriptor>) -> Self {
+        let (mut names, mut enums) = (HashSet::new(), Vec::new());
+        messages.retain(|it| names.insert(it.full_name().to_owned()));
         let mut next = 0;
         while let Some(message) = messages.get(next).cloned() {
             next += 1;
@@ -77,11 +118,13 @@ impl Member {
             is_group: field.is_group(),
             is_map: field.is_map(),
             is_extension: false,
+            has_presence: has_presence(field),
             json_name: field.json_name().to_owned(),
             default: field.default_value(),
             oneof: field
                 .containing_oneof()
                 .filter(|oneof| !oneof.is_synthetic()),
+            source: Source::Field(field.clone()),
         }
     }
 
@@ -94,9 +137,33 @@ impl Member {
             is_group: extension.is_group(),
             is_map: extension.is_map(),
             is_extension: true,
+            has_presence: extension.supports_presence(),
             json_name: extension.json_name().to_owned(),
             default: extension.default_value(),
             oneof: None,
+            source: Source::Extension(extension.clone()),
+        }
+    }
+
+    pub(crate) fn file(&self) -> FileDescriptor {
+        match &self.source {
+            Source::Field(field) => field.parent_file(),
+            Source::Extension(extension) => extension.parent_file(),
+        }
+    }
+
+    /// The features that it states if its file has an edition.
+    pub(crate) fn settings(&self) -> Vec<Setting> {
+        match &self.source {
+            Source::Field(field) => features::of_field(field),
+            Source::Extension(extension) => features::of_extension(extension),
+        }
+    }
+
+    pub(crate) fn options(&self) -> DynamicMessage {
+        match &self.source {
+            Source::Field(field) => field.options(),
+            Source::Extension(extension) => extension.options(),
         }
     }
 
@@ -108,6 +175,10 @@ impl Member {
             split(&self.full_name).1
         }
     }
+}
+
+pub(crate) fn is_library(message: &MessageDescriptor) -> bool {
+    LIBRARIES.contains(&message.package_name())
 }
 
 /// A scalar type as `.proto` files spell it, or the full name of another type.

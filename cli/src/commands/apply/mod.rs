@@ -43,7 +43,8 @@ use crate::{
 /// It checks the whole plan before the first change. If a run is killed, the next one makes the remaining changes. `kelda export`
 /// prints such a file for a running cluster.
 ///
-/// JSON: dry_run, changes [{action, kind, name, done, details [{key, from, to}]}], notes, problems [{line, message}].
+/// JSON: dry_run, changes [{action, kind, name, done, details [{key, from, to}]}], notes, warnings [{topic, path, rule, cause}],
+/// problems [{line, message}].
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLE)]
 pub(crate) struct Apply {
@@ -178,6 +179,9 @@ impl Declared {
         let mut plan = Box::pin(self.checked_plan(&remote, is_dry_run)).await?;
         for note in &plan.notes {
             write_stderr(&format!("note: {note}"));
+        }
+        for (topic, warning) in &plan.warnings {
+            say(&format!("warning: topic {topic}: {warning}"));
         }
         Box::pin(warn_of_silent_nodes(&remote.client, &plan.steps)).await?;
         let show = |step: &Step| report::lines(step).iter().for_each(|it| say(it));

@@ -36,10 +36,16 @@ pub(super) fn json(document: &Document, plan: &Plan, done: &[bool], is_dry_run: 
     let problems = plan.problems.iter();
     let problems =
         problems.map(|it| json!({"line": document.line(it), "message": it.failure.to_string()}));
+    let warnings = plan.warnings.iter().map(|(topic, warning)| {
+        let mut json = json!(warning);
+        json["topic"] = topic.as_str().into();
+        json
+    });
     json!({
         "dry_run": is_dry_run,
         "changes": Vec::from_iter(changes),
         "notes": plan.notes,
+        "warnings": Vec::from_iter(warnings),
         "problems": Vec::from_iter(problems),
     })
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use kelda_proto::v1::{SchemaDependents, UpdateSchemaRequest};
+use kelda_proto::v1::{SchemaDependents, UpdateSchemaRequest, ValidationMode};
 use kelda_schema::evolution;
 use serde::{Serialize, Serializer};
 
@@ -11,6 +11,7 @@ use super::{
     Source, dependents,
     source::{Descriptors, compile, is_proto},
     update_request,
+    warnings::{self, Warning},
 };
 use crate::{
     client::ClientOptions,
@@ -23,7 +24,7 @@ use crate::{
 /// Without a topic it needs no broker. Exits with 7 after breaking changes or if filters of consumer groups would fail, with 3 if not
 /// all filters could be checked, and with 1 if the schema is invalid. JSON: compatible, changed (null with nothing to compare),
 /// incompatibilities [{version, file, path, rule, cause}], where either version or file is null, dependents {groups [{group, filter,
-/// cause}], other_count, incomplete}.
+/// cause}], other_count, incomplete}, and warnings [{path, rule, cause}] if values or senders notice an allowed change.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("checked").args(["proto", "descriptor_set"]).required(true))]
 pub(crate) struct Check {
@@ -56,6 +57,8 @@ struct Verdict {
     incompatibilities: Vec<Incompatibility>,
     #[serde(serialize_with = "serialize_dependents")]
     dependents: SchemaDependents,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Warning>,
     /// The text if it is compatible.
     #[serde(skip)]
     success: String,
@@ -86,6 +89,7 @@ impl Check {
             None => self.against_files()?,
         };
         self.output.output.print(&verdict, Verdict::text)?;
+        warnings::print(&verdict.warnings);
         if verdict.compatible {
             return Ok(());
         }
@@ -102,9 +106,10 @@ impl Check {
             validate_only: true,
             list_incompatibilities: true,
             force: true,
-            ..update_request(&client, topic, &self.source).await?
+            ..update_request(&client, topic, &self.source, None).await?
         };
         let checked = client.schemas().update(request).await?;
+        let warnings = warnings::of_response(&checked);
         let reads_earlier = checked.incompatibilities.is_empty();
         let dependents = checked.dependents.unwrap_or_default();
         let keeps_filters = dependents::count(&dependents) == 0 && !dependents.incomplete;
@@ -125,6 +130,7 @@ impl Check {
             changed: Some(checked.created || !reads_earlier),
             incompatibilities: found.collect(),
             dependents,
+            warnings,
             way_back: (earlier != 0).then(|| format!("kelda schema revert {topic} --to {earlier}")),
             success: match checked.created {
                 true => format!("compatible: it would be version {version} of topic {topic}"),
@@ -139,7 +145,9 @@ impl Check {
             .descriptors()?
             .expect("the parser requires files");
         let schema = self.source.choose(&new, None)?;
+        self.source.admit(&schema, ValidationMode::Enforce)?;
         let (mut incompatibilities, mut changed) = (Vec::new(), None);
+        let mut warnings = Vec::new();
         for path in &self.against {
             let descriptors = match is_proto(path) {
                 true => compile(path, &self.against_include)?,
@@ -148,6 +156,8 @@ impl Check {
             descriptors.check_apart(&new, &self.against_include)?;
             let earlier = descriptors.schema(schema.message_name())?;
             changed = Some(earlier != schema);
+            // As `changed`, they are about the last file, which is the newest version.
+            warnings = warnings::between(&earlier, &schema, Default::default());
             let breaches = evolution::check(&earlier, &schema).into_iter();
             incompatibilities.extend(breaches.map(|it| Incompatibility {
                 version: None,
@@ -162,6 +172,7 @@ impl Check {
             changed,
             incompatibilities,
             dependents: SchemaDependents::default(),
+            warnings,
             way_back: None,
             success: match self.against.len() {
                 0 => "valid, but not compared: for that, name a topic or --against".to_owned(),

@@ -4,6 +4,7 @@ use kelda_client::Client;
 use kelda_proto::v1::{ErrorReason, SchemaDependents, UpdateSchemaRequest, UpdateSchemaResponse};
 use serde_json::{Value, json};
 
+use super::warnings;
 use crate::{
     failure::{Exit, Failure},
     output::{counted, write_stderr},
@@ -54,13 +55,14 @@ pub(super) fn warn(dependents: &SchemaDependents) {
     }
 }
 
-/// Makes a change, and names the consumer groups that it breaks or that stand in its way.
+/// Makes a change, prints its warnings, and names the consumer groups that it breaks or that stand in its way.
 pub(super) async fn update(
     client: &Client,
     request: UpdateSchemaRequest,
 ) -> Result<UpdateSchemaResponse, Failure> {
     let error = match Box::pin(client.schemas().update(request.clone())).await {
         Ok(updated) => {
+            warnings::print(&warnings::of_response(&updated));
             updated.dependents.iter().for_each(warn);
             return Ok(updated);
         }

@@ -1,16 +1,17 @@
 //! `kelda schema diff`.
 
 use clap::Args;
+use kelda_proto::v1::ValidationMode;
 use kelda_schema::diff::between;
 use serde_json::json;
 
-use super::{NEWEST, Source, fetch, from_wire, versions};
+use super::{NEWEST, Source, fetch, from_wire, versions, warnings};
 use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
 
 /// Show the declarations that differ between two versions of a schema, or between a version and your files
 ///
 /// Exits with 0 whatever differs; `kelda schema check` judges a change. JSON: old_version, new_version (null for files), changes
-/// [{name, before, after}] with null for a declaration that is absent.
+/// [{name, before, after}] with null for a declaration that is absent, warnings [{path, rule, cause}].
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
     /// Name of the topic
@@ -34,6 +35,10 @@ impl Diff {
         let stored = from_wire(&fetched)?;
         let number = fetched.version.unwrap_or_default().version;
         let local = self.source.load(Some(stored.message_name()))?;
+        if let Some(local) = &local {
+            // It judges nothing, so it only lists the rules that would stay unenforced.
+            self.source.admit(local, ValidationMode::Count)?;
+        }
         let old_version = match (self.old, &local) {
             (Some(old), _) => old,
             (None, Some(_)) => number,
@@ -44,15 +49,26 @@ impl Diff {
             }
         };
         let old = from_wire(&fetch(&client, &self.topic, old_version).await?)?;
-        let changes = between(&old, local.as_ref().unwrap_or(&stored));
+        let new = local.as_ref().unwrap_or(&stored);
+        let leniency = warnings::leniency(&fetched.current.unwrap_or_default());
+        let (changes, warnings) = (
+            between(&old, new),
+            warnings::between(&old, new, [leniency; 2]),
+        );
         let new_version = local.is_none().then_some(number);
-        let json =
-            json!({ "old_version": old_version, "new_version": new_version, "changes": changes });
+        let json = json!({
+            "old_version": old_version,
+            "new_version": new_version,
+            "changes": changes,
+            "warnings": warnings,
+        });
         self.output.output.print(&json, |_| {
             if changes.is_empty() {
                 return format!("no differences from version {old_version}");
             }
             Vec::from_iter(changes.iter().map(ToString::to_string)).join("\n")
-        })
+        })?;
+        warnings::print(&warnings);
+        Ok(())
     }
 }

@@ -11,8 +11,8 @@ use crate::{
 /// Give a topic its first schema or a new version, or change how its records are validated
 ///
 /// The same schema again is no new version. Exits with 7 after breaking changes, or if filters of consumer groups would fail. JSON:
-/// topic, version, message_name, validation, allow_unknown_fields, created (whether the version is new), dependents (as for `kelda
-/// schema check`).
+/// topic, version, message_name, validation, allow_unknown_fields, created (whether the version is new), warnings and dependents (as
+/// for `kelda schema check`).
 #[derive(Debug, Args)]
 pub(crate) struct Update {
     /// Name of the topic
@@ -38,10 +38,9 @@ impl Update {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let (client, topic) = (options.connect().await?, &self.topic);
         let request = UpdateSchemaRequest {
-            config: self.validation.config(),
             replace: self.replace,
             force: self.force,
-            ..update_request(&client, topic, &self.source).await?
+            ..update_request(&client, topic, &self.source, self.validation.config()).await?
         };
         if request.schema.is_none() && request.config.is_none() {
             return Err(Failure::usage(

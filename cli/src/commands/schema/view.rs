@@ -3,7 +3,7 @@
 use kelda_proto::v1::{SchemaSummary, SchemaVersion, UpdateSchemaResponse, ValidationStats};
 use serde_json::{Value, json};
 
-use super::dependents;
+use super::{dependents, warnings};
 use crate::commands::dlq::view::time;
 
 /// Such as `shop.v1.Order, version 2`.
@@ -87,6 +87,7 @@ pub(super) fn current_json(topic: &str, schema: &SchemaSummary) -> Value {
 pub(super) fn updated_json(topic: &str, updated: &UpdateSchemaResponse) -> Value {
     let mut json = current_json(topic, &updated.current.clone().unwrap_or_default());
     json["created"] = updated.created.into();
+    json["warnings"] = json!(warnings::of_response(updated));
     json["dependents"] = dependents::to_json(&updated.dependents.clone().unwrap_or_default());
     json
 }

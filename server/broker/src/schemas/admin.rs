@@ -95,10 +95,11 @@ impl SchemaAdmin {
             (None, None) => None,
             (None, Some(_)) => return Err(Error::invalid("schema_config", "needs a schema")),
             (Some(given), config) => {
-                self.check_upgraded().await?;
                 let (name, config) = (proof.name().to_owned(), config.unwrap_or_default());
                 let first = move || versions::first(&name, &given, config);
-                Some(self.work.run(client, first).await??)
+                let (schema, protocol) = self.work.run(client, first).await??;
+                self.check_upgraded(protocol).await?;
+                Some(schema)
             }
         };
         self.topics
@@ -120,7 +121,9 @@ impl SchemaAdmin {
                 let (name, current) = (proof.name().to_owned(), current.unwrap_or_default());
                 let restored =
                     move |it: &Abandoned| versions::restored(&name, &current, &given, it);
-                Some(self.work.run_in_steps(client, restored).await?)
+                let (schema, protocol) = self.work.run_in_steps(client, restored).await?;
+                self.check_upgraded(protocol).await?;
+                Some(schema)
             }
         };
         self.topics.begin_restore(proof, request, schema).await
@@ -281,7 +284,12 @@ impl SchemaAdmin {
         let allows_unknown = topic
             .current_schema()
             .is_some_and(|it| it.allow_unknown_fields);
-        let decode = move |it: &Abandoned| decode(&schema, &request.values, allows_unknown, it);
+        let options = json::DecodeOptions {
+            bytes_max: DECODED_VALUE_BYTES_MAX,
+            allows_unknown,
+            emits_defaults: request.emit_defaults,
+        };
+        let decode = move |it: &Abandoned| decode(&schema, &request.values, options, it);
         Ok(v1::DecodeValuesResponse {
             values: self.conversions.run_in_steps(client, decode).await?,
             version: topic.schema_version(),
@@ -302,10 +310,11 @@ impl SchemaAdmin {
         } else if request.schema.is_none() && (request.replace || request.config.is_none()) {
             return Err(Error::invalid("schema", "must be given"));
         }
-        self.check_upgraded().await?;
+        self.check_upgraded(SECOND).await?;
         let (old, update) = (Arc::clone(topic), request.clone());
         let updated = move |it: &Abandoned| versions::updated(&old, &update, it);
         let mut plan = self.work.run_in_steps(client, updated).await?;
+        self.check_upgraded(plan.protocol).await?;
         let (reasons, earlier_version) = (std::mem::take(&mut plan.reasons), plan.earlier_version);
         if !reasons.is_empty() && !request.list_incompatibilities {
             return Err(Error::Schema(SchemaError::Incompatible {
@@ -321,6 +330,7 @@ impl SchemaAdmin {
             topic_id: topic.id.0,
             incompatibilities: reasons,
             dependents: None,
+            warnings: std::mem::take(&mut plan.warnings),
             earlier_version,
         };
         Ok((plan, response))
@@ -392,14 +402,14 @@ impl SchemaAdmin {
         Ok(true)
     }
 
-    /// A node that is not upgraded would take any record.
-    async fn check_upgraded(&self) -> Result<(), Error> {
-        let is_behind = || self.lookup.catalog().protocol() < SECOND;
+    /// A node that is not upgraded would take any record, or fail to compile the schema.
+    async fn check_upgraded(&self, protocol: u32) -> Result<(), Error> {
+        let is_behind = || self.lookup.catalog().protocol() < protocol;
         if is_behind() {
             self.lookup.catch_up_soon().await?;
         }
         if is_behind() {
-            return Err(Error::NotUpgraded { protocol: SECOND });
+            return Err(Error::NotUpgraded { protocol });
         }
         Ok(())
     }
@@ -432,6 +442,7 @@ fn describe(
         schema: Some(v1::Schema {
             descriptor_set,
             message_name: current.message_name.clone(),
+            ..Default::default()
         }),
         create_time_ms: stored.create_time_ms,
         sha256: format!("{:x}", stored.sha256),
@@ -442,15 +453,14 @@ fn describe(
 fn decode(
     schema: &Schema,
     values: &[Bytes],
-    allows_unknown: bool,
+    options: json::DecodeOptions,
     abandoned: &Abandoned,
 ) -> Result<Vec<v1::DecodedValue>, Error> {
     let (mut decoded, mut bytes, mut steps) = (Vec::new(), 0, 0);
     for value in values {
         abandoned.check()?;
         // A valid record always has a JSON form, even if that lacks some of its fields.
-        let (text, spent) =
-            json::decode_counted(schema, value, DECODED_VALUE_BYTES_MAX, allows_unknown);
+        let (text, spent) = json::decode_counted(schema, value, options);
         steps += spent;
         let outcome = match text {
             Ok(text) => Outcome::Json(text),

@@ -8,7 +8,11 @@ use kelda_proto::{
     internal::v1::{CatalogSchema, CatalogSchemaVersion},
     v1::{self, SchemaIncompatibility, ValidationMode},
 };
-use kelda_schema::{Schema, diff, evolution, revert};
+use kelda_schema::{
+    Schema, diff,
+    evolution::{self, Breach, Leniency},
+    revert,
+};
 use kelda_telemetry::clock;
 use kelda_types::access::AUDIT_TOPIC;
 use sha2::{Digest as _, Sha256};
@@ -26,18 +30,22 @@ pub(super) struct Plan {
     pub(super) next: CatalogSchema,
     /// Those that speak against it.
     pub(super) reasons: Vec<SchemaIncompatibility>,
+    /// The parts of it that stored values or running senders notice.
+    pub(super) warnings: Vec<SchemaIncompatibility>,
     /// With `reasons`: the stored version that the given schema equals, or 0.
     pub(super) earlier_version: i32,
+    /// The protocol that the cluster needs for it.
+    pub(super) protocol: u32,
     /// Only if it may harm filters.
     pub(super) change: Option<SchemaChange>,
 }
 
-/// The schema of a new topic.
+/// The schema of a new topic, and the protocol that it needs.
 pub(super) fn first(
     topic: &str,
     given: &v1::Schema,
     config: v1::SchemaConfig,
-) -> Result<CatalogSchema, Error> {
+) -> Result<(CatalogSchema, u32), Error> {
     check_takes_schema(topic)?;
     let mut next = CatalogSchema {
         revision: 1,
@@ -45,17 +53,20 @@ pub(super) fn first(
     };
     configure(&mut next, config, "schema_config")?;
     let compiled = Compiled::new(&given.descriptor_set, &given.message_name)?;
+    if enforces(&next) && !given.allow_unenforced_rules {
+        compiled.require_enforced()?;
+    }
     push(&mut next, &compiled.schema, 1, clock::now_ms());
-    Ok(next)
+    Ok((next, compiled.protocol()))
 }
 
-/// The schema of a restored topic. Its versions are not compared again: the rules may have changed since the backup.
+/// As [`first`], for a restored topic. Its versions are not compared again: the rules may have changed since the backup.
 pub(super) fn restored(
     topic: &str,
     current: &v1::SchemaSummary,
     versions: &[v1::SchemaVersion],
     abandoned: &Abandoned,
-) -> Result<CatalogSchema, Error> {
+) -> Result<(CatalogSchema, u32), Error> {
     check_takes_schema(topic)?;
     let are_whole = versions.is_sorted_by(|a, b| a.version < b.version)
         && versions
@@ -75,17 +86,23 @@ pub(super) fn restored(
         allow_unknown_fields: Some(current.allow_unknown_fields),
     };
     configure(&mut next, config, "source.schema")?;
+    let mut protocol = 0;
     for given in versions {
         abandoned.check()?;
         let set = given.schema.clone().unwrap_or_default().descriptor_set;
         let schema = if given.version == current.version {
-            Compiled::new(&set, &current.message_name)?.schema
+            let compiled = Compiled::new(&set, &current.message_name)?;
+            protocol = protocol.max(compiled.protocol());
+            compiled.schema
         } else {
             Schema::load(&set, &current.message_name).map_err(SchemaError::invalid)?
         };
+        if !schema.is_known_to_0_3() {
+            protocol = protocol.max(kelda_machine::protocol::THIRD);
+        }
         push(&mut next, &schema, given.version, given.create_time_ms);
     }
-    Ok(next)
+    Ok((next, protocol))
 }
 
 /// The schema of `topic` after an update.
@@ -102,42 +119,112 @@ pub(super) fn updated(
     let old = plan.next.current.clone().unwrap_or_default();
     configure(&mut plan.next, update.config.unwrap_or_default(), "config")?;
     let earlier = topic.schema_versions();
-    let schema = match &update.schema {
-        Some(given) => {
-            let message_name = match given.message_name.as_str() {
-                "" => old.message_name.as_str(),
-                given => given,
-            };
-            Compiled::new(&given.descriptor_set, message_name)?.schema
-        }
-        None if earlier.is_empty() => return Err(SchemaError::not_found(&topic.name, 0).into()),
-        None if update.revert_to_version == 0 => return Ok(plan),
-        None => reverted(
-            topic,
-            update.revert_to_version,
-            &old.message_name,
-            abandoned,
-        )?,
+    let leniency = [&old, plan.next.current.as_ref().unwrap_or(&old)].map(leniency);
+    let listed =
+        |found: Vec<Breach>| Vec::from_iter(found.into_iter().map(|it| reason(old.version, it)));
+    plan.warnings = listed(evolution::leniency_warnings(&old.message_name, leniency));
+    let Some(compiled) = requested(topic, update, enforces(&plan.next), abandoned)? else {
+        return Ok(plan);
     };
-    let is_given = |it: &&CatalogSchemaVersion| {
-        it.descriptor_set == schema.descriptor_set() && schema.message_name() == old.message_name
-    };
-    if !earlier.last().as_ref().is_some_and(is_given) {
+    plan.protocol = compiled.protocol();
+    let schema = compiled.schema;
+    let left_out = schema.left_out().map(|cause| SchemaIncompatibility {
+        version: old.version,
+        path: schema.message_name().to_owned(),
+        rule: "ANY_TYPES_KEPT".to_owned(),
+        cause,
+    });
+    if version_of(topic, &schema) != Some(old.version) {
         if !update.replace {
             let is_revert = update.schema.is_none();
             plan.reasons = compare(earlier, &old.message_name, &schema, is_revert, abandoned)?;
         }
         if !plan.reasons.is_empty() && update.schema.is_some() {
-            plan.earlier_version = earlier.iter().rfind(is_given).map_or(0, |it| it.version);
+            let bare = || version_of(topic, &schema.without_supplied_files().ok()?);
+            plan.earlier_version = version_of(topic, &schema).or_else(bare).unwrap_or(0);
+        }
+        if let Some(newest) = earlier.last().filter(|_| !update.replace) {
+            let newest = load(newest, &old.message_name)?;
+            plan.warnings = listed(evolution::warnings(&newest, &schema, leniency));
         }
         let version = old.version.saturating_add(1);
         push(&mut plan.next, &schema, version, clock::now_ms());
         plan.change = change_to(topic, Some(schema));
     }
+    plan.warnings.splice(..0, left_out);
+    plan.warnings.truncate(evolution::BREACHES_MAX);
     if update.replace {
         plan.next.versions = Vec::from_iter(plan.next.versions.pop());
     }
     Ok(plan)
+}
+
+/// The schema that an update brings or reverts to. Nothing if it only changes the configuration.
+fn requested(
+    topic: &Topic,
+    update: &v1::UpdateSchemaRequest,
+    will_enforce: bool,
+    abandoned: &Abandoned,
+) -> Result<Option<Compiled>, Error> {
+    let old = topic.current_schema().cloned().unwrap_or_default();
+    let given = update.schema.as_ref();
+    let accepts = given.is_some_and(|it| it.allow_unenforced_rules);
+    let must_enforce = will_enforce && !accepts;
+    // Without a descriptor set, it only accepts the rules of the stored schema.
+    if let Some(given) =
+        given.filter(|it| !accepts || update.replace || !it.descriptor_set.is_empty())
+    {
+        let message_name = match given.message_name.as_str() {
+            "" => old.message_name.as_str(),
+            given => given,
+        };
+        let compiled = Compiled::new(&given.descriptor_set, message_name)?;
+        if must_enforce {
+            compiled.require_enforced()?;
+        }
+        return Ok(Some(compiled));
+    }
+    let newest = topic.schema_versions().last();
+    let newest = newest.ok_or_else(|| SchemaError::not_found(&topic.name, 0))?;
+    let (version, name) = (update.revert_to_version, &old.message_name);
+    if version != 0 {
+        let schema = reverted(topic, version, name, abandoned)?;
+        return Ok(Some(Compiled::new(schema.descriptor_set(), name)?));
+    }
+    // A topic that only counted may have got its rules without the user's consent.
+    if must_enforce && old.validation() == ValidationMode::Count {
+        Compiled::new(&newest.descriptor_set, name)?.require_enforced()?;
+    }
+    Ok(None)
+}
+
+fn enforces(schema: &CatalogSchema) -> bool {
+    let mode = schema.current.as_ref().map(v1::SchemaSummary::validation);
+    mode != Some(ValidationMode::Count)
+}
+
+/// The newest stored version that equals `schema`.
+fn version_of(topic: &Topic, schema: &Schema) -> Option<i32> {
+    let has_name = topic.current_schema()?.message_name == schema.message_name();
+    let mut stored = topic.schema_versions().iter();
+    let found = stored.rfind(|it| has_name && it.descriptor_set == schema.descriptor_set());
+    found.map(|it| it.version)
+}
+
+fn leniency(summary: &v1::SchemaSummary) -> Leniency {
+    Leniency {
+        allows_unknown: summary.allow_unknown_fields,
+        only_counts: summary.validation() == ValidationMode::Count,
+    }
+}
+
+fn reason(version: i32, breach: Breach) -> SchemaIncompatibility {
+    SchemaIncompatibility {
+        version,
+        path: breach.field,
+        rule: breach.rule.to_owned(),
+        cause: breach.message,
+    }
 }
 
 /// An earlier version with the additions of all later ones; the newest version if that declares the same.
@@ -162,10 +249,8 @@ fn reverted(
         })?;
         newest.get_or_insert(loaded);
     }
-    match newest.filter(|it| diff::between(it, &schema).is_empty()) {
-        Some(newest) => Ok(newest),
-        None => Ok(Compiled::new(schema.descriptor_set(), message_name)?.schema),
-    }
+    let same = newest.filter(|it| diff::between(it, &schema).is_empty());
+    Ok(same.unwrap_or(schema))
 }
 
 /// The change that filters would see. With a stored schema that does not load, none of them works now.
@@ -201,15 +286,11 @@ fn compare(
         let schema = schema.map_err(|error| failure = Some(error));
         Some((it.version, schema.ok()?))
     });
-    // Only the reservations of the first one count, and a revert withdraws those of the fields that it brings back.
-    let itself = is_revert.then(|| (0, new.clone()));
-    let breaches = evolution::check_all(itself.into_iter().chain(loaded), new).into_iter();
-    let reasons = breaches.map(|(version, breach)| SchemaIncompatibility {
-        version,
-        path: breach.field,
-        rule: breach.rule.to_owned(),
-        cause: breach.message,
-    });
+    let breaches = match is_revert {
+        true => evolution::check_revert(loaded, new),
+        false => evolution::check_all(loaded, new),
+    };
+    let reasons = breaches.into_iter().map(|(at, it)| reason(at, it));
     failure.map_or_else(|| Ok(reasons.collect()), Err)
 }
 

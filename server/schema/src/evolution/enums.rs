@@ -4,7 +4,9 @@ use prost_reflect::{EnumDescriptor, EnumValueDescriptor};
 
 use super::Comparison;
 use super::reserved::Reserved;
+use crate::editions::{guarantees_json, is_closed};
 use crate::reach::join;
+use crate::text::reserved_name;
 
 impl Comparison {
     pub(super) fn enums(&mut self, old: &EnumDescriptor, new: &EnumDescriptor) {
@@ -29,7 +31,8 @@ impl Comparison {
                 );
             }
             if !reserved.names.contains(name) {
-                let message = format!("value {number} was deleted; add `reserved \"{name}\";`");
+                let name = reserved_name(&new.parent_file(), name);
+                let message = format!("value {number} was deleted; add `reserved {name};`");
                 self.report(
                     &place,
                     "ENUM_VALUE_NO_DELETE_UNLESS_NAME_RESERVED",
@@ -42,11 +45,13 @@ impl Comparison {
         {
             self.report(old.full_name(), "RESERVED_ENUM_NO_DELETE", &message);
         }
-        self.json_format(
-            old.full_name(),
-            "ENUM_SAME_JSON_FORMAT",
-            [old.parent_file(), new.parent_file()],
-        );
+        let has_json = [old, new].map(|it| guarantees_json(&it.parent_file(), &it.options()));
+        self.json_format(old.full_name(), "ENUM_SAME_JSON_FORMAT", has_json);
+        // A change to proto2 is reported once.
+        if is_closed(new) && !is_closed(old) && has_json != [true, false] {
+            let message = "it changed from open to closed, so unknown numbers no longer fit";
+            self.report(old.full_name(), "ENUM_SAME_TYPE", message);
+        }
     }
 
     /// An enum may move to another scope if it keeps its short name and all its values.

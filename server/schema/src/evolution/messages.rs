@@ -6,6 +6,8 @@ use prost_reflect::{Cardinality, Kind, MessageDescriptor, Value};
 
 use super::Comparison;
 use super::reserved::Reserved;
+use super::warnings::has_other_sign;
+use crate::editions::guarantees_json;
 use crate::reach::{Member, type_name};
 use crate::text;
 
@@ -20,7 +22,7 @@ impl Comparison {
         for before in Member::all(old) {
             match unmatched.remove(&before.number) {
                 Some(after) => self.fields(&before, &after),
-                None => self.deleted(&before, &reserved),
+                None => self.deleted(&before, new, &reserved),
             }
         }
         for added in unmatched.values().filter(|added| is_required(added)) {
@@ -38,11 +40,11 @@ impl Comparison {
         self.json_format(
             old.full_name(),
             "MESSAGE_SAME_JSON_FORMAT",
-            [old.parent_file(), new.parent_file()],
+            [old, new].map(|it| guarantees_json(&it.parent_file(), &it.options())),
         );
     }
 
-    fn deleted(&mut self, old: &Member, reserved: &Reserved<'_>) {
+    fn deleted(&mut self, old: &Member, new: &MessageDescriptor, reserved: &Reserved<'_>) {
         let (place, name, number) = (&old.full_name, old.name(), old.number);
         if !reserved.has_number(number.into()) {
             let rule = if old.is_extension {
@@ -57,7 +59,8 @@ impl Comparison {
             );
         }
         if !old.is_extension && !reserved.names.contains(name) {
-            let message = format!("field {number} was deleted; add `reserved \"{name}\";`");
+            let name = text::reserved_name(&new.parent_file(), name);
+            let message = format!("field {number} was deleted; add `reserved {name};`");
             self.report(place, "FIELD_NO_DELETE_UNLESS_NAME_RESERVED", &message);
         }
         if is_required(old) {
@@ -116,11 +119,7 @@ impl Comparison {
                 before.full_name() == after.full_name() && old.is_group == new.is_group
             }
             (Kind::Enum(before), Kind::Enum(after)) => self.may_replace(before, after),
-            (Kind::Int32 | Kind::Uint32, Kind::Int32 | Kind::Uint32)
-            | (Kind::Int64 | Kind::Uint64, Kind::Int64 | Kind::Uint64)
-            | (Kind::Fixed32 | Kind::Sfixed32, Kind::Fixed32 | Kind::Sfixed32)
-            | (Kind::Fixed64 | Kind::Sfixed64, Kind::Fixed64 | Kind::Sfixed64) => true,
-            (before, after) => before == after,
+            (before, after) => before == after || has_other_sign(before, after),
         }
     }
 }

@@ -1,18 +1,24 @@
 //! Whether a new version of a schema reads what an earlier one wrote, in binary and in JSON.
 //!
-//! The rules are those of buf's category `WIRE_JSON`, and carry its ids. They apply to the types that both roots reach.
+//! The rules are those of buf's category `WIRE_JSON`, and carry its ids. They apply to the types that both roots reach, also
+//! through an `Any`. `warnings` has the changes that these rules allow, but that values or senders notice.
 //! `docs/use/typed-topics.md` lists the differences from buf, and `tests/oracles/buf` checks that there are no others.
 
 mod enums;
 mod messages;
 pub(crate) mod reserved;
+mod rules;
+mod shared;
+mod warnings;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use prost_reflect::{FileDescriptor, Syntax};
 use serde::Serialize;
 
+use self::shared::{Pairs, Shared};
+pub use self::warnings::{Leniency, leniency_warnings, warnings};
 use crate::Schema;
 use crate::error::excerpt;
 use crate::reach::Reach;
@@ -20,12 +26,12 @@ use crate::reach::Reach;
 /// A check reports at most this many breaches.
 pub const BREACHES_MAX: usize = 100;
 
-/// A change that breaks a rule.
+/// A change that breaks a rule, or that gets a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Breach {
     /// Full name of the field, or else of the enum value or the type. The earlier name, if it has changed.
     pub field: String,
-    /// The id of buf's rule, such as `FIELD_SAME_NAME`.
+    /// The id of the rule, such as `FIELD_SAME_NAME`. It is buf's, if buf has that rule.
     pub rule: &'static str,
     /// The change, in one line.
     pub message: String,
@@ -38,40 +44,15 @@ struct Comparison {
     compared: HashSet<String>,
     /// Whether an enum may replace another, by their full names. Thousands of fields can ask about one large enum.
     replacements: HashMap<(String, String), bool>,
+    /// Hashes of all breaches, also those beyond the limit.
+    seen: HashSet<u64>,
+    /// Hashes of the breaches that do not count.
+    inherited: HashSet<u64>,
 }
 
 /// The reasons why `new` cannot follow `earlier`; none if it can.
 pub fn check(earlier: &Schema, new: &Schema) -> Vec<Breach> {
-    compare(&mut Comparison::default(), earlier, new)
-}
-
-fn compare(comparison: &mut Comparison, earlier: &Schema, new: &Schema) -> Vec<Breach> {
-    comparison.replacements.clear();
-    if earlier.message_name() != new.message_name() {
-        let message = format!(
-            "the topic's message changed to {}; keep its name and package",
-            new.message_name()
-        );
-        comparison.report(earlier.message_name(), "MESSAGE_NO_DELETE", &message);
-        return std::mem::take(&mut comparison.breaches);
-    }
-    let (before, after) = (Reach::of(earlier.message()), Reach::of(new.message()));
-    let pool = new.message().parent_pool();
-    for old in &before.messages {
-        if after.names.contains(old.full_name())
-            && let Some(new) = pool.get_message_by_name(old.full_name())
-        {
-            comparison.messages(old, &new);
-        }
-    }
-    for old in &before.enums {
-        if after.names.contains(old.full_name())
-            && let Some(new) = pool.get_enum_by_name(old.full_name())
-        {
-            comparison.enums(old, &new);
-        }
-    }
-    std::mem::take(&mut comparison.breaches)
+    Comparison::default().versions(earlier, None, new)
 }
 
 /// Checks `new` against each earlier version, newest first. Each field and rule is reported once, with the first version that shows it.
@@ -79,22 +60,19 @@ pub fn check_all<V: Copy>(
     earlier: impl IntoIterator<Item = (V, Schema)>,
     new: &Schema,
 ) -> Vec<(V, Breach)> {
-    let mut all: Vec<(V, Breach)> = Vec::new();
-    let mut comparison = Comparison::default();
-    for (version, schema) in earlier {
-        for breach in compare(&mut comparison, &schema, new) {
-            if !all
-                .iter()
-                .any(|(_, known)| known.field == breach.field && known.rule == breach.rule)
-            {
-                all.push((version, breach));
-            }
-            if all.len() == BREACHES_MAX {
-                return all;
-            }
-        }
-    }
-    all
+    Comparison::default().history(earlier, new)
+}
+
+/// As [`check_all`], but `new` may withdraw the reservations of the fields and values that it brings back.
+pub fn check_revert<V: Copy>(
+    earlier: impl IntoIterator<Item = (V, Schema)>,
+    new: &Schema,
+) -> Vec<(V, Breach)> {
+    let mut comparison = Comparison {
+        compared: Reach::with_payloads(new.message()).names,
+        ..Comparison::default()
+    };
+    comparison.history(earlier, new)
 }
 
 impl fmt::Display for Breach {
@@ -108,8 +86,77 @@ impl fmt::Display for Breach {
 }
 
 impl Comparison {
+    fn history<V: Copy>(
+        &mut self,
+        earlier: impl IntoIterator<Item = (V, Schema)>,
+        new: &Schema,
+    ) -> Vec<(V, Breach)> {
+        let (mut all, mut newest) = (Vec::<(V, Breach)>::new(), None);
+        for (version, schema) in earlier {
+            for breach in self.versions(&schema, newest.as_ref(), new) {
+                if !all
+                    .iter()
+                    .any(|(_, known)| known.field == breach.field && known.rule == breach.rule)
+                {
+                    all.push((version, breach));
+                }
+                if all.len() == BREACHES_MAX {
+                    return all;
+                }
+            }
+            newest.get_or_insert(schema);
+        }
+        all
+    }
+
+    /// `newest` is the newest stored version, unless `earlier` is that one.
+    fn versions(&mut self, earlier: &Schema, newest: Option<&Schema>, new: &Schema) -> Vec<Breach> {
+        self.replacements.clear();
+        self.seen.clear();
+        self.inherited.clear();
+        if earlier.message_name() != new.message_name() {
+            let message = format!(
+                "the topic's message changed to {}; keep its name and package",
+                new.message_name()
+            );
+            self.report(earlier.message_name(), "MESSAGE_NO_DELETE", &message);
+            return std::mem::take(&mut self.breaches);
+        }
+        let shared = Shared::of(earlier, new);
+        self.pairs(&shared.fields);
+        // Releases up to 0.3 did not compare payloads, so stored versions may contradict each other. No new one could fit them all.
+        let has_payloads = !shared.payloads.messages.is_empty() || !shared.lost.is_empty();
+        if let Some(newest) = newest.filter(|_| has_payloads) {
+            let mut stored = Self::default();
+            stored.payloads(&Shared::of(earlier, newest));
+            self.inherited = stored.seen;
+        }
+        self.payloads(&shared);
+        std::mem::take(&mut self.breaches)
+    }
+
+    fn payloads(&mut self, shared: &Shared) {
+        self.pairs(&shared.payloads);
+        for message in &shared.lost {
+            let cause =
+                "the message was deleted, but an Any may hold it; keep it, and supply its file";
+            self.report(message.full_name(), "MESSAGE_NO_DELETE", cause);
+        }
+    }
+
+    fn pairs(&mut self, pairs: &Pairs) {
+        for [old, new] in &pairs.messages {
+            self.messages(old, new);
+        }
+        for [old, new] in &pairs.enums {
+            self.enums(old, new);
+        }
+    }
+
     fn report(&mut self, field: &str, rule: &'static str, message: &str) {
-        if self.breaches.len() < BREACHES_MAX {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((field, rule, message));
+        self.seen.insert(hash);
+        if self.breaches.len() < BREACHES_MAX && !self.inherited.contains(&hash) {
             self.breaches.push(Breach {
                 field: field.to_owned(),
                 rule,
@@ -118,12 +165,12 @@ impl Comparison {
         }
     }
 
-    fn json_format(&mut self, name: &str, rule: &'static str, files: [FileDescriptor; 2]) {
-        if files.map(|file| file.syntax()) == [Syntax::Proto3, Syntax::Proto2] {
+    fn json_format(&mut self, name: &str, rule: &'static str, is_guaranteed: [bool; 2]) {
+        if is_guaranteed == [true, false] {
             self.report(
                 name,
                 rule,
-                "its syntax changed from proto3 to proto2, which does not guarantee a JSON form",
+                "it changed to proto2 or to json_format = LEGACY_BEST_EFFORT, which do not guarantee a JSON form",
             );
         }
     }

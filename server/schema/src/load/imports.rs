@@ -11,8 +11,10 @@ use prost_types::FileDescriptorProto;
 
 use super::canonical::{self, Budget, FILE_IMPORT, FILE_PUBLIC_IMPORT};
 use super::index::{Index, SET_FILE};
-use super::{RULES_PACKAGE, declarations};
+use super::supplied::Files;
+use super::{RULES_FILE, RULES_PACKAGE, declarations};
 use crate::SchemaError;
+use crate::editions::lower;
 use crate::error::{at_most, excerpt, require};
 use crate::limits::{FILES_MAX, IMPORT_DEPTH_MAX, IMPORTS_MAX};
 use crate::wire::{self, Field, Value};
@@ -30,7 +32,11 @@ struct Selection<'a> {
 }
 
 /// The checked descriptor set for a root in `root_file`.
-pub(super) fn select<'a>(index: &'a Index<'a>, root_file: &'a str) -> Result<Vec<u8>, SchemaError> {
+pub(super) fn select<'a>(
+    index: &'a Index<'a>,
+    root_file: &'a str,
+    files: Files,
+) -> Result<Vec<u8>, SchemaError> {
     let mut selection = Selection {
         index,
         well_known: DescriptorPool::global(),
@@ -40,7 +46,9 @@ pub(super) fn select<'a>(index: &'a Index<'a>, root_file: &'a str) -> Result<Vec
         wanted: BTreeSet::from([root_file]),
         set: Vec::new(),
     };
-    while let Some(file) = selection.wanted.pop_first() {
+    // They come last, so that a set without others keeps its order, and with that its hash.
+    let mut supplied = index.supplied.iter().filter(|_| files == Files::Supplied);
+    while let Some(file) = (selection.wanted.pop_first()).or_else(|| supplied.next().copied()) {
         selection.add(file, root_file, 0)?;
     }
     Ok(selection.set)
@@ -115,7 +123,10 @@ impl Selection<'_> {
         };
         let cause = "the descriptor set has two different files of this name";
         require(canonical::are_same(first, copies)?, name, cause)?;
-        self.budget.file(name, first)
+        // Generated code leaves out the files that only options need. Without protovalidate's, its rules would be lost.
+        lower::imports(self.budget.file(name, first)?, |import| {
+            import == RULES_FILE || self.index.files.contains_key(import)
+        })
     }
 
     fn write(&mut self, file: &[u8], more_imports: &BTreeSet<String>) -> Result<(), SchemaError> {

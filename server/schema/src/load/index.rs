@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
-use super::short_name;
+use super::{RULES_FILE, short_name};
 use crate::SchemaError;
 use crate::error::{at_most, excerpt};
 use crate::limits::{INPUT_DECLARATIONS_MAX, NESTING_MAX};
@@ -30,6 +30,8 @@ pub(super) struct Index<'a> {
     pub(super) files: HashMap<&'a str, Vec<&'a [u8]>>,
     /// For the full name of a message, the files that extend it.
     pub(super) extenders: HashMap<&'a str, BTreeSet<&'a str>>,
+    /// The files that have a message, apart from those that only describe schemas and their rules.
+    pub(super) supplied: BTreeSet<&'a str>,
     pub(super) root_file: Option<&'a str>,
     root: &'a str,
     /// Compilers put imports first, so a later file is likelier.
@@ -114,6 +116,9 @@ impl<'a> Index<'a> {
     }
 
     fn message(&mut self, file: &'a str, name: String, depth: usize) -> Result<(), SchemaError> {
+        if file != RULES_FILE && !file.starts_with("google/protobuf/") {
+            self.supplied.insert(file);
+        }
         if name == self.root {
             return match self.root_file.replace(file) {
                 Some(other) if other != file => Err(SchemaError::invalid(

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
 };
 
 use super::RULES_PACKAGE;
 use super::used::Used;
+use crate::editions::Syntax;
 use crate::reach::{Reach, type_name};
 
 /// Whether `file` has the shape of protovalidate's file, and serves only in options.
@@ -25,7 +26,7 @@ pub(super) fn applies(file: &FileDescriptor, root: &MessageDescriptor) -> bool {
     let mut other_extensions = pool.all_extensions().filter(|it| it.parent_file() != *file);
     let in_values = Reach::of(root).names;
     // Before it moved to proto2, its oneofs gave presence to the rules.
-    file.syntax() == Syntax::Proto2
+    Syntax::of(file) == Syntax::Proto2
         && file.package_name() == RULES_PACKAGE
         && file
             .file_descriptor_proto()

@@ -11,6 +11,7 @@ use super::index::SET_FILE;
 use super::used::Used;
 use super::{RULES_FILE, pruned};
 use crate::SchemaError;
+use crate::editions::raise;
 use crate::wire::{self, Field, Value};
 
 pub(super) fn encode(root: &MessageDescriptor) -> Result<Vec<u8>, SchemaError> {
@@ -20,7 +21,7 @@ pub(super) fn encode(root: &MessageDescriptor) -> Result<Vec<u8>, SchemaError> {
     let (mut files, mut budget) = (Vec::new(), Budget::default());
     for file in pool.files() {
         // Encoding can enlarge and deepen options. The library panics later if it cannot decode them again.
-        let mut bytes = budget.file(file.name(), &file.encode_to_vec())?;
+        let mut bytes = budget.file(file.name(), &raise::file(&file)?)?;
         if let Some(file_type) = &file_type {
             bytes = with_sorted_maps(file_type, &bytes)?;
         }

@@ -21,8 +21,9 @@ use prost_types::{EnumOptions, descriptor_proto::ReservedRange};
 use self::draft::{FieldDraft, FileDraft, MessageDraft, SetDraft, drafted};
 use crate::{
     Schema, SchemaError,
+    editions::raise,
     evolution::reserved::Reserved,
-    reach::{Member, Reach},
+    reach::{Member, Reach, is_library},
 };
 
 /// A declaration of the later version.
@@ -45,7 +46,8 @@ struct Merge<'a> {
     merged_enums: HashSet<String>,
 }
 
-/// `earlier` with the fields, enum values and reservations that only `later` has, and with the types that these need.
+/// `earlier` with the fields, enum values and reservations that only `later` has, and with the types that these need
+/// or that an `Any` can hold.
 ///
 /// Whatever `earlier` declares or reserves wins. So merge several later versions from the newest one down.
 ///
@@ -56,13 +58,19 @@ pub fn with_additions(earlier: &Schema, later: &Schema) -> Result<Schema, Schema
         .map_err(|error| SchemaError::malformed(&error.to_string()))?;
     let own = earlier.message().parent_pool();
     let mut merge = Merge::new(own, original.clone());
-    let reach = Reach::of(later.message());
+    let reach = Reach::with_payloads(later.message());
     for message in &reach.messages {
         match own.get_message_by_name(message.full_name()) {
             Some(found) => merge.message(&found, message),
-            None => message.extensions().for_each(|it| {
-                merge.declare(&Declared::Extension(it));
-            }),
+            None => {
+                // No field needs the type of a payload.
+                if reach.has_any() && !message.is_map_entry() && !is_library(message) {
+                    merge.declare(&Declared::Message(message.clone()));
+                }
+                for extension in message.extensions() {
+                    merge.declare(&Declared::Extension(extension));
+                }
+            }
         }
     }
     for values in &reach.enums {
@@ -76,7 +84,9 @@ pub fn with_additions(earlier: &Schema, later: &Schema) -> Result<Schema, Schema
     if merge.set == original {
         return Ok(earlier.clone());
     }
-    Schema::load(&merge.set.encode_to_vec(), earlier.message_name())
+    let pools = [own, later.message().parent_pool()];
+    let set = raise::merged(&merge.set.encode_to_vec(), &pools)?;
+    Schema::load(&set, earlier.message_name())
 }
 
 impl<'a> Merge<'a> {

@@ -26,7 +26,10 @@ use serde::Serialize;
 
 pub(super) use self::{access::rate, groups::is_declarable, schemas::stalls};
 use super::model::{Cluster, Problem, Wanted};
-use crate::failure::{Exit, Failure};
+use crate::{
+    commands::schema::warnings::Warning,
+    failure::{Exit, Failure},
+};
 
 /// A note lists so many names.
 const NAMES_SHOWN_MAX: usize = 10;
@@ -37,6 +40,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     /// Differences that stay.
     pub(super) notes: Vec<String>,
+    /// About changes of schemas, each with its topic.
+    pub(super) warnings: Vec<(String, Warning)>,
     pub(super) problems: Vec<Problem>,
 }
 

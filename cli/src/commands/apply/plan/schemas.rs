@@ -4,13 +4,17 @@ use std::{collections::HashMap, slice};
 
 use kelda_cel::{CompileError, Filter, Harm, SchemaChange};
 use kelda_proto::v1::{self, ConsumerGroup, GroupTopics, SchemaConfig, UpdateSchemaRequest};
-use kelda_schema::{Schema, diff, evolution, revert::with_additions};
+use kelda_schema::{
+    Schema, diff,
+    evolution::{self, Leniency},
+    revert::with_additions,
+};
 
 use super::{Action, Detail, Phase, Planner, some_of};
 use crate::{
     commands::{
         apply::model::{Cluster, Typed, reads},
-        schema::to_wire,
+        schema::{rules, to_wire, warnings},
     },
     failure::Exit,
 };
@@ -245,10 +249,10 @@ impl Planner<'_> {
         if !filters.can_precede(name, now, &next) {
             phase = Phase::AfterGroups;
             if !filters.can_follow(name, now, &next) {
-                from = self.bridge(topic, &next, filters).or(from);
+                from = self.bridge(topic, typed, &next, filters).or(from);
             }
         }
-        let (mut request, mut details) = version(topic, from.as_ref(), &next);
+        let (mut request, mut details) = version(topic, typed, from.as_ref(), &next);
         if let Some((number, _)) = revert.filter(|_| request.schema.is_some()) {
             (request.schema, request.revert_to_version) = (None, *number);
             details.insert(0, Detail::new("back to version", number));
@@ -256,13 +260,42 @@ impl Planner<'_> {
         details.extend(config_details(topic.schema.as_ref(), typed));
         if !details.is_empty() {
             request.config = Some(config(typed));
+            if request.revert_to_version == 0 && !typed.unenforced.is_empty() {
+                request.schema.get_or_insert_with(rules::consent);
+            }
+            self.note_unenforced(name, typed);
             self.step(phase, Action::UpdateSchema(request), details);
+            self.warn(topic, &next, typed);
         }
         filters.schemas.insert(name.clone(), next);
     }
 
+    fn warn(&mut self, topic: &v1::Topic, next: &Schema, typed: &Typed) {
+        let (Some(now), Some(summary)) = (self.cluster.schemas.get(&topic.name), &topic.schema)
+        else {
+            return;
+        };
+        let wanted = Leniency {
+            allows_unknown: typed.allows_unknown,
+            only_counts: typed.validation == v1::ValidationMode::Count,
+        };
+        let found = warnings::between(now, next, [warnings::leniency(summary), wanted]);
+        let found = found.into_iter().map(|it| (topic.name.clone(), it));
+        self.plan.warnings.extend(found);
+    }
+
+    pub(super) fn note_unenforced(&mut self, topic: &str, typed: &Typed) {
+        let lines = typed.unenforced.iter();
+        let notes = lines.map(|it| format!("topic {topic}: {it}"));
+        self.plan.notes.extend(notes);
+    }
+
     /// The schema after a revert, which keeps the additions of later versions.
     fn reverted(&mut self, topic: &str, version: i32, earlier: &Schema, now: &Schema) -> Schema {
+        // Release 0.3 stored no files for an `Any`, and a revert to such a version brings none.
+        let is_bare = now.without_supplied_files().is_ok_and(|it| it == *now);
+        let bare = earlier.without_supplied_files().ok().filter(|_| is_bare);
+        let earlier = bare.as_ref().unwrap_or(earlier);
         let next = with_additions(earlier, now).unwrap_or_else(|_| earlier.clone());
         let kept = Vec::from_iter(diff::between(earlier, &next).into_iter().map(|it| it.name));
         if !kept.is_empty() {
@@ -282,6 +315,7 @@ impl Planner<'_> {
     fn bridge(
         &mut self,
         topic: &v1::Topic,
+        typed: &Typed,
         next: &Schema,
         filters: &mut Filters,
     ) -> Option<Schema> {
@@ -312,7 +346,11 @@ impl Planner<'_> {
             self.refuse(Exit::Incompatible, &["topics", name, "schema"], cause);
             return None;
         };
-        let (request, mut details) = version(topic, now, &both);
+        let (mut request, mut details) = version(topic, typed, now, &both);
+        // It has the rules of the stored version, which the topic has already.
+        if let Some(schema) = &mut request.schema {
+            schema.allow_unenforced_rules = true;
+        }
         details.insert(
             0,
             Detail::new("for now", "a version that fits the old and the new filters"),
@@ -325,13 +363,14 @@ impl Planner<'_> {
 /// The request that takes a topic from one schema to another, and the differences. Both are empty for the same schema.
 fn version(
     topic: &v1::Topic,
+    typed: &Typed,
     from: Option<&Schema>,
     to: &Schema,
 ) -> (UpdateSchemaRequest, Vec<Detail>) {
     let request = UpdateSchemaRequest {
         topic: topic.name.clone(),
         topic_id: Some(topic.id),
-        schema: (from != Some(to)).then(|| to_wire(to)),
+        schema: (from != Some(to)).then(|| to_wire(to, !typed.unenforced.is_empty())),
         ..Default::default()
     };
     if request.schema.is_none() {
