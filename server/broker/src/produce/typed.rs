@@ -42,6 +42,18 @@ impl Producer {
         topic.is_some_and(|it| it.topic.current_schema().is_some())
     }
 
+    /// Whether the type of the topic has a field of this name in JSON, as far as this node knows.
+    pub async fn has_field(&self, proof: &Proof<may::Produce>, name: &str) -> Result<bool, Error> {
+        let Some(handle) = self.lookup.directory().topics.get(proof.name()).cloned() else {
+            return Ok(false);
+        };
+        let schema = self.lookup.schemas().schema(&handle.topic).await?;
+        Ok(schema.is_some_and(|it| {
+            let mut fields = it.message().fields();
+            fields.any(|it| it.name() == name || it.json_name() == name)
+        }))
+    }
+
     /// As [`validate::partition_batches`], and checks each value against the schema.
     pub(super) fn typed_batches<'a>(
         &'a self,
