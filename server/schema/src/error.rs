@@ -15,10 +15,6 @@ pub enum SchemaError {
     #[error("the schema has more than {max} {what}")]
     TooLarge { what: &'static str, max: usize },
     #[error(
-        "{file} uses protobuf editions, which Kelda does not support; use syntax \"proto3\" or \"proto2\""
-    )]
-    Editions { file: String },
-    #[error(
         "{file} imports {import}, which the descriptor set lacks; build the set with its imports (`protoc --include_imports`)"
     )]
     MissingImport { file: String, import: String },

@@ -3,6 +3,8 @@
 //! Everything here is pure and synchronous, and takes input from strangers. Start at [`Schema::load`].
 
 pub mod diff;
+pub mod digest;
+pub mod editions;
 mod error;
 pub mod evolution;
 pub mod json;
@@ -28,6 +30,8 @@ pub use error::SchemaError;
 pub struct Schema {
     message: MessageDescriptor,
     descriptor_set: Bytes,
+    /// Why the files that were supplied for an `Any` are not kept.
+    left_out: Option<Arc<SchemaError>>,
     /// Made when JSON first has a name that is no field.
     reserved: Arc<OnceLock<reach::ReservedNames>>,
 }
@@ -38,7 +42,7 @@ impl Schema {
     /// Kelda supplies the well-known files of `google/protobuf`, so their types always have their true fields.
     ///
     /// # Errors
-    /// If the set is malformed, lacks the message or an import, uses editions, or exceeds one of the [`limits`].
+    /// If the set is malformed, lacks the message or an import, or exceeds one of the [`limits`].
     pub fn load(descriptor_set: &[u8], message_name: &str) -> Result<Self, SchemaError> {
         load::schema(descriptor_set, message_name)
     }
@@ -55,10 +59,22 @@ impl Schema {
 
     /// The canonical descriptor set, which loads to the same bytes again.
     ///
-    /// It has the root's file, the files that extend its messages, and before each file its imports. Custom options are kept.
+    /// It has the root's file, the files that extend its messages, and before each file its imports. If the root reaches an
+    /// `Any`, the other files with messages follow. Custom options are kept.
     /// Comments, services, unused rules of protovalidate and the standard options of files, such as `go_package`, are left out.
+    /// In an edition, each field and type states those of its features that differ from the default.
     pub fn descriptor_set(&self) -> &Bytes {
         &self.descriptor_set
+    }
+
+    /// Whether release 0.3 loads it too. That release knows no editions, and no fields whose names differ only in case and underscores.
+    pub fn is_known_to_0_3(&self) -> bool {
+        let is_plain = |schema: &Self| {
+            let mut files = schema.message.parent_pool().files();
+            files.all(|it| editions::lowered_from(&it).is_none())
+        };
+        // Such a node ignores the files that only an `Any` needs.
+        is_plain(self) || self.without_supplied_files().is_ok_and(|it| is_plain(&it))
     }
 
     /// The root, and then every message that it reaches through fields and extensions, map entries included.

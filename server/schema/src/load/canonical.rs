@@ -3,7 +3,7 @@
 //! Decoding and encoding with `prost-types` would lose custom options, and would allocate before anything is counted.
 
 use crate::SchemaError;
-use crate::error::{at_most, excerpt, require};
+use crate::error::{at_most, require};
 use crate::limits::{
     DECLARATIONS_MAX, LIST_LENGTH_MAX, NESTING_MAX, OPTION_VALUES_MAX, OPTIONS_BYTES_MAX,
     SCHEMA_BYTES_MAX,
@@ -12,6 +12,8 @@ use crate::wire::{self, Field, Value};
 
 pub(super) const FILE_IMPORT: u32 = 3;
 pub(super) const FILE_PUBLIC_IMPORT: u32 = 10;
+const FILE_SYNTAX: u32 = 12;
+const FILE_FEATURES: u32 = 50;
 const UNINTERPRETED_OPTION: u32 = 999;
 const FIRST_CUSTOM_OPTION: u32 = 1000;
 
@@ -22,6 +24,8 @@ pub(super) struct Budget {
     declarations: usize,
     extensions: usize,
     option_values: usize,
+    /// Of the file that is being copied.
+    is_edition: bool,
 }
 
 /// The messages of descriptor.proto, and the kinds of their other fields.
@@ -38,12 +42,17 @@ enum Part {
     ReservedName,
     Options,
     Syntax,
+    /// The edition of a file, or an import for its options.
+    OfEdition,
     Scalar,
 }
 
 impl Budget {
     /// The recursion is bounded because the index has checked the nesting of messages.
     pub(super) fn file(&mut self, name: &str, bytes: &[u8]) -> Result<Vec<u8>, SchemaError> {
+        self.is_edition = wire::fields(bytes)
+            .flatten()
+            .any(|it| it.number == FILE_SYNTAX && it.value == Value::Bytes(b"editions"));
         self.copy(name, Part::File, bytes)
     }
 
@@ -52,17 +61,14 @@ impl Budget {
         for (part, Field { number, value }) in self.kept(parent, bytes)? {
             match (part, value) {
                 (Part::Syntax, Value::Bytes(b"" | b"proto2")) => {}
-                (Part::Syntax, Value::Bytes(b"proto3"))
-                | (Part::Scalar | Part::ReservedName, _) => wire::put(&mut out, number, value),
-                (Part::Syntax, Value::Bytes(b"editions")) => {
-                    return Err(SchemaError::Editions {
-                        file: excerpt(file),
-                    });
+                (Part::Syntax, Value::Bytes(b"proto3" | b"editions"))
+                | (Part::Scalar | Part::ReservedName | Part::OfEdition, _) => {
+                    wire::put(&mut out, number, value);
                 }
                 (Part::Syntax, _) => {
                     return Err(SchemaError::invalid(
                         file,
-                        "its syntax is neither proto2 nor proto3",
+                        "its syntax is neither proto2 nor proto3 nor an edition",
                     ));
                 }
                 (Part::Options, Value::Bytes(options)) => {
@@ -73,7 +79,7 @@ impl Budget {
                         "bytes of options on one declaration",
                     )?;
                     self.count_options(options, 0)?;
-                    let kept = kept_options(file, parent, options)?;
+                    let kept = kept_options(file, parent, options, self.is_edition)?;
                     if !kept.is_empty() {
                         wire::put(&mut out, number, Value::Bytes(&kept));
                     }
@@ -98,7 +104,8 @@ impl Budget {
         let mut kept = Vec::new();
         for field in wire::fields(bytes) {
             let field = field?;
-            let Some(part) = parent.child(field.number) else {
+            let part = parent.child(field.number);
+            let Some(part) = part.filter(|it| *it != Part::OfEdition || self.is_edition) else {
                 continue;
             };
             if parent == Part::File {
@@ -109,8 +116,10 @@ impl Budget {
                 };
                 fits(self.bytes)?;
             }
-            self.declarations +=
-                usize::from(!matches!(part, Part::Scalar | Part::Syntax | Part::Options));
+            self.declarations += usize::from(!matches!(
+                part,
+                Part::Scalar | Part::Syntax | Part::OfEdition | Part::Options
+            ));
             self.extensions += usize::from(part == Part::Extension);
             at_most(self.declarations, DECLARATIONS_MAX, "declarations")?;
             at_most(self.extensions, LIST_LENGTH_MAX, "extensions")?;
@@ -141,7 +150,8 @@ impl Part {
             (Self::File, 4) | (Self::Message, 3) => Self::Message,
             (Self::File, 5) | (Self::Message, 4) => Self::Enum,
             (Self::File, 7) | (Self::Message, 6) => Self::Extension,
-            (Self::File, 12) => Self::Syntax,
+            (Self::File, FILE_SYNTAX) => Self::Syntax,
+            (Self::File, 14 | 15) => Self::OfEdition,
             (Self::Message, 2) => Self::Field,
             (Self::Message, 8) => Self::Oneof,
             (Self::Message, 5 | 9) | (Self::Enum, 4) => Self::Range,
@@ -159,14 +169,20 @@ impl Part {
     }
 }
 
-/// The standard options of a file only steer code generators, and buf sets others for each language.
-fn kept_options(file: &str, parent: Part, options: &[u8]) -> Result<Vec<u8>, SchemaError> {
+/// Apart from its features, the standard options of a file only steer code generators, and buf sets others for each language.
+fn kept_options(
+    file: &str,
+    parent: Part,
+    options: &[u8],
+    is_edition: bool,
+) -> Result<Vec<u8>, SchemaError> {
     let mut kept = Vec::new();
     for option in wire::fields(options) {
         let Field { number, value } = option?;
         let cause = "it has uninterpreted options; compile it with buf or protoc";
         require(number != UNINTERPRETED_OPTION, file, cause)?;
-        if parent != Part::File || number >= FIRST_CUSTOM_OPTION {
+        let is_features = is_edition && number == FILE_FEATURES;
+        if parent != Part::File || number >= FIRST_CUSTOM_OPTION || is_features {
             wire::put(&mut kept, number, value);
         }
     }

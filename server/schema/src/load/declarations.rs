@@ -1,6 +1,6 @@
 //! Rules of protobuf that compilers check, and that `prost-reflect` and Kelda's readers of values rely on.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use prost_reflect::DescriptorPool;
@@ -83,9 +83,6 @@ impl Checker<'_> {
                     || SchemaError::invalid(&join(&name, field.name()), "its oneof does not exist");
                 *oneof_sizes.get_mut(index as usize).ok_or_else(unknown)? += 1;
             }
-        }
-        if self.file.syntax() == "proto3" {
-            check_spellings(&name, message)?;
         }
         for (oneof, size) in message.oneof_decl.iter().zip(oneof_sizes) {
             require(
@@ -207,20 +204,6 @@ impl Checker<'_> {
     }
 }
 
-/// The library keeps this rule of early compilers, and its error names neither the message nor a way out.
-fn check_spellings(place: &str, message: &DescriptorProto) -> Result<(), SchemaError> {
-    let mut seen = HashMap::new();
-    for name in message.field.iter().map(FieldDescriptorProto::name) {
-        if let Some(other) = seen.insert(name.replace('_', "").to_ascii_lowercase(), name) {
-            let cause = format!(
-                "the fields {other} and {name} must differ in more than case and underscores; rename one, and keep its JSON name with json_name"
-            );
-            return Err(SchemaError::invalid(place, &cause));
-        }
-    }
-    Ok(())
-}
-
 /// With overlapping ranges, the library would make an error for every pair of a field and a range.
 fn check_ranges(
     place: &str,
@@ -256,7 +239,7 @@ fn is_map_entry(message: &DescriptorProto) -> bool {
         && message.extension_range.is_empty()
 }
 
-fn is_identifier(name: &str) -> bool {
+pub(crate) fn is_identifier(name: &str) -> bool {
     name.starts_with(|first: char| !first.is_ascii_digit())
         && name
             .bytes()

@@ -2,7 +2,8 @@
 //!
 //! `prost-reflect` trusts its input: some descriptors make it panic, recurse without end or take quadratic memory. So it comes last:
 //! `index` finds the files in the bytes, `imports` selects those that the root needs, `canonical` counts and copies their bytes, and
-//! `declarations` checks what a compiler would have checked. `stored` writes the result, with protovalidate's file `pruned`.
+//! `declarations` checks what a compiler would have checked. Files that the library cannot load are lowered: see [`editions`].
+//! `stored` writes the result, with protovalidate's file `pruned`.
 
 mod canonical;
 mod declarations;
@@ -10,12 +11,16 @@ mod imports;
 mod index;
 mod pruned;
 mod stored;
+mod supplied;
 mod used;
 
 use std::collections::HashSet;
 
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
+pub(crate) use self::declarations::is_identifier;
+use self::supplied::Files;
+use crate::editions::{self, Syntax};
 use crate::error::{at_most, require};
 use crate::limits::{INPUT_BYTES_MAX, NAME_BYTES_MAX};
 use crate::reach::{Member, split};
@@ -26,17 +31,19 @@ const RULES_FILE: &str = "buf/validate/validate.proto";
 const RULES_PACKAGE: &str = "buf.validate";
 
 pub(crate) fn schema(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
-    let schema = resolve(input, message_name)?;
+    let schema = supplied::resolve(input, message_name)?;
     if schema.descriptor_set == input {
         return Ok(schema);
     }
     // Other nodes see only the stored form. Loading it here proves that they can, and drops the imports that it no longer needs.
-    let stored = schema.descriptor_set.clone();
+    let (stored, left_out) = (schema.descriptor_set.clone(), schema.left_out.clone());
     drop(schema);
-    resolve(&stored, message_name)
+    let mut schema = supplied::resolve(&stored, message_name)?;
+    schema.left_out = left_out.or(schema.left_out);
+    Ok(schema)
 }
 
-fn resolve(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
+fn resolve(input: &[u8], message_name: &str, files: Files) -> Result<Schema, SchemaError> {
     at_most(input.len(), INPUT_BYTES_MAX, "bytes in its descriptor set")?;
     let name = message_name.trim();
     let name = name.strip_prefix('.').unwrap_or(name);
@@ -49,12 +56,13 @@ fn resolve(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
         .as_ref()
         .map(|file| file.name())
         .or(index.root_file);
-    let descriptor_set = imports::select(&index, file.ok_or_else(|| index.not_found())?)?;
+    let descriptor_set = imports::select(&index, file.ok_or_else(|| index.not_found())?, files)?;
 
-    let pool = DescriptorPool::decode(descriptor_set.as_slice())
+    let pool = DescriptorPool::decode(editions::lower::set(&descriptor_set)?.as_slice())
         .map_err(|error| SchemaError::invalid(error.file().unwrap_or(name), &error.to_string()))?;
     pool.all_messages()
         .try_for_each(|message| check_members(&message))?;
+    editions::lower::check(&pool)?;
     // Only the bytes as they were given still show rules that replace each other.
     let files = wire::fields(&descriptor_set)
         .flatten()
@@ -71,6 +79,7 @@ fn resolve(input: &[u8], message_name: &str) -> Result<Schema, SchemaError> {
         descriptor_set: stored::encode(&message)?.into_boxed_slice().into(),
         message,
         reserved: Default::default(),
+        left_out: None,
     };
     for message in schema.messages() {
         let options = message.descriptor_proto().options.as_ref();
@@ -102,7 +111,7 @@ fn check_members(message: &MessageDescriptor) -> Result<(), SchemaError> {
         if target.is_map_entry() {
             let is_map = is_beside && member.is_map && !member.is_group && !member.is_extension;
             require(is_map, place, "only its map field may use a map entry")?;
-        } else if member.is_group {
+        } else if member.is_group && !Syntax::of(&member.file()).is_edition() {
             let is_own = is_beside && target.name().to_ascii_lowercase() == name;
             require(is_own, place, "a group must declare its own type")?;
         }

@@ -3,8 +3,12 @@
 mod options;
 mod outline;
 
+use prost_reflect::FileDescriptor;
+
 use crate::Schema;
+use crate::editions::Syntax;
 use crate::limits::PROTO_TEXT_BYTES_MAX;
+use crate::load::is_identifier;
 
 pub(crate) use options::scalar;
 pub(crate) use outline::files;
@@ -54,6 +58,14 @@ pub(crate) fn print(schema: &Schema) -> String {
         out += CUT;
     }
     out
+}
+
+/// A name as `file` reserves it: in an edition without quotes.
+pub(crate) fn reserved_name(file: &FileDescriptor, name: &str) -> String {
+    match Syntax::of(file).is_edition() && is_identifier(name) {
+        true => name.to_owned(),
+        false => options::quoted(name.as_bytes()),
+    }
 }
 
 /// A range of numbers that includes `last`.

@@ -5,19 +5,22 @@ use std::iter;
 
 use prost_reflect::{
     Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, ExtensionDescriptor,
-    FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Syntax,
+    FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Value,
 };
 use prost_types::FieldDescriptorProto;
 
 use super::options::{Options, quoted, scalar};
-use super::{Statement, range};
+use super::{Statement, range, reserved_name};
 use crate::Schema;
+use crate::editions::features::{self, Setting};
+use crate::editions::{Syntax, lowered_from};
 use crate::reach::{Member, Reach, camel_case, join, split, type_name};
 use crate::wire::NUMBER_MAX;
 
 /// Writes one file.
 struct Outline<'a> {
     file: &'a FileDescriptor,
+    syntax: Syntax,
     reached: &'a HashSet<String>,
     /// Types that are written as part of their field.
     groups: &'a HashSet<String>,
@@ -32,12 +35,12 @@ pub(crate) fn files(schema: &Schema) -> Vec<(FileDescriptor, Vec<Statement>)> {
         schema.message().parent_pool(),
         schema.message().parent_file(),
     );
-    let reach = Reach::of(schema.message());
+    let reach = Reach::with_payloads(schema.message());
     let groups = reach
         .messages
         .iter()
         .flat_map(Member::all)
-        .filter(|member| member.is_group);
+        .filter(|member| member.is_group && !Syntax::of(&member.file()).is_edition());
     let groups = groups.map(|member| type_name(&member.kind)).collect();
     let packages = pool
         .file_descriptor_protos()
@@ -50,6 +53,7 @@ pub(crate) fn files(schema: &Schema) -> Vec<(FileDescriptor, Vec<Statement>)> {
     let outline = |file: FileDescriptor| {
         let outline = Outline {
             file: &file,
+            syntax: Syntax::of(&file),
             reached: &reach.names,
             groups: &groups,
             packages: &packages,
@@ -71,12 +75,11 @@ impl Outline<'_> {
         if types.is_empty() {
             return None;
         }
-        let version = if file.syntax() == Syntax::Proto3 {
-            3
-        } else {
-            2
+        let keyword = match self.syntax.is_edition() {
+            true => "edition",
+            false => "syntax",
         };
-        let mut heads = vec![format!("syntax = \"proto{version}\"")];
+        let mut heads = vec![format!("{keyword} = \"{}\"", self.syntax.name())];
         if !file.package_name().is_empty() {
             heads.push(format!("package {}", file.package_name()));
         }
@@ -87,12 +90,9 @@ impl Outline<'_> {
         let header = heads
             .into_iter()
             .map(|head| Statement::line(file.name(), head));
-        Some(
-            header
-                .chain(self.option_lines(file.name(), &file.options()))
-                .chain(types)
-                .collect(),
-        )
+        let options =
+            self.option_lines(file.name(), file.options(), &features::of_file(self.syntax));
+        Some(header.chain(options).chain(types).collect())
     }
 
     fn types(
@@ -127,7 +127,6 @@ impl Outline<'_> {
                 let field = self.member(
                     &Member::extension(&extension),
                     extension.field_descriptor_proto(),
-                    &extension.options(),
                 );
                 all.push(Statement::block(name, head, vec![field]));
             }
@@ -140,7 +139,7 @@ impl Outline<'_> {
         let name = message.full_name();
         let mut body = Vec::new();
         if self.reached.contains(name) {
-            body = self.option_lines(name, &message.options());
+            body = self.option_lines(name, message.options(), &features::of_message(message));
             let numbers = |numbers: std::ops::Range<u32>| {
                 range(
                     numbers.start.into(),
@@ -156,7 +155,9 @@ impl Outline<'_> {
             body.extend(list(
                 name,
                 "reserved",
-                message.reserved_names().map(|name| quoted(name.as_bytes())),
+                message
+                    .reserved_names()
+                    .map(|name| reserved_name(self.file, name)),
             ));
             body.extend(list(
                 name,
@@ -179,11 +180,7 @@ impl Outline<'_> {
     /// A oneof stands in the place of its first field.
     fn field_or_oneof(&self, field: &FieldDescriptor) -> Option<Statement> {
         let line = |field: &FieldDescriptor| {
-            self.member(
-                &Member::field(field),
-                field.field_descriptor_proto(),
-                &field.options(),
-            )
+            self.member(&Member::field(field), field.field_descriptor_proto())
         };
         let Some(oneof) = field
             .containing_oneof()
@@ -192,7 +189,7 @@ impl Outline<'_> {
             return Some(line(field));
         };
         oneof.fields().next().filter(|first| first == field)?;
-        let mut body = self.option_lines(oneof.full_name(), &oneof.options());
+        let mut body = self.option_lines(oneof.full_name(), oneof.options(), &[]);
         body.extend(oneof.fields().map(|field| line(&field)));
         Some(Statement::block(
             oneof.full_name(),
@@ -201,22 +198,18 @@ impl Outline<'_> {
         ))
     }
 
-    fn member(
-        &self,
-        member: &Member,
-        proto: &FieldDescriptorProto,
-        options: &DynamicMessage,
-    ) -> Statement {
+    fn member(&self, member: &Member, proto: &FieldDescriptorProto) -> Statement {
         let (scope, name) = split(&member.full_name);
         let label = match member.cardinality {
             _ if member.is_map || member.oneof.is_some() => "",
             Cardinality::Repeated => "repeated ",
+            _ if self.syntax.is_edition() => "",
             Cardinality::Required => "required ",
-            _ if proto.proto3_optional() || self.file.syntax() == Syntax::Proto2 => "optional ",
+            _ if proto.proto3_optional() || self.syntax == Syntax::Proto2 => "optional ",
             _ => "",
         };
         let (declared, body) = match &member.kind {
-            Kind::Message(group) if member.is_group => {
+            Kind::Message(group) if member.is_group && !self.syntax.is_edition() => {
                 (format!("group {}", group.name()), Some(self.message(group)))
             }
             Kind::Message(entry) if member.is_map => {
@@ -226,7 +219,7 @@ impl Outline<'_> {
             }
             kind => (format!("{} {name}", self.type_in(scope, kind)), None),
         };
-        let mut options = self.options.assignments(options);
+        let mut options = self.assignments(member.options(), &member.settings());
         if !member.is_extension && member.json_name.chars().ne(camel_case(name)) {
             options.insert(
                 0,
@@ -253,7 +246,7 @@ impl Outline<'_> {
 
     fn enumeration(&self, declared: &EnumDescriptor) -> Statement {
         let name = declared.full_name();
-        let mut body = self.option_lines(name, &declared.options());
+        let mut body = self.option_lines(name, declared.options(), &features::of_enum(declared));
         let ranges = declared.reserved_ranges().map(|numbers| {
             range(
                 (*numbers.start()).into(),
@@ -267,7 +260,7 @@ impl Outline<'_> {
             "reserved",
             declared
                 .reserved_names()
-                .map(|name| quoted(name.as_bytes())),
+                .map(|name| reserved_name(self.file, name)),
         ));
         // In the order of the file, as the first value is the default.
         let values = declared.enum_descriptor_proto().value.iter();
@@ -279,8 +272,31 @@ impl Outline<'_> {
         Statement::block(name, format!("enum {}", declared.name()), body)
     }
 
-    fn option_lines(&self, name: &str, options: &DynamicMessage) -> Vec<Statement> {
-        let assignments = self.options.assignments(options).into_iter();
+    /// The options of a declaration without those that lowering has added, and in an edition after its features.
+    fn assignments(&self, mut options: DynamicMessage, settings: &[Setting]) -> Vec<String> {
+        let mut all = Vec::new();
+        if self.syntax.is_edition() {
+            all.extend(settings.iter().map(|it| format!("features.{}", it.text)));
+            options.clear_field_by_name("features");
+        }
+        if lowered_from(self.file).is_some() {
+            options.clear_field_by_name("java_package");
+            let packed = options.get_field_by_name("packed");
+            if packed.is_some_and(|it| *it == Value::Bool(true)) {
+                options.clear_field_by_name("packed");
+            }
+        }
+        all.extend(self.options.assignments(&options));
+        all
+    }
+
+    fn option_lines(
+        &self,
+        name: &str,
+        options: DynamicMessage,
+        settings: &[Setting],
+    ) -> Vec<Statement> {
+        let assignments = self.assignments(options, settings).into_iter();
         assignments
             .map(|option| Statement::line(name, format!("option {option}")))
             .collect()

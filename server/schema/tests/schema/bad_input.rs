@@ -30,7 +30,7 @@ fn assert_refused(words: &str, edit: impl FnOnce(&mut Vec<FileDescriptorProto>))
 #[test]
 fn broken_files_are_refused_with_the_cause() {
     let cases: [Case<FileDescriptorProto>; 6] = [
-        ("order.proto uses protobuf editions", |file| {
+        ("order.proto: its edition is neither", |file| {
             file.syntax = Some("editions".into());
         }),
         ("neither proto2 nor", |file| {
@@ -151,23 +151,36 @@ fn broken_types_are_refused_with_the_cause() {
 }
 
 #[test]
-fn names_that_differ_only_in_underscores_are_refused_in_proto3_with_a_way_out() {
-    let fields = [
-        named(2, "user_name", &[&[0x18, 1, 0x28, 9]]),
-        named(2, "username", &[&[0x18, 2, 0x28, 9]]),
-    ]
-    .concat();
-    Schema::load(&set(&[], &fields), ROOT).unwrap();
-    let error = Schema::load(&set(&nested(12, &[b"proto3"]), &fields), ROOT).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .starts_with("shop.Order: the fields user_name and username")
-    );
-    order(
-        3,
-        "string user_name = 1; string login = 2 [json_name = 'username'];",
-    );
+fn names_of_fields_may_be_similar_but_proto3_needs_distinct_json_names() {
+    let proto3 = |other: &str| {
+        let fields = [
+            named(2, "user_name", &[&[0x18, 1, 0x28, 9]]),
+            named(2, other, &[&[0x18, 2, 0x28, 9]]),
+        ];
+        Schema::load(&set(&[], &fields.concat()), ROOT).unwrap();
+        Schema::load(&set(&nested(12, &[b"proto3"]), &fields.concat()), ROOT)
+    };
+    proto3("username").unwrap();
+    let error = proto3("userName").unwrap_err().to_string();
+    assert!(error.contains("JSON name"), "{error}");
+}
+
+#[test]
+fn an_edition_needs_no_files_for_its_options_but_that_of_the_rules() {
+    let with_imports = |imports: &[(u32, &str)]| {
+        let imports = each(imports.len(), |it| {
+            nested(imports[it].0, &[imports[it].1.as_bytes()])
+        });
+        let edition_2024 = [nested(12, &[b"editions"]), vec![0x70, 0xe9, 7]].concat();
+        Schema::load(&set(&[imports, edition_2024].concat(), &[]), ROOT)
+    };
+    let absent = [
+        (3, "google/protobuf/java_features.proto"),
+        (15, "team.proto"),
+    ];
+    assert_eq!(with_imports(&absent), Ok(with_imports(&[]).unwrap()));
+    let rules = with_imports(&[(15, "buf/validate/validate.proto")]);
+    assert!(matches!(rules, Err(SchemaError::MissingImport { .. })));
 }
 
 fn named(number: u32, name: &str, rest: &[&[u8]]) -> Vec<u8> {
