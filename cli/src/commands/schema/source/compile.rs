@@ -10,15 +10,19 @@ use std::{
     thread,
 };
 
+use kelda_schema::{
+    editions::{Syntax, distinguish_json_names, has_similar_names},
+    wire::{self, Value},
+};
 use kelda_validate::{VALIDATE_PROTO, VALIDATE_PROTO_PATH};
 use miette::Diagnostic;
 use prost_types::{FileDescriptorProto, SourceCodeInfo};
 use protox::{
     file::{File, FileResolver as _, GoogleFileResolver},
-    prost_reflect::DescriptorPool,
+    prost_reflect::{DescriptorError, DescriptorPool},
 };
 
-use super::{Descriptors, overridden, ranges, read, roots::Roots, text::Text};
+use super::{Descriptors, mend, overridden, ranges, read, roots::Roots, text::Text};
 use crate::failure::Failure;
 
 pub(super) const FILE_BYTES_MAX: usize = 2 << 20;
@@ -29,10 +33,14 @@ pub(super) const IMPORT_DEPTH_MAX: usize = 100;
 const STACK_BYTES: usize = 128 << 20;
 /// Number of the field `dependency` in `FileDescriptorProto`.
 const DEPENDENCY: i32 = 3;
+/// Number of the field `file` in `FileDescriptorSet`.
+const FILE: u32 = 1;
 
 struct Compiler {
     roots: Roots,
     pool: DescriptorPool,
+    /// The compiled files with their true syntax. The pool has some of them as proto2.
+    set: Vec<u8>,
     /// The files that wait for an import, the main one first.
     importing: Vec<String>,
     /// The files that each file passes on with `import public`.
@@ -68,6 +76,7 @@ pub(in crate::commands::schema) fn compile<'a>(
         let mut compiler = Compiler {
             roots,
             pool: DescriptorPool::new(),
+            set: Vec::new(),
             importing: Vec::new(),
             exports: HashMap::new(),
             imported: Vec::new(),
@@ -77,7 +86,7 @@ pub(in crate::commands::schema) fn compile<'a>(
         compiler.add(&name, &parsed)?;
         Ok(Descriptors {
             path,
-            set: compiler.pool.encode_to_vec(),
+            set: compiler.set,
             file: file.canonicalize().ok(),
             imported: Vec::from_iter(compiler.imported.iter().flat_map(|it| it.canonicalize())),
         })
@@ -108,9 +117,16 @@ impl Compiler {
             ..parsed.descriptor.clone()
         };
         self.flatten_imports(&mut descriptor);
+        let withheld = withhold_syntax(&mut descriptor, parsed.text.edition);
         let added = self.pool.add_file_descriptor_proto(descriptor);
-        added.map_err(|error| parsed.error(error.path().unwrap_or_default(), explain(&error)))?;
+        added
+            .map_err(|error| parsed.error(error.path().unwrap_or_default(), self.cause(&error)))?;
         let compiled = self.pool.get_file_by_name(name).expect("it was added");
+        let mut file = compiled.encode_to_vec();
+        if let Some(syntax) = withheld {
+            syntax.put(&mut file);
+        }
+        wire::put(&mut self.set, FILE, Value::Bytes(&file));
         match overridden::find(&parsed.descriptor, &compiled) {
             Some(path) => Err(parsed.error(
                 &path,
@@ -118,6 +134,21 @@ impl Compiler {
             )),
             None => Ok(()),
         }
+    }
+
+    /// The built-in descriptor.proto is older than that of protoc, so an option that it lacks need not be a mistake.
+    fn cause(&self, error: &DescriptorError) -> String {
+        let cause = explain(error);
+        if !cause.starts_with("option field") && !cause.contains("'google.protobuf.") {
+            return cause;
+        }
+        let compiled = self.exports.keys();
+        let command = self
+            .roots
+            .protoc_command(compiled.chain(&self.importing).map(String::as_str));
+        format!(
+            "{cause}; if protoc accepts the file, run `{command}` and use --descriptor-set schema.binpb"
+        )
     }
 
     /// Makes plain imports of the files that `import public` passes on, in the order that the broker gives them. `prost-reflect`
@@ -201,6 +232,7 @@ impl<'a> Parsed<'a> {
     fn of(text: Text<'a>, file: File) -> Self {
         let mut descriptor = FileDescriptorProto::from(file);
         let places = descriptor.source_code_info.take().unwrap_or_default();
+        mend::file(&mut descriptor);
         Self {
             text,
             descriptor,
@@ -218,6 +250,18 @@ impl<'a> Parsed<'a> {
         };
         self.text.error(offset, cause)
     }
+}
+
+/// Makes a file acceptable to the pool. Returns its syntax if the pool must take it for proto2.
+fn withhold_syntax(file: &mut FileDescriptorProto, edition: Option<Syntax>) -> Option<Syntax> {
+    if file.syntax() != "proto3" {
+        distinguish_json_names(file, edition.unwrap_or(Syntax::Proto2));
+        return edition;
+    }
+    has_similar_names(file).then(|| {
+        file.syntax = None;
+        Syntax::Proto3
+    })
 }
 
 fn explain(error: &impl Diagnostic) -> String {

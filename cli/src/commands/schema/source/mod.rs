@@ -1,8 +1,10 @@
 //! Reads a schema from the user's files: `.proto` text, which `compile` turns into descriptors, or a descriptor set.
 
 mod compile;
+mod mend;
 mod overridden;
 mod ranges;
+mod rewrite;
 mod roots;
 #[cfg(test)]
 mod tests;
@@ -20,7 +22,6 @@ use kelda_proto::{
     v1::Compression,
 };
 use kelda_schema::{Schema, SchemaError, limits::INPUT_BYTES_MAX};
-use kelda_validate::Validator;
 
 pub(super) use self::compile::compile;
 use crate::failure::Failure;
@@ -29,8 +30,10 @@ use crate::failure::Failure;
 #[derive(Debug, Default, Args)]
 pub(crate) struct Source {
     /// The .proto file that declares or imports the message type; needs no protoc; - is standard input
+    ///
+    /// Repeat it for further files with the types that an Any holds.
     #[arg(long, value_name = "FILE", group = "schema")]
-    proto: Option<PathBuf>,
+    proto: Vec<PathBuf>,
     /// Search this directory for imports first; may be repeated
     ///
     /// After these come the directory that has the path of the file's package, the modules of buf.yaml, the directories around the
@@ -44,6 +47,9 @@ pub(crate) struct Source {
     /// Full name of the values' message type, such as shop.v1.Order; a topic that has a schema knows it
     #[arg(long, value_name = "NAME", requires = "schema")]
     message: Option<String>,
+    /// Accept rules that the broker cannot check, and list them; the other rules are still enforced
+    #[arg(long)]
+    pub(super) allow_unenforced_rules: bool,
 }
 
 /// Compiled files, of which a message type is yet to be chosen.
@@ -60,7 +66,7 @@ impl Source {
     /// As `--proto` with `--include`.
     pub(crate) fn of_proto(path: PathBuf, includes: Vec<PathBuf>) -> Self {
         Self {
-            proto: Some(path),
+            proto: vec![path],
             includes,
             ..Self::default()
         }
@@ -74,12 +80,27 @@ impl Source {
         }
     }
 
+    /// The file that is named, if any.
+    pub(super) fn path(&self) -> Option<&Path> {
+        let path = self.proto.first().or(self.descriptor_set.as_ref());
+        path.map(PathBuf::as_path)
+    }
+
     /// Reads the files, if any are named.
     pub(super) fn descriptors(&self) -> Result<Option<Descriptors<'_>>, Failure> {
-        match (&self.proto, &self.descriptor_set) {
-            (Some(path), _) => compile(path, &self.includes).map(Some),
-            (None, path) => path.as_deref().map(Descriptors::read).transpose(),
+        if let Some(path) = &self.descriptor_set {
+            return Descriptors::read(path).map(Some);
         }
+        let compiled = self.proto.iter().map(|it| compile(it, &self.includes));
+        let mut all = compiled.collect::<Result<Vec<_>, _>>()?;
+        // An import may give a file another name, which would declare its types twice.
+        let imported = Vec::from_iter(all.iter().flat_map(|it| it.imported.clone()));
+        all.retain(|it| it.file.as_ref().is_none_or(|file| !imported.contains(file)));
+        Ok(all.into_iter().reduce(|mut all, next| {
+            all.set.extend(next.set);
+            all.imported.extend(next.imported);
+            all
+        }))
     }
 
     /// The schema, if files are named. Without `--message`, its type is `known`.
@@ -89,14 +110,16 @@ impl Source {
             .transpose()
     }
 
-    /// Chooses the message type, and compiles its rules.
+    /// Chooses the message type.
     pub(super) fn choose(
         &self,
         descriptors: &Descriptors<'_>,
         known: Option<&str>,
     ) -> Result<Schema, Failure> {
         let schema = descriptors.schema(self.message.as_deref().or(known).unwrap_or_default())?;
-        Validator::new(&schema).map_err(|it| descriptors.error(&it))?;
+        if let Some(warning) = schema.left_out() {
+            crate::output::write_stderr(&format!("warning: {warning}"));
+        }
         Ok(schema)
     }
 }

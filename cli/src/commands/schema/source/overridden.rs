@@ -2,6 +2,7 @@
 //!
 //! Rules such as `string.email` and `string.uuid` share a oneof, so the later option replaces the earlier one in silence.
 
+use kelda_schema::editions::has_presence;
 use prost_types::{FileDescriptorProto, UninterpretedOption};
 use protox::prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage as _};
 
@@ -44,7 +45,7 @@ fn is_dropped(option: &UninterpretedOption, compiled: &DynamicMessage) -> bool {
             // A field without presence, as in `duration.gt.seconds = 0`, only looks absent.
             None => {
                 let field = message.descriptor().get_field_by_name(&part.name_part)?;
-                (!field.supports_presence()).then_some(value)
+                (!has_presence(&field)).then_some(value)
             }
         }
     });

@@ -1,6 +1,9 @@
 //! The directories in which imports are searched.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::read;
 use crate::commands::produce::to_utf8;
@@ -43,6 +46,26 @@ impl Roots {
             main_name: name.to_string_lossy().into_owned(),
             directories,
         }
+    }
+
+    /// The command that makes a descriptor set of the main file and its `imports`.
+    pub(super) fn protoc_command<'a>(&'a self, imports: impl Iterator<Item = &'a str>) -> String {
+        let root_of = |name: &str| {
+            self.directories
+                .iter()
+                .position(|it| it.join(name).is_file())
+        };
+        let used =
+            BTreeSet::from_iter(imports.chain([self.main_name.as_str()]).filter_map(root_of));
+        let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+        let roots = used
+            .into_iter()
+            .map(|it| self.directories[it].to_string_lossy());
+        let roots = String::from_iter(roots.map(|it| format!(" -I {}", quoted(&it))));
+        format!(
+            "protoc{roots} --include_imports -o schema.binpb {}",
+            quoted(&self.main_name)
+        )
     }
 
     /// The file that an import names, relative to the current directory if it is below that.

@@ -3,8 +3,11 @@
 //! Comments become spaces, so their encoding does not matter and all else keeps its place. The libraries that parse the text
 //! recurse without a limit on options, and repeat a name for all that it encloses. So the limits are checked here.
 
-use std::{fmt::Display, path::Path};
+use std::{fmt::Display, ops::Range, path::Path};
 
+use kelda_schema::editions::Syntax;
+
+use super::rewrite::rewrite;
 use crate::{commands::produce::to_utf8, failure::Failure};
 
 /// Most brackets that are open at once, and most parts of a dotted name.
@@ -19,6 +22,10 @@ pub(super) const STATEMENTS_MAX: usize = 100_000;
 pub(super) struct Text<'a> {
     path: &'a Path,
     pub(super) content: String,
+    /// The parts of the content that the file does not have, in rising order.
+    inserted: Vec<Range<usize>>,
+    /// With one, the content is proto2 that declares the same.
+    pub(super) edition: Option<Syntax>,
     /// With those of the files before it.
     pub(super) statements: usize,
 }
@@ -42,25 +49,27 @@ impl<'a> Text<'a> {
         let mut text = Self {
             path,
             content,
+            inserted: Vec::new(),
+            edition: None,
             statements: statements_before,
         };
         if let Err(cause) = text.append(&to_utf8(saved)) {
             return Err(text.error(text.content.len(), cause));
         }
-        let first = text.content.trim_start();
-        if first.starts_with("edition") {
-            let name = first.split(['"', '\'', ';']).nth(1).unwrap_or_default();
-            let cause = format!(
-                "edition {name:.20} is not supported: Kelda has no editions, so use syntax = \"proto3\" or \"proto2\""
-            );
-            return Err(text.error(text.content.len() - first.len(), cause));
-        }
+        let rewritten =
+            rewrite(&text.content).map_err(|(offset, cause)| text.error(offset, cause))?;
+        (text.content, text.inserted) = (rewritten.content, rewritten.inserted);
+        text.edition = rewritten.edition;
         Ok(text)
     }
 
     /// A failure at this offset, in the form that editors and CI recognise.
     pub(super) fn error(&self, offset: usize, cause: impl Display) -> Failure {
         let before = self.content.char_indices().take_while(|it| it.0 < offset);
+        let before = before.filter(|(at, _)| {
+            let next = self.inserted.partition_point(|it| it.end <= *at);
+            self.inserted.get(next).is_none_or(|it| !it.contains(at))
+        });
         let (line, column) = before.fold((1, 1), |(line, column), (_, it)| match it {
             '\n' => (line + 1, 1),
             _ => (line, column + 1),
@@ -94,13 +103,6 @@ impl<'a> Text<'a> {
                     let string = string(rest)?;
                     self.content.push_str(string);
                     string.len()
-                }
-                // Here the parser takes no name, but it rounds this number to infinity.
-                [b'i', b'n', b'f', b',' | b']' | b'\t'..=b'\r' | b' ', ..]
-                    if expects_float(&self.content) =>
-                {
-                    self.content.push_str("9e999");
-                    3
                 }
                 [b';' | b'{', ..] if self.statements >= STATEMENTS_MAX => {
                     return Err(format!(
@@ -150,22 +152,12 @@ impl Nesting {
     }
 }
 
-/// Whether the text ends before the number of a rule such as `.double.gt = -1`.
-fn expects_float(text: &str) -> bool {
-    let option = text
-        .trim_end_matches(['-', ' ', '\t', '\n'])
-        .strip_suffix('=');
-    let option = option.unwrap_or_default().trim_end();
-    let rules = option.trim_end_matches(|it: char| it.is_ascii_lowercase() || it == '_');
-    rules.ends_with(".double.") || rules.ends_with(".float.")
-}
-
 fn first_line(text: &[u8]) -> &[u8] {
     text.split(|it| *it == b'\n').next().unwrap_or_default()
 }
 
 /// The string literal at the start of `text`, with its quotes.
-fn string(text: &[u8]) -> Result<&str, String> {
+pub(super) fn string(text: &[u8]) -> Result<&str, String> {
     let mut end = 1;
     loop {
         match &text[end..] {

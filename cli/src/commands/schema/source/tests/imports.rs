@@ -112,8 +112,8 @@ fn a_bad_import_is_refused_at_its_place() {
             "b.proto:2:1: import \"a.proto\" makes a cycle: a.proto -> b.proto -> a.proto",
         ),
         (
-            "// New.\nedition = \"2023\";",
-            "b.proto:2:1: edition 2023 is not supported",
+            "// New.\nedition = \"2099\";",
+            "b.proto:2:1: edition 2099 is not supported",
         ),
     ] {
         tree.write("b.proto", imported);

@@ -1,3 +1,4 @@
+mod editions;
 mod imports;
 mod syntax;
 

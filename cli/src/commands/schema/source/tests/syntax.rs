@@ -118,7 +118,7 @@ fn a_mistake_is_named_with_its_line_and_column() {
             "package google.protobuf; message FileOptions { optional int32 a = 1; } option a = 1;",
             "1:1: the options of google.protobuf are built in",
         ),
-        ("/**/ edition='2024';", "1:6: edition 2024 is not supported"),
+        ("/**/ edition='2099';", "1:6: edition 2099 is not supported"),
         (&RULES.replace("max_len", "max"), "15:67: option field"),
         (
             &RULES.replace("string.max_len", "bytes.max_len"),
