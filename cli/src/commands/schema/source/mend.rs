@@ -4,16 +4,28 @@ use std::collections::HashSet;
 
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
-use super::rewrite::MAP_ESCAPE;
+use super::rewrite::{MAP_ESCAPE, NAME_ESCAPE};
 
 pub(super) fn file(file: &mut FileDescriptorProto) {
     file.extension.iter_mut().for_each(field);
+    let mut enums = Vec::from_iter(&mut file.enum_type);
     let mut waiting = Vec::from_iter(&mut file.message_type);
     while let Some(message) = waiting.pop() {
         let fields = message.field.iter_mut().chain(&mut message.extension);
         fields.for_each(field);
         name_synthetic_oneofs(message);
+        message.reserved_name.iter_mut().for_each(reserved_name);
+        enums.extend(&mut message.enum_type);
         waiting.extend(&mut message.nested_type);
+    }
+    let names = enums.into_iter().flat_map(|it| &mut it.reserved_name);
+    names.for_each(reserved_name);
+}
+
+fn reserved_name(name: &mut String) {
+    if let Some(numbers) = name.strip_prefix(NAME_ESCAPE) {
+        let numbers = numbers.split('_').filter_map(|it| it.parse().ok());
+        *name = numbers.filter_map(char::from_u32).collect();
     }
 }
 

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use kelda_schema::editions::{Syntax, is_language_features};
+use protox::file::File;
 
 use super::text::string;
 
@@ -14,6 +15,9 @@ const STYLE_FEATURES: [&str; 2] = ["enforce_naming_style", "default_symbol_visib
 
 /// Stands before the name of a type that begins with the word `map`, which the parser would take for a map.
 pub(super) const MAP_ESCAPE: &str = "_this_is_no_";
+
+/// Stands before a reserved name that the parser would refuse. Its characters follow as decimal numbers, each after a `_`.
+pub(super) const NAME_ESCAPE: &str = "this_is_no_name";
 
 /// After a mistake, its offset and its cause.
 type Outcome<T = ()> = Result<T, (usize, String)>;
@@ -118,7 +122,7 @@ impl Rewriter {
             (Block::File, "edition", "=") if is_first => return self.edition(tokens),
             (Block::Fields, "extensions", _) => self.ranges(tokens),
             (Block::Fields | Block::Enum, "reserved", _) if self.edition.is_none() => {
-                self.drop_impossible_names(tokens);
+                self.escape_impossible_names(tokens);
             }
             _ if self.edition.is_none() => {}
             (Block::File, "import", _) => self.import(tokens),
@@ -169,7 +173,7 @@ impl Rewriter {
     }
 
     /// protoc only warns of a reserved name that no field can have, as in `reserved "a, b";`.
-    fn drop_impossible_names(&mut self, tokens: &[Token<'_>]) {
+    fn escape_impossible_names(&mut self, tokens: &[Token<'_>]) {
         let (names, []) = tokens[1..].as_chunks::<2>() else {
             return;
         };
@@ -179,20 +183,21 @@ impl Rewriter {
         {
             return;
         }
-        let mut last_end = None;
-        for pair @ [name, end] in names {
-            let name = &name.text[1..name.text.len() - 1];
-            let is_possible = name.starts_with(|it: char| !it.is_ascii_digit())
-                && name.chars().all(|it| is_in_word(it) || it == '\\');
-            match is_possible {
-                true => last_end = Some(end.start),
-                false => self.blank(pair),
+        for [token, _] in names {
+            let name = &token.text[1..token.text.len() - 1];
+            let is_possible = name.starts_with(|it: char| it.is_ascii_alphabetic())
+                && name.chars().all(is_in_word)
+                && !name.starts_with(NAME_ESCAPE);
+            if !is_possible && let Some(name) = unquoted(token.text) {
+                self.escape(*token, &name);
             }
         }
-        match last_end {
-            Some(end) => self.bytes[end] = b';',
-            None => self.blank(tokens),
-        }
+    }
+
+    fn escape(&mut self, token: Token<'_>, name: &str) {
+        let numbers = String::from_iter(name.chars().map(|it| format!("_{}", it as u32)));
+        self.blank(&[token]);
+        self.insert(token.start, &format!("\"{NAME_ESCAPE}{numbers}\""));
     }
 
     fn edition(&mut self, tokens: &[Token<'_>]) -> Outcome {
@@ -226,8 +231,7 @@ impl Rewriter {
             .iter()
             .filter(|it| it.is_name() && tokens[0].is_name())
         {
-            self.insert(name.start, "\"");
-            self.insert(name.end(), "\"");
+            self.escape(*name, name.text);
         }
         Ok(())
     }
@@ -358,6 +362,13 @@ impl Token<'_> {
     fn refuse<T>(self, cause: &str) -> Outcome<T> {
         Err((self.start, cause.to_owned()))
     }
+}
+
+/// The value of a string, as the parser reads its escapes.
+fn unquoted(string: &str) -> Option<String> {
+    let file = File::from_source("", &format!("option a = {string};")).ok()?;
+    let options = file.file_descriptor_proto().options.as_ref()?;
+    String::from_utf8(options.uninterpreted_option.first()?.string_value.clone()?).ok()
 }
 
 fn word<'a>(tokens: &[Token<'a>], index: usize) -> &'a str {

@@ -19,7 +19,7 @@ const EVERYTHING: &str = r#"edition = "2024" ; package p ; import "google/protob
 import option "buf/validate/validate.proto" ; import option "google/protobuf/go_features.proto" ;
 option features = { enforce_naming_style : STYLE_LEGACY , [ pb.cpp ] { string_type : VIEW } message_encoding : DELIMITED } ;
 option features . field_presence = IMPLICIT ; option features . ( pb.go ) . api_level = API_OPEN ;
-export message M { reserved old , to ; reserved 90 to 99 ; extensions 100 [ verification = UNVERIFIED ] ;
+export message M { reserved _old , to ; reserved 90 to 99 ; extensions 100 [ verification = UNVERIFIED ] ;
  int32 plain = 1 [ features . ( pb.cpp ) . legacy_closed_enum = false ] ;
  int32 kept = 2 [ features . ( pb.cpp ) . x = 1 , features . field_presence = EXPLICIT , default = 7 , ( buf.validate.field ) . int32 . lt = 9 ] ;
  bool needed = 3 [ features . field_presence = LEGACY_REQUIRED ] ; repeated int32 packed = 4 ;
@@ -94,7 +94,7 @@ fn the_stored_file_is_an_edition_and_its_text_compiles_to_it_again() {
 
     let text = schema.to_proto();
     assert!(
-        text.contains("edition = \"2024\";") && text.contains("reserved old, to;"),
+        text.contains("edition = \"2024\";") && text.contains("reserved _old, to;"),
         "{text}"
     );
     assert_eq!(self::schema(&text).to_proto(), text);
@@ -221,19 +221,36 @@ fn fields_may_differ_only_in_case_and_underscores() {
 }
 
 #[test]
+fn a_shown_schema_compiles_with_reserved_names_that_no_field_can_have() {
+    for (first, body) in [
+        ("syntax = 'proto3'", "reserved 'the-b', 'é', '_a';"),
+        ("edition = '2023'", "reserved _a, b, this_is_no_name_97;"),
+    ] {
+        let given = message(first, body);
+        assert_eq!(given.message().reserved_names().len(), 3);
+        assert!(given.message().reserved_names().any(|it| it == "_a"));
+        assert_eq!(schema(&given.to_proto()), given);
+    }
+}
+
+#[test]
 fn names_and_values_compile_that_only_the_parser_would_refuse() {
     let schema = schema(
         r#"syntax = "proto3"; package p; import "google/protobuf/descriptor.proto";
         extend google.protobuf.FieldOptions { repeated double bound = 5000; }
         message map { message Tile {} }
-        message M { reserved "a, b"; reserved "1x", "gone", "";
+        message M { reserved "a, b"; reserved "1x", "gone", "", 'é\x2d"';
+          enum E { Z = 0; reserved "the-b"; }
           optional int32 a = 1 [(bound) = -inf, (bound) = inf, (bound) = nan]; oneof _a { map z = 2; }
           repeated map.Tile tiles = 3; optional int32 b = 4; optional int32 _b = 5; }"#,
     );
     let message = schema.message();
     let oneofs = Vec::from_iter(message.oneofs().map(|it| it.name().to_owned()));
     assert_eq!(oneofs, ["_a", "X_a", "X_b", "XX_b"]);
-    assert_eq!(Vec::from_iter(message.reserved_names()), ["gone"]);
+    let names = Vec::from_iter(message.reserved_names());
+    assert_eq!(names, ["a, b", "1x", "gone", "", "é-\""]);
+    let values = message.child_enums().next().unwrap();
+    assert_eq!(Vec::from_iter(values.reserved_names()), ["the-b"]);
     let text = schema.to_proto();
     assert!(
         text.contains("[(p.bound) = -inf, (p.bound) = inf, (p.bound) = nan]"),
