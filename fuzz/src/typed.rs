@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use kelda_cel::{Filter, Record};
 use kelda_proto::v1::LogRecord;
+use kelda_schema::editions::Syntax;
 use kelda_schema::wire::{self, Value};
 use kelda_schema::{Schema, diff, evolution, json};
 use kelda_validate::{Options, VALIDATE_PROTO, VALIDATE_PROTO_PATH, Validator};
@@ -46,8 +47,9 @@ pub fn typed_topics(input: &[u8]) {
     // Schemas take a hundred times as long as the rest.
     match kind % 16 {
         0 => sample.descriptors(&edit.bytes(sample.schema.descriptor_set())),
-        1 => sample.descriptors(&sample.with_edited_root_file(&edit)),
-        2..=4 => sample.value(&edit.bytes(&sample.value)),
+        1 => sample.descriptors(&sample.with_edited_root_file(&edit, false)),
+        2 => sample.descriptors(&sample.with_edited_root_file(&edit, true)),
+        3..=4 => sample.value(&edit.bytes(&sample.value)),
         5..=7 => sample.value(&edit.field(&sample.value)),
         8..=11 => sample.json(&edit.bytes(JSON.as_bytes())),
         _ => sample.filter(&edit.text(FILTERS[kind % FILTERS.len()]), &sample.schema),
@@ -77,11 +79,16 @@ impl Sample {
         }
     }
 
-    fn with_edited_root_file(&self, edit: &Edit<'_>) -> Vec<u8> {
+    fn with_edited_root_file(&self, edit: &Edit<'_>, as_edition: bool) -> Vec<u8> {
         let mut set = Vec::new();
         for file in self.schema.message().parent_pool().files() {
-            let bytes = file.encode_to_vec();
+            let mut bytes = file.encode_to_vec();
             let bytes = if file.name() == PATH {
+                if as_edition {
+                    // The options of the file: its features say that messages are delimited.
+                    wire::put(&mut bytes, 8, Value::Bytes(&[0x92, 3, 2, 0x28, 2]));
+                    Syntax::Edition2024.put(&mut bytes);
+                }
                 edit.field(&bytes)
             } else {
                 bytes
@@ -123,13 +130,23 @@ impl Sample {
             serde_json::from_str::<&serde_json::value::RawValue>(&text)
                 .expect("a value is shown as JSON");
         }
+        let options = json::DecodeOptions {
+            bytes_max: 1 << 16,
+            allows_unknown: true,
+            emits_defaults: true,
+        };
+        if let Ok(text) = json::decode_counted(&self.schema, value, options).0 {
+            serde_json::from_str::<&serde_json::value::RawValue>(&text)
+                .expect("a value with its defaults is shown as JSON");
+        }
         for filter in &self.typed_filters {
             apply(filter, value);
         }
     }
 
     fn json(&self, text: &[u8]) {
-        if let Ok(value) = json::encode(&self.schema, text) {
+        let mut steps_left = usize::MAX;
+        if let Ok(value) = json::encode_counted(&self.schema, text, true, &mut steps_left) {
             json::decode(&self.schema, &value).expect("a value from JSON has JSON");
             self.value(&value);
         }
