@@ -152,6 +152,7 @@ pub(super) fn another_schema(next: u64) -> v1::UpdateSchemaRequest {
         schema: Some(v1::Schema {
             descriptor_set,
             message_name,
+            ..Default::default()
         }),
         config: Some(v1::SchemaConfig {
             validation: v1::ValidationMode::Count.into(),
@@ -183,6 +184,7 @@ fn about_schemas(call: &str, next: u64) -> Vec<u8> {
             topic,
             topic_id,
             values: vec!["".into()],
+            ..Default::default()
         }),
         _ => framed(&()),
     }

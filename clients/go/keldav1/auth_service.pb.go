@@ -768,7 +768,9 @@ type WhoAmIResponse struct {
 	// Mode of the answering node.
 	Mode AuthMode `protobuf:"varint,7,opt,name=mode,proto3,enum=kelda.v1.AuthMode" json:"mode,omitempty"`
 	// Milliseconds since the answering node last knew that its tokens and grants were current.
-	GrantsAgeMs   int64 `protobuf:"varint,8,opt,name=grants_age_ms,json=grantsAgeMs,proto3" json:"grants_age_ms,omitempty"`
+	GrantsAgeMs int64 `protobuf:"varint,8,opt,name=grants_age_ms,json=grantsAgeMs,proto3" json:"grants_age_ms,omitempty"`
+	// The issuer has left the groups out of the caller's JWT, as Entra ID does beyond 200. So no grant of a group applies.
+	GroupsOmitted bool `protobuf:"varint,9,opt,name=groups_omitted,json=groupsOmitted,proto3" json:"groups_omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -857,6 +859,13 @@ func (x *WhoAmIResponse) GetGrantsAgeMs() int64 {
 		return x.GrantsAgeMs
 	}
 	return 0
+}
+
+func (x *WhoAmIResponse) GetGroupsOmitted() bool {
+	if x != nil {
+		return x.GroupsOmitted
+	}
+	return false
 }
 
 // Request of CheckPermission.
@@ -1244,7 +1253,7 @@ const file_kelda_v1_auth_service_proto_rawDesc = "" +
 	"\x12ListGrantsResponse\x12'\n" +
 	"\x06grants\x18\x01 \x03(\v2\x0f.kelda.v1.GrantR\x06grants\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x0f\n" +
-	"\rWhoAmIRequest\"\xc7\x02\n" +
+	"\rWhoAmIRequest\"\xee\x02\n" +
 	"\x0eWhoAmIResponse\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12)\n" +
@@ -1254,7 +1263,8 @@ const file_kelda_v1_auth_service_proto_rawDesc = "" +
 	"\vgrant_count\x18\x06 \x01(\x05R\n" +
 	"grantCount\x12&\n" +
 	"\x04mode\x18\a \x01(\x0e2\x12.kelda.v1.AuthModeR\x04mode\x12\"\n" +
-	"\rgrants_age_ms\x18\b \x01(\x03R\vgrantsAgeMsB\x11\n" +
+	"\rgrants_age_ms\x18\b \x01(\x03R\vgrantsAgeMs\x12%\n" +
+	"\x0egroups_omitted\x18\t \x01(\bR\rgroupsOmittedB\x11\n" +
 	"\x0f_expire_time_msB\v\n" +
 	"\t_token_id\"\x84\x01\n" +
 	"\x16CheckPermissionRequest\x12\x1c\n" +

@@ -179,7 +179,8 @@ type ProduceRequest struct {
 	//
 	// For TopicConfig.idempotency_window_ms after the first attempt, 2 minutes by default, a request of the same principal to the same
 	// topic with this key stores nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition`
-	// and records, or it fails with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
+	// and records, or it fails with IDEMPOTENCY_KEY_REUSED. Only the records of a record_set may differ, in their times, their trace
+	// headers, the order and case of the names of their headers, and on a typed topic in the order of map entries and the layout of JSON.
 	// During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
 	IdempotencyKey string `protobuf:"bytes,9,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// The values of the record_set are ProtoJSON. If the topic has a schema, the broker stores them as binary messages, and

@@ -160,8 +160,11 @@ type UpdateSchemaResponse struct {
 	Dependents *SchemaDependents `protobuf:"bytes,5,opt,name=dependents,proto3" json:"dependents,omitempty"`
 	// With `incompatibilities`: the earlier version that `schema` equals, for revert_to_version. 0: none.
 	EarlierVersion int32 `protobuf:"varint,6,opt,name=earlier_version,json=earlierVersion,proto3" json:"earlier_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The parts of the change that are allowed, but affect stored values or running senders, such as a tighter rule or a removed
+	// field; at most 100.
+	Warnings      []*SchemaIncompatibility `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateSchemaResponse) Reset() {
@@ -234,6 +237,13 @@ func (x *UpdateSchemaResponse) GetEarlierVersion() int32 {
 		return x.EarlierVersion
 	}
 	return 0
+}
+
+func (x *UpdateSchemaResponse) GetWarnings() []*SchemaIncompatibility {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // The consumer groups whose filters fit a topic now, but not after a change of its schema.
@@ -874,7 +884,10 @@ type DecodeValuesRequest struct {
 	// See TopicService.
 	TopicId *uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	// Values of records, at most 10,000.
-	Values        [][]byte `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
+	Values [][]byte `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
+	// Also write the fields without presence that have their default value: 0, false, "", an enum's first value, or no elements.
+	// An older node ignores it.
+	EmitDefaults  bool `protobuf:"varint,4,opt,name=emit_defaults,json=emitDefaults,proto3" json:"emit_defaults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +941,13 @@ func (x *DecodeValuesRequest) GetValues() [][]byte {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *DecodeValuesRequest) GetEmitDefaults() bool {
+	if x != nil {
+		return x.EmitDefaults
+	}
+	return false
 }
 
 // Values as ProtoJSON.
@@ -1088,7 +1108,7 @@ const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\x16list_incompatibilities\x18\a \x01(\bR\x15listIncompatibilities\x12\x14\n" +
 	"\x05force\x18\b \x01(\bR\x05force\x12*\n" +
 	"\x11revert_to_version\x18\t \x01(\x05R\x0frevertToVersionB\v\n" +
-	"\t_topic_id\"\xb2\x02\n" +
+	"\t_topic_id\"\xef\x02\n" +
 	"\x14UpdateSchemaResponse\x121\n" +
 	"\acurrent\x18\x01 \x01(\v2\x17.kelda.v1.SchemaSummaryR\acurrent\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\x19\n" +
@@ -1097,7 +1117,8 @@ const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\x05 \x01(\v2\x1a.kelda.v1.SchemaDependentsR\n" +
 	"dependents\x12'\n" +
-	"\x0fearlier_version\x18\x06 \x01(\x05R\x0eearlierVersion\"\x86\x01\n" +
+	"\x0fearlier_version\x18\x06 \x01(\x05R\x0eearlierVersion\x12;\n" +
+	"\bwarnings\x18\a \x03(\v2\x1f.kelda.v1.SchemaIncompatibilityR\bwarnings\"\x86\x01\n" +
 	"\x10SchemaDependents\x121\n" +
 	"\x06groups\x18\x01 \x03(\v2\x19.kelda.v1.SchemaDependentR\x06groups\x12\x1f\n" +
 	"\vother_count\x18\x02 \x01(\x05R\n" +
@@ -1148,11 +1169,12 @@ const file_kelda_v1_schema_service_proto_rawDesc = "" +
 	"\adeleted\x18\x01 \x01(\bR\adeleted\x12:\n" +
 	"\n" +
 	"dependents\x18\x02 \x01(\v2\x1a.kelda.v1.SchemaDependentsR\n" +
-	"dependents\"p\n" +
+	"dependents\"\x95\x01\n" +
 	"\x13DecodeValuesRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12\x16\n" +
-	"\x06values\x18\x03 \x03(\fR\x06valuesB\v\n" +
+	"\x06values\x18\x03 \x03(\fR\x06values\x12#\n" +
+	"\remit_defaults\x18\x04 \x01(\bR\femitDefaultsB\v\n" +
 	"\t_topic_id\"`\n" +
 	"\x14DecodeValuesResponse\x12.\n" +
 	"\x06values\x18\x01 \x03(\v2\x16.kelda.v1.DecodedValueR\x06values\x12\x18\n" +
@@ -1209,29 +1231,30 @@ var file_kelda_v1_schema_service_proto_depIdxs = []int32{
 	16, // 2: kelda.v1.UpdateSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
 	4,  // 3: kelda.v1.UpdateSchemaResponse.incompatibilities:type_name -> kelda.v1.SchemaIncompatibility
 	2,  // 4: kelda.v1.UpdateSchemaResponse.dependents:type_name -> kelda.v1.SchemaDependents
-	3,  // 5: kelda.v1.SchemaDependents.groups:type_name -> kelda.v1.SchemaDependent
-	17, // 6: kelda.v1.GetSchemaResponse.version:type_name -> kelda.v1.SchemaVersion
-	16, // 7: kelda.v1.GetSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
-	18, // 8: kelda.v1.GetSchemaResponse.stats:type_name -> kelda.v1.ValidationStats
-	17, // 9: kelda.v1.ListSchemaVersionsResponse.versions:type_name -> kelda.v1.SchemaVersion
-	16, // 10: kelda.v1.ListSchemaVersionsResponse.current:type_name -> kelda.v1.SchemaSummary
-	2,  // 11: kelda.v1.DeleteSchemaResponse.dependents:type_name -> kelda.v1.SchemaDependents
-	13, // 12: kelda.v1.DecodeValuesResponse.values:type_name -> kelda.v1.DecodedValue
-	0,  // 13: kelda.v1.SchemaService.UpdateSchema:input_type -> kelda.v1.UpdateSchemaRequest
-	5,  // 14: kelda.v1.SchemaService.GetSchema:input_type -> kelda.v1.GetSchemaRequest
-	7,  // 15: kelda.v1.SchemaService.ListSchemaVersions:input_type -> kelda.v1.ListSchemaVersionsRequest
-	9,  // 16: kelda.v1.SchemaService.DeleteSchema:input_type -> kelda.v1.DeleteSchemaRequest
-	11, // 17: kelda.v1.SchemaService.DecodeValues:input_type -> kelda.v1.DecodeValuesRequest
-	1,  // 18: kelda.v1.SchemaService.UpdateSchema:output_type -> kelda.v1.UpdateSchemaResponse
-	6,  // 19: kelda.v1.SchemaService.GetSchema:output_type -> kelda.v1.GetSchemaResponse
-	8,  // 20: kelda.v1.SchemaService.ListSchemaVersions:output_type -> kelda.v1.ListSchemaVersionsResponse
-	10, // 21: kelda.v1.SchemaService.DeleteSchema:output_type -> kelda.v1.DeleteSchemaResponse
-	12, // 22: kelda.v1.SchemaService.DecodeValues:output_type -> kelda.v1.DecodeValuesResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	4,  // 5: kelda.v1.UpdateSchemaResponse.warnings:type_name -> kelda.v1.SchemaIncompatibility
+	3,  // 6: kelda.v1.SchemaDependents.groups:type_name -> kelda.v1.SchemaDependent
+	17, // 7: kelda.v1.GetSchemaResponse.version:type_name -> kelda.v1.SchemaVersion
+	16, // 8: kelda.v1.GetSchemaResponse.current:type_name -> kelda.v1.SchemaSummary
+	18, // 9: kelda.v1.GetSchemaResponse.stats:type_name -> kelda.v1.ValidationStats
+	17, // 10: kelda.v1.ListSchemaVersionsResponse.versions:type_name -> kelda.v1.SchemaVersion
+	16, // 11: kelda.v1.ListSchemaVersionsResponse.current:type_name -> kelda.v1.SchemaSummary
+	2,  // 12: kelda.v1.DeleteSchemaResponse.dependents:type_name -> kelda.v1.SchemaDependents
+	13, // 13: kelda.v1.DecodeValuesResponse.values:type_name -> kelda.v1.DecodedValue
+	0,  // 14: kelda.v1.SchemaService.UpdateSchema:input_type -> kelda.v1.UpdateSchemaRequest
+	5,  // 15: kelda.v1.SchemaService.GetSchema:input_type -> kelda.v1.GetSchemaRequest
+	7,  // 16: kelda.v1.SchemaService.ListSchemaVersions:input_type -> kelda.v1.ListSchemaVersionsRequest
+	9,  // 17: kelda.v1.SchemaService.DeleteSchema:input_type -> kelda.v1.DeleteSchemaRequest
+	11, // 18: kelda.v1.SchemaService.DecodeValues:input_type -> kelda.v1.DecodeValuesRequest
+	1,  // 19: kelda.v1.SchemaService.UpdateSchema:output_type -> kelda.v1.UpdateSchemaResponse
+	6,  // 20: kelda.v1.SchemaService.GetSchema:output_type -> kelda.v1.GetSchemaResponse
+	8,  // 21: kelda.v1.SchemaService.ListSchemaVersions:output_type -> kelda.v1.ListSchemaVersionsResponse
+	10, // 22: kelda.v1.SchemaService.DeleteSchema:output_type -> kelda.v1.DeleteSchemaResponse
+	12, // 23: kelda.v1.SchemaService.DecodeValues:output_type -> kelda.v1.DecodeValuesResponse
+	19, // [19:24] is the sub-list for method output_type
+	14, // [14:19] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_schema_service_proto_init() }

@@ -670,9 +670,13 @@ type Schema struct {
 	// `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
 	DescriptorSet []byte `protobuf:"bytes,1,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
 	// Full name of the message, such as "shop.v1.Order".
-	MessageName   string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MessageName string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
+	// Accept rules that the broker cannot check, such as options of protoc-gen-validate without an equivalent, and leave them
+	// unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call. VALIDATION_MODE_COUNT needs it
+	// only in the UpdateSchema that begins to enforce; there it may come without a descriptor set, and then accepts the stored one.
+	AllowUnenforcedRules bool `protobuf:"varint,3,opt,name=allow_unenforced_rules,json=allowUnenforcedRules,proto3" json:"allow_unenforced_rules,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Schema) Reset() {
@@ -719,12 +723,20 @@ func (x *Schema) GetMessageName() string {
 	return ""
 }
 
+func (x *Schema) GetAllowUnenforcedRules() bool {
+	if x != nil {
+		return x.AllowUnenforcedRules
+	}
+	return false
+}
+
 // How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
 type SchemaConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The treatment of invalid records.
 	Validation ValidationMode `protobuf:"varint,1,opt,name=validation,proto3,enum=kelda.v1.ValidationMode" json:"validation,omitempty"`
 	// Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
+	// A binary value keeps them. A value in JSON is stored without them, since they have no number.
 	AllowUnknownFields *bool `protobuf:"varint,2,opt,name=allow_unknown_fields,json=allowUnknownFields,proto3,oneof" json:"allow_unknown_fields,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -908,10 +920,11 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\tbehind_ms\x18\x04 \x01(\x03H\x01R\bbehindMs\x88\x01\x01B\x0f\n" +
 	"\r_behind_bytesB\f\n" +
 	"\n" +
-	"_behind_ms\"R\n" +
+	"_behind_ms\"\x88\x01\n" +
 	"\x06Schema\x12%\n" +
 	"\x0edescriptor_set\x18\x01 \x01(\fR\rdescriptorSet\x12!\n" +
-	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\"\x98\x01\n" +
+	"\fmessage_name\x18\x02 \x01(\tR\vmessageName\x124\n" +
+	"\x16allow_unenforced_rules\x18\x03 \x01(\bR\x14allowUnenforcedRules\"\x98\x01\n" +
 	"\fSchemaConfig\x128\n" +
 	"\n" +
 	"validation\x18\x01 \x01(\x0e2\x18.kelda.v1.ValidationModeR\n" +

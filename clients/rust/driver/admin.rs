@@ -170,6 +170,7 @@ fn schema(name: &str) -> v1::Schema {
     v1::Schema {
         descriptor_set: kelda_proto::DESCRIPTORS.into(),
         message_name: format!("kelda.v1.{name}"),
+        ..Default::default()
     }
 }
 

@@ -31,6 +31,7 @@ pub struct Records<'a> {
 }
 
 /// Consecutive offsets of a partition.
+#[expect(clippy::large_enum_variant, reason = "nearly all are batches")]
 pub enum Piece {
     /// Sound records. The first batch may begin before the log start.
     Batch(Batch),

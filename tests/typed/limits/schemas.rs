@@ -10,6 +10,7 @@ fn crafted(in_file: &[u8], in_message: &[u8]) -> v1::Schema {
     v1::Schema {
         descriptor_set: delimited(1, &file).into(),
         message_name: "M".to_owned(),
+        ..Default::default()
     }
 }
 

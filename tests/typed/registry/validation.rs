@@ -145,6 +145,7 @@ async fn unknown_fields_pass_while_they_are_allowed() {
             topic: TOPIC.to_owned(),
             topic_id: None,
             values: vec![WIDER_ORDER.into()],
+            ..Default::default()
         };
         let decoded = schemas(&node.channel).decode_values(request).await.unwrap();
         let known = v1::decoded_value::Outcome::Json(r#"{"id":"a"}"#.to_owned());

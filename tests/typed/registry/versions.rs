@@ -227,6 +227,7 @@ async fn each_value_is_decoded_on_its_own_until_the_response_is_full() {
         topic: TOPIC.to_owned(),
         topic_id: None,
         values,
+        ..Default::default()
     };
     let decoded = schemas(&node.channel)
         .decode_values(request.clone())

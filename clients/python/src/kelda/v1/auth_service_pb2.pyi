@@ -386,6 +386,7 @@ class WhoAmIResponse(_message.Message):
     GRANT_COUNT_FIELD_NUMBER: _builtins.int
     MODE_FIELD_NUMBER: _builtins.int
     GRANTS_AGE_MS_FIELD_NUMBER: _builtins.int
+    GROUPS_OMITTED_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
     """The caller, as in Grant. The administrator of the secrets directory is bootstrap:admin."""
     expire_time_ms: _builtins.int
@@ -398,6 +399,8 @@ class WhoAmIResponse(_message.Message):
     """Mode of the answering node."""
     grants_age_ms: _builtins.int
     """Milliseconds since the answering node last knew that its tokens and grants were current."""
+    groups_omitted: _builtins.bool
+    """The issuer has left the groups out of the caller's JWT, as Entra ID does beyond 200. So no grant of a group applies."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Its groups."""
@@ -417,10 +420,11 @@ class WhoAmIResponse(_message.Message):
         grant_count: _builtins.int = ...,
         mode: _auth_pb2.AuthMode.ValueType = ...,
         grants_age_ms: _builtins.int = ...,
+        groups_omitted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_expire_time_ms", b"_expire_time_ms", "_token_id", b"_token_id", "expire_time_ms", b"expire_time_ms", "token_id", b"token_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expire_time_ms", b"_expire_time_ms", "_token_id", b"_token_id", "expire_time_ms", b"expire_time_ms", "grant_count", b"grant_count", "grants", b"grants", "grants_age_ms", b"grants_age_ms", "groups", b"groups", "mode", b"mode", "principal", b"principal", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expire_time_ms", b"_expire_time_ms", "_token_id", b"_token_id", "expire_time_ms", b"expire_time_ms", "grant_count", b"grant_count", "grants", b"grants", "grants_age_ms", b"grants_age_ms", "groups", b"groups", "groups_omitted", b"groups_omitted", "mode", b"mode", "principal", b"principal", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__expire_time_ms: _TypeAlias = _typing.Literal["expire_time_ms"]  # noqa: Y015
     _WhichOneofArgType__expire_time_ms: _TypeAlias = _typing.Literal["_expire_time_ms", b"_expire_time_ms"]  # noqa: Y015

@@ -26,7 +26,7 @@ from kelda.v1 import schema_pb2 as kelda_dot_v1_dot_schema__pb2
 from kelda.v1 import topic_pb2 as kelda_dot_v1_dot_topic__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkelda/v1/schema_service.proto\x12\x08kelda.v1\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\x84\x02\n\x13UpdateSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12 \n\x06schema\x18\x03 \x01(\x0b\x32\x10.kelda.v1.Schema\x12&\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x16.kelda.v1.SchemaConfig\x12\x15\n\rvalidate_only\x18\x05 \x01(\x08\x12\x0f\n\x07replace\x18\x06 \x01(\x08\x12\x1e\n\x16list_incompatibilities\x18\x07 \x01(\x08\x12\r\n\x05\x66orce\x18\x08 \x01(\x08\x12\x19\n\x11revert_to_version\x18\t \x01(\x05\x42\x0b\n\t_topic_id\"\xe8\x01\n\x14UpdateSchemaResponse\x12(\n\x07\x63urrent\x18\x01 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12:\n\x11incompatibilities\x18\x04 \x03(\x0b\x32\x1f.kelda.v1.SchemaIncompatibility\x12.\n\ndependents\x18\x05 \x01(\x0b\x32\x1a.kelda.v1.SchemaDependents\x12\x17\n\x0f\x65\x61rlier_version\x18\x06 \x01(\x05\"f\n\x10SchemaDependents\x12)\n\x06groups\x18\x01 \x03(\x0b\x32\x19.kelda.v1.SchemaDependent\x12\x13\n\x0bother_count\x18\x02 \x01(\x05\x12\x12\n\nincomplete\x18\x03 \x01(\x08\"?\n\x0fSchemaDependent\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06\x66ilter\x18\x02 \x01(\t\x12\r\n\x05\x63\x61use\x18\x03 \x01(\t\"S\n\x15SchemaIncompatibility\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04rule\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\"\x94\x01\n\x10GetSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\x03 \x01(\x05\x12\x11\n\twith_text\x18\x04 \x01(\x08\x12\x15\n\rwith_template\x18\x05 \x01(\x08\x12\x12\n\nwith_stats\x18\x06 \x01(\x08\x42\x0b\n\t_topic_id\"\xc8\x01\n\x11GetSchemaResponse\x12(\n\x07version\x18\x01 \x01(\x0b\x32\x17.kelda.v1.SchemaVersion\x12(\n\x07\x63urrent\x18\x02 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12\x0c\n\x04text\x18\x04 \x01(\t\x12\x15\n\rjson_template\x18\x05 \x01(\t\x12(\n\x05stats\x18\x06 \x01(\x0b\x32\x19.kelda.v1.ValidationStats\"N\n\x19ListSchemaVersionsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x83\x01\n\x1aListSchemaVersionsResponse\x12)\n\x08versions\x18\x01 \x03(\x0b\x32\x17.kelda.v1.SchemaVersion\x12(\n\x07\x63urrent\x18\x02 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\"o\n\x13\x44\x65leteSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x16\n\x0eprotect_queues\x18\x04 \x01(\x08\x42\x0b\n\t_topic_id\"W\n\x14\x44\x65leteSchemaResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\x12.\n\ndependents\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.SchemaDependents\"X\n\x13\x44\x65\x63odeValuesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06values\x18\x03 \x03(\x0c\x42\x0b\n\t_topic_id\"O\n\x14\x44\x65\x63odeValuesResponse\x12&\n\x06values\x18\x01 \x03(\x0b\x32\x16.kelda.v1.DecodedValue\x12\x0f\n\x07version\x18\x02 \x01(\x05\":\n\x0c\x44\x65\x63odedValue\x12\x0e\n\x04json\x18\x01 \x01(\tH\x00\x12\x0f\n\x05\x65rror\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome2\xb2\x03\n\rSchemaService\x12M\n\x0cUpdateSchema\x12\x1d.kelda.v1.UpdateSchemaRequest\x1a\x1e.kelda.v1.UpdateSchemaResponse\x12I\n\tGetSchema\x12\x1a.kelda.v1.GetSchemaRequest\x1a\x1b.kelda.v1.GetSchemaResponse\"\x03\x90\x02\x01\x12\x64\n\x12ListSchemaVersions\x12#.kelda.v1.ListSchemaVersionsRequest\x1a$.kelda.v1.ListSchemaVersionsResponse\"\x03\x90\x02\x01\x12M\n\x0c\x44\x65leteSchema\x12\x1d.kelda.v1.DeleteSchemaRequest\x1a\x1e.kelda.v1.DeleteSchemaResponse\x12R\n\x0c\x44\x65\x63odeValues\x12\x1d.kelda.v1.DecodeValuesRequest\x1a\x1e.kelda.v1.DecodeValuesResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkelda/v1/schema_service.proto\x12\x08kelda.v1\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\x84\x02\n\x13UpdateSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12 \n\x06schema\x18\x03 \x01(\x0b\x32\x10.kelda.v1.Schema\x12&\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x16.kelda.v1.SchemaConfig\x12\x15\n\rvalidate_only\x18\x05 \x01(\x08\x12\x0f\n\x07replace\x18\x06 \x01(\x08\x12\x1e\n\x16list_incompatibilities\x18\x07 \x01(\x08\x12\r\n\x05\x66orce\x18\x08 \x01(\x08\x12\x19\n\x11revert_to_version\x18\t \x01(\x05\x42\x0b\n\t_topic_id\"\x9b\x02\n\x14UpdateSchemaResponse\x12(\n\x07\x63urrent\x18\x01 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12:\n\x11incompatibilities\x18\x04 \x03(\x0b\x32\x1f.kelda.v1.SchemaIncompatibility\x12.\n\ndependents\x18\x05 \x01(\x0b\x32\x1a.kelda.v1.SchemaDependents\x12\x17\n\x0f\x65\x61rlier_version\x18\x06 \x01(\x05\x12\x31\n\x08warnings\x18\x07 \x03(\x0b\x32\x1f.kelda.v1.SchemaIncompatibility\"f\n\x10SchemaDependents\x12)\n\x06groups\x18\x01 \x03(\x0b\x32\x19.kelda.v1.SchemaDependent\x12\x13\n\x0bother_count\x18\x02 \x01(\x05\x12\x12\n\nincomplete\x18\x03 \x01(\x08\"?\n\x0fSchemaDependent\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06\x66ilter\x18\x02 \x01(\t\x12\r\n\x05\x63\x61use\x18\x03 \x01(\t\"S\n\x15SchemaIncompatibility\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04rule\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\"\x94\x01\n\x10GetSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\x03 \x01(\x05\x12\x11\n\twith_text\x18\x04 \x01(\x08\x12\x15\n\rwith_template\x18\x05 \x01(\x08\x12\x12\n\nwith_stats\x18\x06 \x01(\x08\x42\x0b\n\t_topic_id\"\xc8\x01\n\x11GetSchemaResponse\x12(\n\x07version\x18\x01 \x01(\x0b\x32\x17.kelda.v1.SchemaVersion\x12(\n\x07\x63urrent\x18\x02 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12\x0c\n\x04text\x18\x04 \x01(\t\x12\x15\n\rjson_template\x18\x05 \x01(\t\x12(\n\x05stats\x18\x06 \x01(\x0b\x32\x19.kelda.v1.ValidationStats\"N\n\x19ListSchemaVersionsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x83\x01\n\x1aListSchemaVersionsResponse\x12)\n\x08versions\x18\x01 \x03(\x0b\x32\x17.kelda.v1.SchemaVersion\x12(\n\x07\x63urrent\x18\x02 \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\"o\n\x13\x44\x65leteSchemaRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x16\n\x0eprotect_queues\x18\x04 \x01(\x08\x42\x0b\n\t_topic_id\"W\n\x14\x44\x65leteSchemaResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x08\x12.\n\ndependents\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.SchemaDependents\"o\n\x13\x44\x65\x63odeValuesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06values\x18\x03 \x03(\x0c\x12\x15\n\remit_defaults\x18\x04 \x01(\x08\x42\x0b\n\t_topic_id\"O\n\x14\x44\x65\x63odeValuesResponse\x12&\n\x06values\x18\x01 \x03(\x0b\x32\x16.kelda.v1.DecodedValue\x12\x0f\n\x07version\x18\x02 \x01(\x05\":\n\x0c\x44\x65\x63odedValue\x12\x0e\n\x04json\x18\x01 \x01(\tH\x00\x12\x0f\n\x05\x65rror\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome2\xb2\x03\n\rSchemaService\x12M\n\x0cUpdateSchema\x12\x1d.kelda.v1.UpdateSchemaRequest\x1a\x1e.kelda.v1.UpdateSchemaResponse\x12I\n\tGetSchema\x12\x1a.kelda.v1.GetSchemaRequest\x1a\x1b.kelda.v1.GetSchemaResponse\"\x03\x90\x02\x01\x12\x64\n\x12ListSchemaVersions\x12#.kelda.v1.ListSchemaVersionsRequest\x1a$.kelda.v1.ListSchemaVersionsResponse\"\x03\x90\x02\x01\x12M\n\x0c\x44\x65leteSchema\x12\x1d.kelda.v1.DeleteSchemaRequest\x1a\x1e.kelda.v1.DeleteSchemaResponse\x12R\n\x0c\x44\x65\x63odeValues\x12\x1d.kelda.v1.DecodeValuesRequest\x1a\x1e.kelda.v1.DecodeValuesResponse\"\x03\x90\x02\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,31 +43,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UPDATESCHEMAREQUEST']._serialized_start=89
   _globals['_UPDATESCHEMAREQUEST']._serialized_end=349
   _globals['_UPDATESCHEMARESPONSE']._serialized_start=352
-  _globals['_UPDATESCHEMARESPONSE']._serialized_end=584
-  _globals['_SCHEMADEPENDENTS']._serialized_start=586
-  _globals['_SCHEMADEPENDENTS']._serialized_end=688
-  _globals['_SCHEMADEPENDENT']._serialized_start=690
-  _globals['_SCHEMADEPENDENT']._serialized_end=753
-  _globals['_SCHEMAINCOMPATIBILITY']._serialized_start=755
-  _globals['_SCHEMAINCOMPATIBILITY']._serialized_end=838
-  _globals['_GETSCHEMAREQUEST']._serialized_start=841
-  _globals['_GETSCHEMAREQUEST']._serialized_end=989
-  _globals['_GETSCHEMARESPONSE']._serialized_start=992
-  _globals['_GETSCHEMARESPONSE']._serialized_end=1192
-  _globals['_LISTSCHEMAVERSIONSREQUEST']._serialized_start=1194
-  _globals['_LISTSCHEMAVERSIONSREQUEST']._serialized_end=1272
-  _globals['_LISTSCHEMAVERSIONSRESPONSE']._serialized_start=1275
-  _globals['_LISTSCHEMAVERSIONSRESPONSE']._serialized_end=1406
-  _globals['_DELETESCHEMAREQUEST']._serialized_start=1408
-  _globals['_DELETESCHEMAREQUEST']._serialized_end=1519
-  _globals['_DELETESCHEMARESPONSE']._serialized_start=1521
-  _globals['_DELETESCHEMARESPONSE']._serialized_end=1608
-  _globals['_DECODEVALUESREQUEST']._serialized_start=1610
-  _globals['_DECODEVALUESREQUEST']._serialized_end=1698
-  _globals['_DECODEVALUESRESPONSE']._serialized_start=1700
-  _globals['_DECODEVALUESRESPONSE']._serialized_end=1779
-  _globals['_DECODEDVALUE']._serialized_start=1781
-  _globals['_DECODEDVALUE']._serialized_end=1839
-  _globals['_SCHEMASERVICE']._serialized_start=1842
-  _globals['_SCHEMASERVICE']._serialized_end=2276
+  _globals['_UPDATESCHEMARESPONSE']._serialized_end=635
+  _globals['_SCHEMADEPENDENTS']._serialized_start=637
+  _globals['_SCHEMADEPENDENTS']._serialized_end=739
+  _globals['_SCHEMADEPENDENT']._serialized_start=741
+  _globals['_SCHEMADEPENDENT']._serialized_end=804
+  _globals['_SCHEMAINCOMPATIBILITY']._serialized_start=806
+  _globals['_SCHEMAINCOMPATIBILITY']._serialized_end=889
+  _globals['_GETSCHEMAREQUEST']._serialized_start=892
+  _globals['_GETSCHEMAREQUEST']._serialized_end=1040
+  _globals['_GETSCHEMARESPONSE']._serialized_start=1043
+  _globals['_GETSCHEMARESPONSE']._serialized_end=1243
+  _globals['_LISTSCHEMAVERSIONSREQUEST']._serialized_start=1245
+  _globals['_LISTSCHEMAVERSIONSREQUEST']._serialized_end=1323
+  _globals['_LISTSCHEMAVERSIONSRESPONSE']._serialized_start=1326
+  _globals['_LISTSCHEMAVERSIONSRESPONSE']._serialized_end=1457
+  _globals['_DELETESCHEMAREQUEST']._serialized_start=1459
+  _globals['_DELETESCHEMAREQUEST']._serialized_end=1570
+  _globals['_DELETESCHEMARESPONSE']._serialized_start=1572
+  _globals['_DELETESCHEMARESPONSE']._serialized_end=1659
+  _globals['_DECODEVALUESREQUEST']._serialized_start=1661
+  _globals['_DECODEVALUESREQUEST']._serialized_end=1772
+  _globals['_DECODEVALUESRESPONSE']._serialized_start=1774
+  _globals['_DECODEVALUESRESPONSE']._serialized_end=1853
+  _globals['_DECODEDVALUE']._serialized_start=1855
+  _globals['_DECODEDVALUE']._serialized_end=1913
+  _globals['_SCHEMASERVICE']._serialized_start=1916
+  _globals['_SCHEMASERVICE']._serialized_end=2350
 # @@protoc_insertion_point(module_scope)

@@ -100,6 +100,7 @@ class UpdateSchemaResponse(_message.Message):
     INCOMPATIBILITIES_FIELD_NUMBER: _builtins.int
     DEPENDENTS_FIELD_NUMBER: _builtins.int
     EARLIER_VERSION_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     created: _builtins.bool
     """Whether the call added a version."""
     topic_id: _builtins.int
@@ -120,6 +121,12 @@ class UpdateSchemaResponse(_message.Message):
         its filter during the call, or have no members.
         """
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedCompositeFieldContainer[Global___SchemaIncompatibility]:
+        """The parts of the change that are allowed, but affect stored values or running senders, such as a tighter rule or a removed
+        field; at most 100.
+        """
+
     def __init__(
         self,
         *,
@@ -129,10 +136,11 @@ class UpdateSchemaResponse(_message.Message):
         incompatibilities: _abc.Iterable[Global___SchemaIncompatibility] | None = ...,
         dependents: Global___SchemaDependents | None = ...,
         earlier_version: _builtins.int = ...,
+        warnings: _abc.Iterable[Global___SchemaIncompatibility] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["current", b"current", "dependents", b"dependents"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "current", b"current", "dependents", b"dependents", "earlier_version", b"earlier_version", "incompatibilities", b"incompatibilities", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "current", b"current", "dependents", b"dependents", "earlier_version", b"earlier_version", "incompatibilities", b"incompatibilities", "topic_id", b"topic_id", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -461,10 +469,15 @@ class DecodeValuesRequest(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     VALUES_FIELD_NUMBER: _builtins.int
+    EMIT_DEFAULTS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
     """See TopicService."""
+    emit_defaults: _builtins.bool
+    """Also write the fields without presence that have their default value: 0, false, "", an enum's first value, or no elements.
+    An older node ignores it.
+    """
     @_builtins.property
     def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """Values of records, at most 10,000."""
@@ -475,10 +488,11 @@ class DecodeValuesRequest(_message.Message):
         topic: _builtins.str = ...,
         topic_id: _builtins.int | None = ...,
         values: _abc.Iterable[_builtins.bytes] | None = ...,
+        emit_defaults: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic", b"topic", "topic_id", b"topic_id", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "emit_defaults", b"emit_defaults", "topic", b"topic", "topic_id", b"topic_id", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015

@@ -401,21 +401,28 @@ class Schema(_message.Message):
 
     DESCRIPTOR_SET_FIELD_NUMBER: _builtins.int
     MESSAGE_NAME_FIELD_NUMBER: _builtins.int
+    ALLOW_UNENFORCED_RULES_FIELD_NUMBER: _builtins.int
     descriptor_set: _builtins.bytes
     """An encoded google.protobuf.FileDescriptorSet with the message's file and its imports, as `buf build` or
     `protoc --include_imports` write it. The broker stores and returns a canonical form of it.
     """
     message_name: _builtins.str
     """Full name of the message, such as "shop.v1.Order"."""
+    allow_unenforced_rules: _builtins.bool
+    """Accept rules that the broker cannot check, such as options of protoc-gen-validate without an equivalent, and leave them
+    unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call. VALIDATION_MODE_COUNT needs it
+    only in the UpdateSchema that begins to enforce; there it may come without a descriptor set, and then accepts the stored one.
+    """
     def __init__(
         self,
         *,
         descriptor_set: _builtins.bytes = ...,
         message_name: _builtins.str = ...,
+        allow_unenforced_rules: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["descriptor_set", b"descriptor_set", "message_name", b"message_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unenforced_rules", b"allow_unenforced_rules", "descriptor_set", b"descriptor_set", "message_name", b"message_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -432,7 +439,9 @@ class SchemaConfig(_message.Message):
     validation: Global___ValidationMode.ValueType
     """The treatment of invalid records."""
     allow_unknown_fields: _builtins.bool
-    """Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema."""
+    """Whether a value may have fields that the schema neither has nor reserves. Absent: as before, or false for a first schema.
+    A binary value keeps them. A value in JSON is stored without them, since they have no number.
+    """
     def __init__(
         self,
         *,
