@@ -10,12 +10,14 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
+use serde::de::DeserializeSeed as _;
 use tonic::Status;
 use tower::BoxError;
 
 use crate::{
     Room,
     error::{internal, malformed, refusal, too_large},
+    lossless::Lossless,
 };
 
 /// Largest request in JSON. The largest record takes a third of it as base64.
@@ -74,6 +76,7 @@ pub fn check_json(json: &[u8], room: &mut Room) -> Result<(), Status> {
 ///
 /// # Errors
 /// Those of [`check_json`], and MALFORMED_REQUEST. An unknown field is an error: a misspelled `dryRun` must not be ignored.
+/// So are a field that is given twice, and base64 with stray bits.
 pub fn from_json(
     descriptor: &MessageDescriptor,
     json: &[u8],
@@ -89,6 +92,9 @@ pub fn from_json(
     let mut parser = serde_json::Deserializer::from_slice(json);
     let message = DynamicMessage::deserialize(descriptor.clone(), &mut parser).map_err(invalid)?;
     parser.end().map_err(invalid)?;
+    Lossless(Some(&Kind::Message(descriptor.clone())))
+        .deserialize(&mut serde_json::Deserializer::from_slice(json))
+        .map_err(invalid)?;
     Ok(message.encode_to_vec().into())
 }
 

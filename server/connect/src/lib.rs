@@ -11,6 +11,7 @@ mod error;
 mod gathered;
 mod inflate;
 mod json;
+mod lossless;
 pub mod openapi;
 mod precheck;
 mod request;

@@ -73,6 +73,31 @@ fn a_request_is_read_as_people_write_it_or_its_fault_is_named() {
 }
 
 #[test]
+fn a_request_that_would_lose_a_part_is_refused() {
+    let descriptor = POOL.get_message_by_name("kelda.v1.ProduceRequest").unwrap();
+    let parse = |json: &str| from_json(&descriptor, json.as_bytes(), &mut Room::default());
+    let with_value = |text| format!(r#"{{"recordSet":{{"records":[{{}},{{"value":"{text}"}}]}}}}"#);
+    for json in [
+        r#"{"topic":"a","topic":"b"}"#,
+        r#"{"topic":"a","t\u006fpic":null}"#,
+        r#"{"json_values":true,"jsonValues":false}"#,
+        r#"{"recordSet":{"records":[{}],"records":[{}]}}"#,
+        r#"{"recordSet":{"records":[{},{"headers":[{"key":"a","key":"b"}]}]}}"#,
+    ] {
+        let status = parse(json).unwrap_err();
+        assert!(status.message().contains("is given twice"), "{status}");
+    }
+    for text in ["hello1", "aGl=", "aB=="] {
+        let status = parse(&with_value(text)).unwrap_err();
+        assert!(status.message().contains("stray bits"), "{status}");
+    }
+    for text in ["", "aA", "aA==", "aGk", "aGk=", "-_8", "+/8=", "aGVs"] {
+        parse(&with_value(text)).unwrap();
+    }
+    parse(r#"{"topic":"hello1","recordSet":{"records":[{"key":"aA"},{"key":"aA"}]}}"#).unwrap();
+}
+
+#[test]
 fn a_response_in_parts_equals_one_that_is_converted_whole() {
     let mut records = vec![json!({"offset": "9007199254740993", "record": {"key": ""}}); 3000];
     records[0] = json!({});
