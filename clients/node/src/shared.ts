@@ -26,6 +26,7 @@ export {
   jsonValue,
   protobufValue,
   readJson,
+  readJsonExact,
   readProtobuf,
   readText,
   type WithValue,

@@ -22,13 +22,19 @@ const OPAQUE_KINDS = ["Map", "Set", "Promise", "ArrayBuffer"];
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /**
- * Encodes data as JSON, for the `value` of a record.
+ * Encodes data as JSON, for the `value` of a record. A `bigint` becomes a number with all its digits.
  *
- * @throws KeldaError INVALID_ARGUMENT if JSON cannot hold the data, such as a Map, NaN or a bigint.
+ * @throws KeldaError INVALID_ARGUMENT if JSON cannot hold the data, such as a Map or NaN.
  */
 export function jsonValue(data: unknown): string {
   return converting("encode the value as JSON", () => {
+    // `JSON.rawJSON` needs Node 21. A random mark tells a bigint from the strings of the data.
+    let mark: string | undefined;
     const text = JSON.stringify(data, (_, part) => {
+      if (typeof part === "bigint") {
+        mark ??= `bigint${Math.random()}${Math.random()}`.replace(/\W/g, "");
+        return `${mark}:${part}`;
+      }
       if (OPAQUE_KINDS.includes(kindOf(part))) throw new Error(`it holds a ${kindOf(part)}`);
       // `JSON.stringify` writes `null` for them.
       if (typeof part === "number" && !Number.isFinite(part)) throw new Error(`it holds ${part}`);
@@ -36,7 +42,7 @@ export function jsonValue(data: unknown): string {
     });
     // An undefined value would make a tombstone.
     if (text === undefined) throw new Error(`its type is ${typeof data}`);
-    return text;
+    return mark ? text.replace(new RegExp(`"${mark}:(-?\\d+)"`, "g"), "$1") : text;
   });
 }
 
@@ -66,12 +72,22 @@ export function readText(record: WithValue): string {
 }
 
 /**
- * Decodes the value of a record as JSON. Nothing checks that the result is a `T`. An integer that
- * a `number` would round, such as an id of 19 digits, becomes a `bigint`.
+ * Decodes the value of a record as JSON. Nothing checks that the result is a `T`. Like `JSON.parse`,
+ * it rounds an integer beyond 2^53; {@link readJsonExact} keeps it.
  *
  * @throws KeldaError as {@link readText} does.
  */
 export function readJson<T = unknown>(record: WithValue): T {
+  return converting("read the value as JSON", () => JSON.parse(decoder.decode(bytesOf(record))));
+}
+
+/**
+ * As {@link readJson}, but each integer beyond `Number.MAX_SAFE_INTEGER`, such as an id of 19 digits,
+ * becomes a `bigint`. A number with a point or an exponent stays a `number`.
+ *
+ * @throws KeldaError as {@link readText} does.
+ */
+export function readJsonExact<T = unknown>(record: WithValue): T {
   return converting("read the value as JSON", () => parse(decoder.decode(bytesOf(record))) as T);
 }
 
@@ -91,12 +107,12 @@ function parse(text: string): unknown {
   const rounded: unknown = JSON.parse(text);
   if (!/\d{16}/.test(text)) return rounded;
   // A reviver sees the text of a number only from Node 21 on.
-  const quoted = text.replace(TOKENS, (it) => (isRounded(it) ? `"${it}"` : it));
+  const quoted = text.replace(TOKENS, (it) => (isUnsafe(it) ? `"${it}"` : it));
   return quoted === text ? rounded : restored(rounded, JSON.parse(quoted));
 }
 
-function isRounded(token: string): boolean {
-  return /^-?\d{16,}$/.test(token) && String(Number(token)) !== token;
+function isUnsafe(token: string): boolean {
+  return /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token));
 }
 
 /** Replaces each number of `rounded` that is a string in `quoted`. */
