@@ -109,6 +109,7 @@ pub(crate) fn tree(
         subject_name: "value",
         subject: message.map_or((Reader::Json, Type::Dyn), check::message),
         container: message,
+        predefined: None,
         is_filter: true,
         result: BOOL,
     };

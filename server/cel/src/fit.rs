@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kelda_schema::Schema;
+use kelda_schema::{Schema, editions::has_presence};
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind};
 
 use crate::evaluate::{Node, Operation};
@@ -85,7 +85,7 @@ fn difference(uses: (&Use, &Use)) -> Option<String> {
         }
         (Use::Presence(old), Use::Presence(new)) => {
             let name = old.full_name();
-            (old.supports_presence() != new.supports_presence())
+            (has_presence(old) != has_presence(new))
                 .then(|| format!("has() changes its meaning for a zero value of {name}"))
         }
         (Use::Number(old, before), Use::Number(new, after)) => {
@@ -139,7 +139,7 @@ fn keeps_fields(old: &Schema, new: &Schema) -> bool {
         reads_alike(old, new)
             && declaration(old) == declaration(new)
             && old.json_name() == new.json_name()
-            && old.supports_presence() == new.supports_presence()
+            && has_presence(old) == has_presence(new)
     };
     old.message_name() == new.message_name()
         && old.messages().iter().all(|before| {

@@ -5,8 +5,9 @@
 use std::sync::Arc;
 
 use kelda_cel::Fuel;
+use kelda_schema::editions::is_closed;
 use kelda_schema::wire::{self, DEPTH_MAX, Value, WireType};
-use prost_reflect::{Cardinality, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{Cardinality, Kind, MessageDescriptor};
 
 use crate::{
     error::{Checked, Violation},
@@ -98,9 +99,7 @@ impl Message {
             is_repeated: cardinality == Cardinality::Repeated,
             content: match &kind {
                 Kind::String => Content::Text,
-                Kind::Enum(of) if of.parent_file().syntax() == Syntax::Proto2 => {
-                    Content::ClosedEnum(types.values(of))
-                }
+                Kind::Enum(of) if is_closed(of) => Content::ClosedEnum(types.values(of)),
                 _ => types.index(&kind).map_or(Content::Opaque, Content::Message),
             },
         };

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::HashMap, ops::RangeInclusive, sync::Arc};
 
-use kelda_schema::Schema;
+use kelda_schema::{Schema, json::unknown_enum_number};
 use prost_reflect::{EnumDescriptor, Kind, MessageDescriptor};
 
 /// Field numbers below this are found without a search.
@@ -52,9 +52,11 @@ impl Types {
     pub(crate) fn values(&self, of: &EnumDescriptor) -> Arc<EnumValues> {
         let mut enums = self.enums.borrow_mut();
         let values = enums.entry(of.full_name().to_owned()).or_insert_with(|| {
+            // JSON stores this number for a reserved name.
+            let stand_in = of.reserved_names().next().map(|_| unknown_enum_number(of));
             Arc::new(EnumValues {
                 defined: Ranges::new(of.values().map(|it| it.number()..=it.number())),
-                reserved: Ranges::new(of.reserved_ranges()),
+                reserved: Ranges::new(of.reserved_ranges().chain(stand_in.map(|it| it..=it))),
             })
         });
         Arc::clone(values)

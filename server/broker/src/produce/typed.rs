@@ -42,7 +42,7 @@ impl Producer {
         topic.is_some_and(|it| it.topic.current_schema().is_some())
     }
 
-    /// Whether the type of the topic has a field of this name in JSON, as far as this node knows.
+    /// Whether the type of the topic has a field of this name in JSON, in any case, as far as this node knows.
     pub async fn has_field(&self, proof: &Proof<may::Produce>, name: &str) -> Result<bool, Error> {
         let Some(handle) = self.lookup.directory().topics.get(proof.name()).cloned() else {
             return Ok(false);
@@ -50,7 +50,9 @@ impl Producer {
         let schema = self.lookup.schemas().schema(&handle.topic).await?;
         Ok(schema.is_some_and(|it| {
             let mut fields = it.message().fields();
-            fields.any(|it| it.name() == name || it.json_name() == name)
+            fields.any(|it| {
+                it.name().eq_ignore_ascii_case(name) || it.json_name().eq_ignore_ascii_case(name)
+            })
         }))
     }
 

@@ -31,6 +31,8 @@ fn every_type_of_field_is_read() {
 fn a_float_is_the_number_that_its_json_shows() {
     for (json, filter) in [
         ("0.1", "value.ratio == 0.1 && value.ratio <= 0.1"),
+        ("123456790", "value.ratio == 123456790"),
+        ("100000000000", "value.ratio == 100000000000"),
         ("-1.2345678e-30", "value.ratio in [-1.2345678e-30]"),
         (r#""-Infinity""#, "value.ratio.isInf(-1)"),
     ] {

@@ -1,10 +1,11 @@
 //! Floating-point numbers. A parser rounds any text to the nearest one, which is right for 0.1 and wrong for an id of 19 digits.
 //!
-//! Whatever a protobuf library prints for a number is accepted, and so is a fraction of ordinary length.
+//! Whatever a protobuf library prints for a number is accepted, and so is a fraction of ordinary length. A field that is
+//! declared as `double` or `float` takes more than a `Struct`, whose sender has not chosen to round.
 
 use std::{fmt::LowerExp, str::FromStr};
 
-use super::{JsonError, Result};
+use super::{JsonError, Result, scalar};
 
 /// So many digits tell all doubles apart. Printers do not agree on the last one.
 const PRINTED_DIGITS: usize = 17;
@@ -13,11 +14,25 @@ const EXACT_DIGITS_MAX: usize = 767;
 /// No 64-bit integer is larger. A short text of a larger number is a measure, not an id.
 const INTEGER_MAX: f64 = u64::MAX as f64;
 
+/// From here on, a double has hardly any room for a fraction.
+const FRACTION_MAX: f64 = 1e15;
+/// So many zero bits at the end of a double are no accident: it is a float, or a number such as 2^60.
+const ROUND_ZERO_BITS: u32 = 16;
+
+/// Where a number stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    /// In a field of type `double` or `float`, or in their wrappers.
+    Declared,
+    /// In a `Struct` or `Value`.
+    Untyped,
+}
+
 /// `f32` or `f64`.
 pub(super) trait Float: Copy + FromStr + LowerExp + Into<f64> {
     const NAME: &str;
-    /// A smaller number has fewer digits.
-    const NORMAL_MIN: f64;
+    /// Any number with so many digits survives the rounding.
+    const SAFE_DIGITS: usize;
     /// From here on, rounding can reach the units.
     const COARSE_MIN: f64;
     const IS_DOUBLE: bool;
@@ -25,54 +40,68 @@ pub(super) trait Float: Copy + FromStr + LowerExp + Into<f64> {
 
 impl Float for f32 {
     const NAME: &str = "float";
-    const NORMAL_MIN: f64 = Self::MIN_POSITIVE as f64;
+    const SAFE_DIGITS: usize = Self::DIGITS as usize;
     const COARSE_MIN: f64 = 16_777_216.0;
     const IS_DOUBLE: bool = false;
 }
 
 impl Float for f64 {
     const NAME: &str = "double";
-    const NORMAL_MIN: f64 = Self::MIN_POSITIVE;
+    const SAFE_DIGITS: usize = Self::DIGITS as usize;
     const COARSE_MIN: f64 = 1e15;
     const IS_DOUBLE: bool = true;
 }
 
 /// `None` if the text is no number, or too large for the type.
-pub(super) fn parse<F: Float>(text: &str) -> Option<Result<F>> {
+pub(super) fn parse<F: Float>(text: &str, place: Place) -> Option<Result<F>> {
     let number = text.parse::<F>().ok()?;
     let size = number.into().abs();
     if !size.is_finite() {
         return matches!(text, "Infinity" | "-Infinity").then_some(Ok(number));
     }
-    // Decides most texts without a pass over them. Above 1, one character is the point.
-    let length = text.trim_start_matches(['-', '0', '.']).len();
-    let is_short = length <= PRINTED_DIGITS + usize::from(size > 1.0);
-    let is_ordinary = (F::NORMAL_MIN..F::COARSE_MIN).contains(&size)
-        && (!F::IS_DOUBLE || is_short || has_few_digits(text));
-    if is_ordinary || is_zero(text) || is_kept(text, number) {
+    let is_ordinary = match place {
+        Place::Declared => {
+            let is_fraction = || size <= FRACTION_MAX && scalar::whole(text).is_none();
+            size > 0.0 && (size < F::COARSE_MIN || is_fraction())
+        }
+        Place::Untyped => {
+            // Decides most texts without a pass over them. Above 1, one character is the point.
+            let length = text.trim_start_matches(['-', '0', '.']).len();
+            let is_short = length <= PRINTED_DIGITS + usize::from(size > 1.0);
+            (f64::MIN_POSITIVE..F::COARSE_MIN).contains(&size) && (is_short || has_few_digits(text))
+        }
+    };
+    if is_ordinary || is_zero(text) || is_kept(text, number, place) {
         return Some(Ok(number));
     }
     Some(Err(JsonError::new(format!(
         "a {} would change {text:.40} to {}: round it, or send it as a string to a Struct or a string field",
         F::NAME,
-        whole_text(number).unwrap_or_else(|| format!("{number:e}")),
+        whole_text(number, place).unwrap_or_else(|| format!("{number:e}")),
     ))))
 }
 
-/// All digits of a large integer, as its sender wrote them. `None` for other numbers.
-pub(super) fn whole_text<F: Float>(number: F) -> Option<String> {
+/// A large integer without an exponent. `None` for other numbers.
+///
+/// Many integers round to one number, so this picks the one that was most likely sent: a round one such as 1e11, then in a
+/// declared `double` an exact one such as 2^60, then the one with the shortest digits. Filters see the shortest digits of a float.
+pub(super) fn whole_text<F: Float>(number: F, place: Place) -> Option<String> {
     let wide: f64 = number.into();
     if !(F::COARSE_MIN..1e21).contains(&wide.abs()) || wide.fract() != 0.0 {
         return None;
     }
-    // A round number such as 1e11 is no float, but its sender expects it back.
     let shortest = format!("{number:e}");
-    let is_round = digits(&shortest).len() <= f32::DIGITS as usize;
-    let shown = shortest.parse().ok().filter(|_| is_round);
-    Some(shown.unwrap_or(wide).to_string())
+    if F::IS_DOUBLE
+        && place == Place::Declared
+        && wide.to_bits().trailing_zeros() >= ROUND_ZERO_BITS
+        && digits(&shortest).len() > F::SAFE_DIGITS
+    {
+        return Some(format!("{wide:.0}"));
+    }
+    Some(shortest.parse::<f64>().ok()?.to_string())
 }
 
-fn is_kept<F: Float>(text: &str, number: F) -> bool {
+fn is_kept<F: Float>(text: &str, number: F, place: Place) -> bool {
     let (given, size) = (digits(text), number.into().abs());
     if size > INTEGER_MAX && has_exponent(text) && given.len() <= PRINTED_DIGITS {
         return true;
@@ -83,10 +112,14 @@ fn is_kept<F: Float>(text: &str, number: F) -> bool {
     if given == digits(&format!("{number:e}")) {
         return true;
     }
-    // JSON output shows the shortest digits of a double, so an id with other ones would not come back.
     let fraction = text.split_once('.').map_or("", |it| it.1);
     let is_id = F::IS_DOUBLE && !has_exponent(text) && fraction.bytes().all(|it| it == b'0');
-    !is_id && given == digits(&format!("{number:.*e}", given.len() - 1))
+    if !is_id {
+        return given == digits(&format!("{number:.*e}", given.len() - 1));
+    }
+    // An id must come back with its digits. Output with an exponent is read as a double, which is exact then.
+    let shown = || whole_text(number, place).unwrap_or_else(|| format!("{size:.0}"));
+    place == Place::Declared && given == digits(&shown())
 }
 
 fn is_zero(text: &str) -> bool {

@@ -19,7 +19,7 @@ use std::fmt;
 
 pub use self::{
     decode::{DecodeOptions, decode, decode_counted},
-    encode::{encode, encode_counted},
+    encode::{encode, encode_counted, unknown_enum_number},
     foreign::{instead_of_binary, registry_prefix},
     template::template,
 };

@@ -6,7 +6,10 @@ use base64::{
 };
 use prost_reflect::Kind;
 
-use super::{JsonError, Result, float};
+use super::{
+    JsonError, Result,
+    float::{self, Place},
+};
 use crate::wire::{Value, zigzag32, zigzag64};
 
 /// Padding is optional. Stray bits in the last character are refused: they would be lost, and mean that the text is no base64.
@@ -71,10 +74,10 @@ pub(super) fn parse(kind: &Kind, text: &str) -> Result<Value<'static>> {
         Kind::Bool => text.parse::<bool>().ok().map(|it| Value::Varint(it.into())),
         Kind::Double if text == "NaN" => Some(Value::Fixed64(DOUBLE_NAN)),
         Kind::Float if text == "NaN" => Some(Value::Fixed32(FLOAT_NAN)),
-        Kind::Double => float::parse::<f64>(text)
+        Kind::Double => float::parse::<f64>(text, Place::Declared)
             .transpose()?
             .map(|it| Value::Fixed64(it.to_bits())),
-        Kind::Float => float::parse::<f32>(text)
+        Kind::Float => float::parse::<f32>(text, Place::Declared)
             .transpose()?
             .map(|it| Value::Fixed32(it.to_bits())),
         _ => whole(text).and_then(|it| from_integer(kind, it)),
@@ -109,7 +112,7 @@ fn from_integer(kind: &Kind, number: i128) -> Option<Value<'static>> {
 }
 
 /// Also takes `1.0` and `1e3`, and never rounds.
-fn whole(text: &str) -> Option<i128> {
+pub(super) fn whole(text: &str) -> Option<i128> {
     if let Ok(number) = text.parse() {
         return Some(number);
     }

@@ -82,6 +82,17 @@ fn a_bad_byte_is_found_at_every_place_of_a_string() {
 }
 
 #[test]
+fn a_reserved_name_passes_in_a_closed_enum() {
+    let subject =
+        proto2("enum C { C_A = 0; reserved 2, 4; reserved 'OLD', 'GONE'; } repeated C c = 1;");
+    subject.gives_for_bytes(&[
+        // The number that JSON stores for either name.
+        (b"\x08\xff\xff\xff\xff\x07", "ok"),
+        (b"\x08\xfe\xff\xff\xff\x07", "c wire.enum"),
+    ]);
+}
+
+#[test]
 fn unknown_numbers_pass_only_if_they_are_reserved_or_allowed() {
     let subject = proto2(
         "

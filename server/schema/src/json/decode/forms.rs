@@ -9,6 +9,7 @@ use super::{
 use crate::{
     json::{
         JsonError, Result,
+        float::Place,
         member::Member,
         scalar,
         well_known::{Form, duration, path, resolve, timestamp},
@@ -56,11 +57,16 @@ impl Decoder<'_> {
     fn value(&mut self, slots: &Slots<'_>) -> Result {
         let kind = slots.present().next();
         let (member, values) = kind.ok_or_else(|| JsonError::new("the Value has no kind"))?;
+        if member.kind != Kind::Double {
+            return self.field(member, values);
+        }
+        let number = f64::from_bits(scalar::bits(last(values)));
         // "NaN" would be read back as a string.
-        if member.kind == Kind::Double && !f64::from_bits(scalar::bits(last(values))).is_finite() {
+        if !number.is_finite() {
             return Err(JsonError::new("the number of a Value must be finite"));
         }
-        self.field(member, values)
+        self.float(number, Place::Untyped);
+        Ok(())
     }
 
     fn any(&mut self, url: &str, value: Value<'_>) -> Result {

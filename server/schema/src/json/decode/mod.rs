@@ -11,7 +11,7 @@ use serde::Serialize;
 use self::slots::{Slots, Unknown, last};
 use super::{
     Budget, JsonError, Result, TEXT_BYTES_MAX, VALUE_BYTES_MAX,
-    float::{self, Float},
+    float::{self, Float, Place},
     foreign::registry_prefix,
     member::Member,
     scalar,
@@ -203,8 +203,8 @@ impl Decoder<'_> {
             Kind::String => self.write(scalar::text(value)?),
             Kind::Bytes => self.write(scalar::base64(scalar::payload(value))),
             Kind::Bool => self.write(bits != 0),
-            Kind::Double => self.float(f64::from_bits(bits)),
-            Kind::Float => self.float(f32::from_bits(bits as u32)),
+            Kind::Double => self.float(f64::from_bits(bits), Place::Declared),
+            Kind::Float => self.float(f32::from_bits(bits as u32), Place::Declared),
             Kind::Enum(_) if is_null(kind) => self.out.extend(b"null"),
             Kind::Enum(names) => self.enumeration(names, bits as i32),
             _ if scalar::has_64_bits(kind) => self.write(integer.to_string()),
@@ -213,13 +213,13 @@ impl Decoder<'_> {
         self.check_size()
     }
 
-    fn float(&mut self, number: impl Float + Serialize) {
+    fn float(&mut self, number: impl Float + Serialize, place: Place) {
         let wide: f64 = number.into();
         if wide.is_nan() {
             self.write("NaN");
         } else if wide.is_infinite() {
             self.write(if wide > 0.0 { "Infinity" } else { "-Infinity" });
-        } else if let Some(digits) = float::whole_text(number) {
+        } else if let Some(digits) = float::whole_text(number, place) {
             self.out.extend(digits.bytes());
         } else {
             self.write(number);

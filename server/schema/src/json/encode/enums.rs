@@ -3,19 +3,20 @@
 use prost_reflect::{EnumDescriptor, Kind};
 
 use super::Encoder;
-use crate::editions::is_closed;
 use crate::json::{Result, scalar, well_known::is_null};
 
 /// Stands for a name whose number nobody knows. An omitted field would read as the enum's first value, which was not sent.
-const UNKNOWN_NUMBER: i32 = i32::MAX;
+pub fn unknown_enum_number(values: &EnumDescriptor) -> i32 {
+    let mut number = i32::MAX;
+    while values.get_value(number).is_some() {
+        number -= 1;
+    }
+    number
+}
 
 impl Encoder<'_> {
-    /// The number for a name that is no value of the enum. `None` leaves it out, as a parser does in a closed enum.
-    pub(super) fn unknown_name(
-        &mut self,
-        values: &EnumDescriptor,
-        name: &str,
-    ) -> Result<Option<i32>> {
+    /// The number for a name that is no value of the enum.
+    pub(super) fn unknown_name(&mut self, values: &EnumDescriptor, name: &str) -> Result<i32> {
         let kind = Kind::Enum(values.clone());
         let reserved_count = values.reserved_names().len();
         self.budget.spend(reserved_count, "reserved enum names")?;
@@ -29,10 +30,11 @@ impl Encoder<'_> {
             (is_reserved, reserved_count, ranges.next(), ranges.next())
             && range.start() == range.end()
         {
-            return Ok(Some(*range.start()));
+            return Ok(*range.start());
         }
-        let is_open = !is_closed(values);
-        let is_free = values.get_value(UNKNOWN_NUMBER).is_none();
-        Ok((is_open && is_free).then_some(UNKNOWN_NUMBER))
+        let number = unknown_enum_number(values);
+        let tried = i32::MAX.abs_diff(number) as usize;
+        self.budget.spend(tried, "enum values")?;
+        Ok(number)
     }
 }

@@ -2,13 +2,15 @@
 
 use std::borrow::Cow;
 
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{Kind, MessageDescriptor};
 
 use super::Encoder;
 use crate::{
     json::{
         JsonError, Result,
+        float::{self, Place},
         member::Member,
+        scalar,
         well_known::{Form, parse_duration, parse_path, parse_timestamp, resolve},
     },
     wire::{Value, WireType},
@@ -25,10 +27,20 @@ impl<'a> Encoder<'a> {
             Form::Timestamp => self.time(parse_timestamp),
             Form::FieldMask => self.field_mask(),
             Form::Wrapper => self.field(&Member::fixed(message, 1)),
-            Form::Value => self.field(&Member::fixed(message, value_number(self.json.peek()))),
+            Form::Value => self.value(&Member::fixed(message, value_number(self.json.peek()))),
         }?;
         self.budget.ascend();
         Ok(())
+    }
+
+    fn value(&mut self, member: &Member) -> Result {
+        if !matches!(member.kind, Kind::Double) {
+            return self.field(member);
+        }
+        let text = self.json.number()?;
+        let number = float::parse::<f64>(&text, Place::Untyped);
+        let number = number.ok_or_else(|| scalar::unfit(&member.kind, &text))??;
+        self.put(member.number, Value::Fixed64(number.to_bits()))
     }
 
     fn time(&mut self, parse: fn(&str) -> Result<(i64, i32)>) -> Result {

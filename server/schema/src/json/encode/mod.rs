@@ -11,6 +11,7 @@ use std::{
 
 use prost_reflect::{Kind, MessageDescriptor};
 
+pub use self::enums::unknown_enum_number;
 use super::{
     Budget, JsonError, Result, VALUE_BYTES_MAX, cursor::Cursor, foreign::instead_of_json,
     member::Member, scalar, well_known::is_null,
@@ -142,10 +143,9 @@ impl Encoder<'_> {
 
     fn packed(&mut self, kind: &Kind) -> Result {
         match self.number(kind)? {
-            Some(Value::Fixed32(bits)) => self.out.extend(bits.to_le_bytes()),
-            Some(Value::Fixed64(bits)) => self.out.extend(bits.to_le_bytes()),
-            Some(varint) => wire::put_varint(&mut self.out, scalar::bits(varint)),
-            None => {}
+            Value::Fixed32(bits) => self.out.extend(bits.to_le_bytes()),
+            Value::Fixed64(bits) => self.out.extend(bits.to_le_bytes()),
+            varint => wire::put_varint(&mut self.out, scalar::bits(varint)),
         }
         self.check_size()
     }
@@ -165,13 +165,8 @@ impl Encoder<'_> {
                 ),
             };
             self.put(keys.number, key)?;
-            let key_end = self.out.len();
             self.single(&values, true).map_err(within)?;
-            if self.out.len() > key_end {
-                self.enclose(from, number, WireType::Bytes)?;
-            } else {
-                self.out.truncate(from);
-            }
+            self.enclose(from, number, WireType::Bytes)?;
             let order = (scalar::integer(&keys.kind, key), text);
             if written.insert(order, from..self.out.len()).is_some() {
                 return Err(within(JsonError::new("the key is given twice")));
@@ -198,10 +193,7 @@ impl Encoder<'_> {
                 bytes = scalar::parse_bytes(&self.json.string()?)?;
                 Value::Bytes(&bytes)
             }
-            kind => match self.number(kind)? {
-                Some(number) => number,
-                None => return Ok(()),
-            },
+            kind => self.number(kind)?,
         };
         if keeps_default || !scalar::is_default(&member.kind, value) {
             self.put(member.number, value)?;
@@ -209,24 +201,23 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// `None` for the name of an enum value that is left out.
-    fn number(&mut self, kind: &Kind) -> Result<Option<Value<'static>>> {
+    fn number(&mut self, kind: &Kind) -> Result<Value<'static>> {
         match (kind, self.json.peek()) {
-            (Kind::Bool, b't' | b'f') => scalar::parse(kind, self.json.token()).map(Some),
+            (Kind::Bool, b't' | b'f') => scalar::parse(kind, self.json.token()),
             (Kind::Bool, _) => Err(self.json.unexpected("true or false")),
             (Kind::Enum(values), b'"') => {
                 let name = self.json.string()?;
                 let number = match values.get_value_by_name(&name) {
-                    Some(value) => Some(value.number()),
+                    Some(value) => value.number(),
                     None => self.unknown_name(values, &name)?,
                 };
-                Ok(number.map(|it| Value::Varint(i64::from(it).cast_unsigned())))
+                Ok(Value::Varint(i64::from(number).cast_unsigned()))
             }
             (_, b'n') if is_null(kind) => {
                 self.json.skip_value();
-                Ok(Some(Value::Varint(0)))
+                Ok(Value::Varint(0))
             }
-            _ => scalar::parse(kind, &self.json.number()?).map(Some),
+            _ => scalar::parse(kind, &self.json.number()?),
         }
     }
 

@@ -25,22 +25,27 @@ fn leniently(schema: &Schema, json: &str) -> String {
 
 #[test]
 fn a_number_that_would_lose_digits_is_refused_with_its_field() {
-    let doubles = "1190000000000000123 -9007199254740993 9007199254740993.0 9.007199254740993e15
-        1152921504606846976 123456789012345678901234567890 12345678901234567.89 1.123456789012345678 1e-400 3e-324";
-    for number in doubles.split_whitespace() {
-        for (json, field) in [
-            (r#"{"f64":"N"}"#, "f64"),
-            (r#"{"boxedF64":N}"#, "boxed_f64"),
-            (r#"{"list":[0,N]}"#, "list[1]"),
-            (r#"{"struct":{"id":N}}"#, r#"struct["id"]"#),
-        ] {
+    let anywhere = "1190000000000000123 -9007199254740993 9007199254740993.0 9.007199254740993e15
+        1152921504606847232 123456789012345678901234567890 12345678901234567.89 1e-400";
+    let untyped = format!("{anywhere} 1152921504606846976 1.123456789012345678 3e-324");
+    for (json, field, numbers) in [
+        (r#"{"f64":"N"}"#, "f64", anywhere),
+        (r#"{"boxedF64":N}"#, "boxed_f64", anywhere),
+        (r#"{"list":[0,N]}"#, "list[1]", untyped.as_str()),
+        (
+            r#"{"struct":{"id":N}}"#,
+            r#"struct["id"]"#,
+            untyped.as_str(),
+        ),
+    ] {
+        for number in numbers.split_whitespace() {
             let error = again(&ALL, &json.replace('N', number));
             let start = format!("{field}: a double would change {number} to ");
             assert!(error.starts_with(&start), "{error}");
             assert!(error.ends_with("string field"), "{error}");
         }
     }
-    for number in ["16777217", "123456789", "1700000000.123", "1e-50"] {
+    for number in ["16777217", "123456789", "1700000001.0", "1e-50"] {
         let error = again(&ALL, &format!(r#"{{"f32":{number}}}"#));
         assert!(error.starts_with("f32: a float would change"), "{error}");
     }
@@ -59,9 +64,34 @@ fn ordinary_numbers_pass_and_large_integers_keep_their_digits() {
     }
     for json in [
         r#"{"values":[9007199254740992,-1190000000000000000,1152921504606847000]}"#,
-        r#"{"floats":[16777216,2147483648,100000000000]}"#,
+        r#"{"floats":[16777216,123456790,100000000000]}"#,
     ] {
         assert_eq!(again(&ALL, json), json);
+    }
+}
+
+#[test]
+fn a_declared_field_rounds_any_fraction_and_keeps_an_integer_that_it_holds() {
+    let third = "0.3333333333333333333333333333";
+    for (fields, sent, shown) in [
+        ("f64 boxedF64", "1700000000.123456789", "1700000000.1234567"),
+        ("f64 boxedF64", third, "0.3333333333333333"),
+        ("f64", "1180591620717411303424", "1.1805916207174113e"),
+        ("f32 boxedF32", third, "0.33333334"),
+        ("f32 boxedF32", "1700000000.123", "1700000000"),
+    ] {
+        for field in fields.split(' ') {
+            let text = again(&ALL, &format!(r#"{{"{field}":{sent}}}"#));
+            let start = format!(r#"{{"{field}":{shown}"#);
+            assert!(text.starts_with(&start), "{text}");
+        }
+    }
+    let powers = (0..70_u32).flat_map(|it| [1_i128 << it, -3_i128 << it.saturating_sub(1)]);
+    for number in powers.chain([1_700_000_000_123_000_000, 1_700_000_000_123_456_000]) {
+        for field in ["f64", "boxedF64"] {
+            let json = format!(r#"{{"{field}":{number}}}"#);
+            assert_eq!(again(&ALL, &json), json);
+        }
     }
 }
 
@@ -94,6 +124,20 @@ proptest! {
             prop_assert_eq!(&again(&ALL, &json), &first);
         }
     }
+}
+
+#[test]
+fn the_order_of_a_map_in_an_any_does_not_change_the_digest() {
+    let encode = |json: &str| crate::json::encode(&ALL, json.as_bytes()).unwrap();
+    let digest = |value: &[u8]| crate::digest::of_binary(&ALL, value).unwrap();
+    let entry_bytes = encode(r#"{"children":{"1":{}}}"#).len();
+    let json = r#"{"any":{"@type":"x/test.All","children":{"1":{},"2":{}}}}"#;
+    let sorted = encode(json);
+    let mut swapped = sorted.clone();
+    swapped[sorted.len() - 2 * entry_bytes..].rotate_left(entry_bytes);
+    assert_ne!(swapped, sorted);
+    assert_eq!(digest(&swapped), digest(&sorted));
+    assert_ne!(digest(&encode(&json.replace('2', "3"))), digest(&sorted));
 }
 
 #[test]
@@ -153,7 +197,13 @@ fn the_reserved_name_of_an_enum_value_passes_and_reads_as_no_other_value() {
     for (syntax, reserved, expected) in [
         (3, "2", r#"{"e":[2,"A"],"m":{"a":2}}"#),
         (3, "2, 4", r#"{"e":[2147483647,"A"],"m":{"a":2147483647}}"#),
-        (2, "2, 4", r#"{"e":["A"]}"#),
+        (2, "2", r#"{"e":[2,"A"],"m":{"a":2}}"#),
+        (2, "2, 4", r#"{"e":[2147483647,"A"],"m":{"a":2147483647}}"#),
+        (
+            2,
+            "2, 4; LAST = 2147483647",
+            r#"{"e":[2147483646,"A"],"m":{"a":2147483646}}"#,
+        ),
     ] {
         let source = format!(
             "syntax = 'proto{syntax}'; enum E {{ A = 0; reserved {reserved}; reserved 'OLD'; }}
