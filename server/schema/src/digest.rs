@@ -2,7 +2,7 @@
 //!
 //! Nodes of different versions compare them, so they must never change.
 
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{Kind, MessageDescriptor};
 use sha2::{Digest as _, Sha256};
 
 use crate::Schema;
@@ -78,11 +78,19 @@ fn add_message(
 ) -> Option<()> {
     (depth <= DEPTH_MAX).then_some(())?;
     let (mut fields, mut before, mut sum) = (wire::fields(bytes), bytes, 0_u128);
+    let (is_any, mut payload) = (message.full_name() == "google.protobuf.Any", None);
     while let Some(field) = fields.next() {
         let field = field.ok()?;
         let encoded = &before[..before.len() - fields.rest().len()];
         before = fields.rest();
-        let kind = message.get_field(field.number).map(|it| it.kind());
+        let kind = match (is_any, field.number, field.value) {
+            (true, 1, Value::Bytes(url)) => {
+                payload = type_of(message, url);
+                None
+            }
+            (true, 2, _) => payload.take().map(Kind::Message),
+            _ => message.get_field(field.number).map(|it| it.kind()),
+        };
         let (Some(inner), Value::Bytes(content) | Value::Group(content)) =
             (kind.as_ref().and_then(|it| it.as_message()), field.value)
         else {
@@ -104,6 +112,12 @@ fn add_message(
     }
     close(hasher, sum);
     Some(())
+}
+
+/// The type that an `Any` names, if the schema has it.
+fn type_of(any: &MessageDescriptor, url: &[u8]) -> Option<MessageDescriptor> {
+    let name = str::from_utf8(url).ok()?.rsplit('/').next()?;
+    any.parent_pool().get_message_by_name(name)
 }
 
 /// Ends an object or a message. The sum of its entries' digests is the same in any order.

@@ -184,7 +184,14 @@ mod tests {
             partition_count: 3,
             ..IdempotencyStamp::default()
         };
-        let stamped = stamp("token:app", b"key", call.clone(), 3, Fingerprints::Both(None)).await;
+        let stamped = stamp(
+            "token:app",
+            b"key",
+            call.clone(),
+            3,
+            Fingerprints::Both(None),
+        )
+        .await;
         assert_eq!(stamped.map(|(stamp, _)| stamp), Ok(expected));
 
         let with = |headers: &[(&str, &'static str)]| {
