@@ -123,6 +123,7 @@ scenario("a schema is uploaded, stalls only with consent, and is reverted", asyn
   await Promise.all([addGroup("up-large"), addGroup("unseen")]);
   await upload(retired);
   await sees(page, "It stalls 2 consumer groups");
+  await sees(page, "readers no longer see its values");
   await sees(page, "up-large");
   assert.equal(await page.getByText("unseen").count(), 0);
   assert(await isBlocked());

@@ -14,7 +14,10 @@ use super::{
     plan::{Action, Step},
     remote::CALLS_MAX,
 };
-use crate::{commands::topic::silent, failure::Failure};
+use crate::{
+    commands::{schema::warnings, topic::silent},
+    failure::Failure,
+};
 
 /// Takes phase after phase, and reports the number of each step that is done. After a failure, no further step begins.
 pub(super) async fn execute(
@@ -83,7 +86,10 @@ async fn call(client: &Client, action: &Action) -> Result<(), Error> {
                 .await?;
         }
         Action::CreateTopic(request) => {
+            let sent = request.schema.clone();
             let topic = client.topics().create(request).await?;
+            let current = topic.schema.as_ref();
+            warnings::of_dropped_files(client, &topic.name, sent.as_ref(), current).await;
             silent::warn_after_create(&topic.name, &topic.stale_nodes);
         }
         Action::UpdateTopic(request, _) => drop(client.topics().update(request).await?),
@@ -100,7 +106,11 @@ async fn call(client: &Client, action: &Action) -> Result<(), Error> {
                 _ => {}
             }
         }
-        Action::UpdateSchema(request) => drop(client.schemas().update(request).await?),
+        Action::UpdateSchema(request) => {
+            let current = client.schemas().update(request.clone()).await?.current;
+            let sent = request.schema.as_ref();
+            warnings::of_dropped_files(client, &request.topic, sent, current.as_ref()).await;
+        }
         Action::CreateGroup(request) => drop(client.groups().create(request).await?),
         Action::UpdateGroup(request) => drop(client.groups().update(request).await?),
         Action::DeleteGroup(name) => client.groups().delete(&name).await?,

@@ -54,8 +54,10 @@ pub(super) struct Typed {
     pub(super) schema: Schema,
     pub(super) validation: ValidationMode,
     pub(super) allows_unknown: bool,
-    /// A line for each rule that the broker cannot check. The file has accepted them.
+    /// A line for each rule that the broker cannot check.
     pub(super) unenforced: Vec<String>,
+    /// The error for a step that needs the file to accept these rules, unless it does.
+    pub(super) refusal: Option<String>,
 }
 
 #[derive(Clone, Debug)]

@@ -155,9 +155,11 @@ impl Check {
             };
             descriptors.check_apart(&new, &self.against_include)?;
             let earlier = descriptors.schema(schema.message_name())?;
+            let (schema, kept) = warnings::carried(&earlier, &schema);
             changed = Some(earlier != schema);
             // As `changed`, they are about the last file, which is the newest version.
-            warnings = warnings::between(&earlier, &schema, Default::default());
+            warnings = Vec::from_iter(kept);
+            warnings.extend(warnings::between(&earlier, &schema, Default::default()));
             let breaches = evolution::check(&earlier, &schema).into_iter();
             incompatibilities.extend(breaches.map(|it| Incompatibility {
                 version: None,

@@ -64,6 +64,8 @@ pub(super) async fn update(
         Ok(updated) => {
             warnings::print(&warnings::of_response(&updated));
             updated.dependents.iter().for_each(warn);
+            let (sent, current) = (request.schema.as_ref(), updated.current.as_ref());
+            warnings::of_dropped_files(client, &request.topic, sent, current).await;
             return Ok(updated);
         }
         Err(error) => error,

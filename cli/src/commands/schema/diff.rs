@@ -49,12 +49,13 @@ impl Diff {
             }
         };
         let old = from_wire(&fetch(&client, &self.topic, old_version).await?)?;
-        let new = local.as_ref().unwrap_or(&stored);
+        let (new, kept) = match &local {
+            Some(local) => warnings::carried(&old, local),
+            None => (stored, None),
+        };
         let leniency = warnings::leniency(&fetched.current.unwrap_or_default());
-        let (changes, warnings) = (
-            between(&old, new),
-            warnings::between(&old, new, [leniency; 2]),
-        );
+        let (changes, mut warnings) = (between(&old, &new), Vec::from_iter(kept));
+        warnings.extend(warnings::between(&old, &new, [leniency; 2]));
         let new_version = local.is_none().then_some(number);
         let json = json!({
             "old_version": old_version,

@@ -100,6 +100,12 @@ async fn versions(client: &Client, topic: &str) -> Result<ListSchemaVersionsResp
     client.schemas().list(request).await
 }
 
+/// Whether an update to this schema adds no version.
+async fn is_stored(client: &Client, topic: &str, schema: &Schema) -> Result<bool, Failure> {
+    let stored = from_wire(&fetch(client, topic, NEWEST).await?)?;
+    Ok(warnings::carried(&stored, schema).0 == stored)
+}
+
 /// The request that gives a topic the schema in these files, if any are named, and this `config`.
 async fn update_request(
     client: &Client,
@@ -113,10 +119,17 @@ async fn update_request(
         ValidationMode::Unspecified => before.unwrap_or(ValidationMode::Enforce),
         asked => asked,
     };
-    let begins_to_enforce = (before, mode) == (Some(ValidationMode::Count), ValidationMode::Enforce);
+    let begins_to_enforce =
+        (before, mode) == (Some(ValidationMode::Count), ValidationMode::Enforce);
     let known = listed.current.map(|it| it.message_name);
     let schema = match source.load(known.as_deref())? {
-        Some(schema) => Some(source.admit(&schema, mode)?),
+        Some(schema) => Some(match source.admit(&schema, mode) {
+            // The topic enforces it already, so its rules were accepted before, and are only listed.
+            Err(_) if before == Some(mode) && is_stored(client, topic, &schema).await? => {
+                source.admit(&schema, ValidationMode::Count)?
+            }
+            admitted => admitted?,
+        }),
         None if begins_to_enforce && source.allow_unenforced_rules => {
             source.admit(&from_wire(&fetch(client, topic, NEWEST).await?)?, mode)?;
             Some(rules::consent())

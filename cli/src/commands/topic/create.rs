@@ -6,7 +6,7 @@ use kelda_proto::v1::CreateTopicRequest;
 use super::{config::ConfigOptions, silent, view};
 use crate::{
     client::ClientOptions,
-    commands::schema::{Source, ValidationOptions},
+    commands::schema::{Source, ValidationOptions, warnings},
     failure::Failure,
     output::{OutputOption, write_stderr},
 };
@@ -69,6 +69,8 @@ impl Create {
             "already exists:"
         } else {
             self.config.warn_if_ignored(&topic);
+            let (sent, current) = (schema.as_ref(), topic.schema.as_ref());
+            warnings::of_dropped_files(&client, &topic.name, sent, current).await;
             "created"
         };
         silent::warn_after_create(&topic.name, &topic.stale_nodes);

@@ -3,7 +3,11 @@
 use clap::Args;
 
 use super::view;
-use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
+use crate::{
+    client::{ClientOptions, token::explain_empty_list},
+    failure::Failure,
+    output::OutputOption,
+};
 
 /// List topics, sorted by name
 ///
@@ -23,6 +27,9 @@ impl List {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = options.connect().await?;
         let topics = client.topics().list(&self.prefix).await?;
+        if topics.is_empty() {
+            explain_empty_list(&client).await;
+        }
         self.output
             .output
             .print(&topics, |topics| view::table(topics))

@@ -2,7 +2,9 @@
 
 mod changes;
 mod filters;
+mod payloads;
 mod records;
+mod rules;
 mod schemas;
 mod stalls;
 

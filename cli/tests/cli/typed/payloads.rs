@@ -26,7 +26,7 @@ fn a_foreign_envelope_keeps_the_supplied_payloads() {
     shows(&site, &format!("{update} --proto login.proto"), "version 2");
     shows(&site, "schema check entries --proto all.proto", "unchanged");
     broker.produce(&["entries"], LOGIN);
-    site.fails(update, 7, "mine.Login: the message was deleted");
+    shows(&site, update, "keeps Entry, version 2");
     declare_login(&site, "string user = 1; string door = 2;");
     site.fails(
         "schema update entries --proto all.proto",
@@ -39,6 +39,53 @@ fn a_foreign_envelope_keeps_the_supplied_payloads() {
     site.ok("export --file kelda.yaml");
     shows(&site, "apply", "no changes");
     assert_eq!(site.ok("consume entries").trim(), LOGIN);
+}
+
+#[test]
+fn payloads_that_an_update_lacks_stay_until_the_schema_is_replaced() {
+    let (site, broker) = shop();
+    let entry = |name: &str, more: &str| {
+        let head = "syntax = 'proto3'; import 'google/protobuf/any.proto';";
+        let text = format!("{head} message Entry {{ google.protobuf.Any payload = 1; {more} }}");
+        site.write(name, &text);
+    };
+    entry("entry.proto", "} message Old {");
+    entry("first.proto", "} message Old {");
+    declare_login(&site, "string door = 1;");
+    site.ok("topic create entries --proto entry.proto --proto login.proto --message Entry");
+    entry("entry.proto", "bool late = 2;");
+    let update = "schema update entries --proto entry.proto";
+    for (line, text) in [
+        (update, "version 2"),
+        (update, "keeps"),
+        ("schema check entries --proto entry.proto", "unchanged"),
+        ("schema diff entries --proto entry.proto", "no differences"),
+        (
+            "schema check --proto entry.proto --message Entry --against first.proto",
+            "compatible",
+        ),
+    ] {
+        let ended = site.run(line);
+        let warns = ended.stderr.contains("warning: Old: ") && ended.stderr.contains("stay");
+        assert!(ended.code == 0 && warns, "{line}: {ended:?}");
+        assert!(ended.stdout.contains(text), "{line}: {ended:?}");
+    }
+    let file = "topics: {entries: {schema: {proto: entry.proto, message: Entry}}}";
+    site.write("kelda.yaml", file);
+    shows(&site, "apply --dry-run", "no changes");
+    entry("entry.proto", "bool late = 2; bool later = 3;");
+    shows(&site, "apply", "1 change made");
+    shows(&site, "apply --dry-run", "no changes");
+    site.ok("export --file exported.yaml");
+    shows(&site, "apply --dry-run -f exported.yaml", "no changes");
+    broker.produce(&["entries"], LOGIN);
+    assert_eq!(site.ok("consume entries").trim(), LOGIN);
+
+    declare_login(&site, "bool door = 1;");
+    let changed = format!("{update} --proto login.proto");
+    site.fails(&changed, 7, "mine.Login.door");
+    site.ok(&format!("{update} --replace --yes"));
+    assert!(!site.ok("schema show entries").contains("Login"));
 }
 
 #[test]

@@ -32,6 +32,30 @@ fn unenforced_rules_need_the_flag_and_are_listed() {
 }
 
 #[test]
+fn only_a_new_version_needs_the_flag_again() {
+    let (site, _broker) = shop();
+    declare(&site, FIELDS);
+    site.ok(&format!("topic create more {PROTO} {FLAG}"));
+    let schema = "{message: shop.Order, proto: order.proto}";
+    let file = format!("topics: {{more: {{schema: {schema}}}}}");
+    site.write("kelda.yaml", &file);
+    let update = format!("schema update more {PROTO}");
+    site.ok(&format!("schema check more {PROTO}"));
+    site.ok(&format!("{update} --allow-unknown-fields"));
+    assert!(site.ok("apply").contains("1 change made"));
+    assert!(site.ok("apply").contains("no changes"));
+    let is_refused = |line: &str| {
+        let ended = site.run(line);
+        ended.code != 0 && ended.stderr.contains("allow-unenforced-rules")
+    };
+    declare(&site, &format!("{FIELDS} bool late = 3;"));
+    assert!(is_refused(&update) && is_refused("apply"));
+    declare(&site, FIELDS);
+    site.ok("schema update more --validation count");
+    assert!(is_refused(&format!("{update} --validation enforce")) && is_refused("apply"));
+}
+
+#[test]
 fn a_topic_that_counts_needs_the_flag_only_when_it_begins_to_enforce() {
     let (site, _broker) = shop();
     declare(&site, FIELDS);

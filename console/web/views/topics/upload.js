@@ -140,16 +140,18 @@ function versionDialog({ topic, topicId }, { request, words, ...form }) {
     ...form,
     async preview(values, signal) {
       stalled = "";
-      const { current, created, incompatibilities, dependents } = await check(values, signal);
+      const checked = await check(values, signal);
+      const { current, created, incompatibilities, dependents, warnings } = checked;
       signal.throwIfAborted();
       if (incompatibilities) throw refusal(incompatibilities);
       stalled = signature(dependents);
-      if (!created)
-        return notice("info", `This changes nothing: version ${current?.version} stays the newest`);
+      const warned = warnings && notice("warn", "Warnings", causes(warnings));
+      const same = `This changes nothing: version ${current?.version} stays the newest`;
+      if (!created) return [notice("info", same), warned];
       const title = `This adds version ${current?.version}`;
       return stalled
-        ? [h("strong", title), stalls(dependents)]
-        : notice("ok", title, h("p", "No filter of a consumer group fails with it."));
+        ? [h("strong", title), stalls(dependents), warned]
+        : [notice("ok", title, h("p", "No filter of a consumer group fails with it.")), warned];
     },
     consent: () => stalled && "Stall these consumer groups",
     command(values) {
@@ -185,6 +187,12 @@ function stalls({ groups = [], otherCount = 0, incomplete } = {}) {
     h("p", "They get no records of this topic until their filters fit. Change those first."),
   );
 }
+
+/** @param {v1.SchemaIncompatibilityJson[]} warnings */
+const causes = (warnings) =>
+  warnings.map(({ path = "", cause = "" }) =>
+    h("p.wrap", h("code", visible(path)), `: ${visible(cause)}`),
+  );
 
 /** @param {v1.SchemaIncompatibilityJson[]} incompatibilities */
 function refusal(incompatibilities) {

@@ -123,35 +123,52 @@ pub(super) fn updated(
     let listed =
         |found: Vec<Breach>| Vec::from_iter(found.into_iter().map(|it| reason(old.version, it)));
     plan.warnings = listed(evolution::leniency_warnings(&old.message_name, leniency));
-    let Some(compiled) = requested(topic, update, enforces(&plan.next), abandoned)? else {
+    let Some(mut compiled) = requested(topic, update, enforces(&plan.next), abandoned)? else {
         return Ok(plan);
     };
+    let given = compiled.schema.clone();
+    let mut of_payloads = Vec::from_iter(given.left_out().map(|message| Breach {
+        field: given.message_name().to_owned(),
+        rule: "ANY_TYPES_KEPT",
+        message,
+    }));
+    let is_stored = |schema: &Schema| version_of(topic, schema) == Some(old.version);
+    let is_compared = !update.replace && !is_stored(&given);
+    let newest = earlier.last().filter(|_| is_compared);
+    let newest = newest.map(|it| load(it, &old.message_name)).transpose()?;
+    let is_revert = update.revert_to_version != 0;
+    if let Some(newest) = newest.as_ref().filter(|_| !is_revert) {
+        let (carried, warning) = revert::with_payloads(&given, newest);
+        of_payloads.extend(warning);
+        if carried != given {
+            compiled = Compiled::new(carried.descriptor_set(), carried.message_name())?;
+        }
+    }
+    let is_new = !is_stored(&compiled.schema);
+    let needs_consent = is_new || old.validation() == ValidationMode::Count;
+    let lacks_consent = (update.schema.as_ref()).is_some_and(|it| !it.allow_unenforced_rules);
+    if enforces(&plan.next) && needs_consent && lacks_consent {
+        compiled.require_enforced()?;
+    }
     plan.protocol = compiled.protocol();
     let schema = compiled.schema;
-    let left_out = schema.left_out().map(|cause| SchemaIncompatibility {
-        version: old.version,
-        path: schema.message_name().to_owned(),
-        rule: "ANY_TYPES_KEPT".to_owned(),
-        cause,
-    });
-    if version_of(topic, &schema) != Some(old.version) {
+    if is_new {
         if !update.replace {
-            let is_revert = update.schema.is_none();
             plan.reasons = compare(earlier, &old.message_name, &schema, is_revert, abandoned)?;
         }
-        if !plan.reasons.is_empty() && update.schema.is_some() {
-            let bare = || version_of(topic, &schema.without_supplied_files().ok()?);
-            plan.earlier_version = version_of(topic, &schema).or_else(bare).unwrap_or(0);
+        if !plan.reasons.is_empty() && !is_revert {
+            let bare = || version_of(topic, &given.without_supplied_files().ok()?);
+            let found = version_of(topic, &schema).or_else(|| version_of(topic, &given));
+            plan.earlier_version = found.or_else(bare).unwrap_or(0);
         }
-        if let Some(newest) = earlier.last().filter(|_| !update.replace) {
-            let newest = load(newest, &old.message_name)?;
-            plan.warnings = listed(evolution::warnings(&newest, &schema, leniency));
+        if let Some(newest) = &newest {
+            plan.warnings = listed(evolution::warnings(newest, &schema, leniency));
         }
         let version = old.version.saturating_add(1);
         push(&mut plan.next, &schema, version, clock::now_ms());
         plan.change = change_to(topic, Some(schema));
     }
-    plan.warnings.splice(..0, left_out);
+    plan.warnings.splice(..0, listed(of_payloads));
     plan.warnings.truncate(evolution::BREACHES_MAX);
     if update.replace {
         plan.next.versions = Vec::from_iter(plan.next.versions.pop());
@@ -169,7 +186,6 @@ fn requested(
     let old = topic.current_schema().cloned().unwrap_or_default();
     let given = update.schema.as_ref();
     let accepts = given.is_some_and(|it| it.allow_unenforced_rules);
-    let must_enforce = will_enforce && !accepts;
     // Without a descriptor set, it only accepts the rules of the stored schema.
     if let Some(given) =
         given.filter(|it| !accepts || update.replace || !it.descriptor_set.is_empty())
@@ -178,11 +194,7 @@ fn requested(
             "" => old.message_name.as_str(),
             given => given,
         };
-        let compiled = Compiled::new(&given.descriptor_set, message_name)?;
-        if must_enforce {
-            compiled.require_enforced()?;
-        }
-        return Ok(Some(compiled));
+        return Ok(Some(Compiled::new(&given.descriptor_set, message_name)?));
     }
     let newest = topic.schema_versions().last();
     let newest = newest.ok_or_else(|| SchemaError::not_found(&topic.name, 0))?;
@@ -192,7 +204,7 @@ fn requested(
         return Ok(Some(Compiled::new(schema.descriptor_set(), name)?));
     }
     // A topic that only counted may have got its rules without the user's consent.
-    if must_enforce && old.validation() == ValidationMode::Count {
+    if will_enforce && !accepts && old.validation() == ValidationMode::Count {
         Compiled::new(&newest.descriptor_set, name)?.require_enforced()?;
     }
     Ok(None)

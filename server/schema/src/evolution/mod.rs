@@ -15,6 +15,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use prost_reflect::MessageDescriptor;
 use serde::Serialize;
 
 use self::shared::{Pairs, Shared};
@@ -75,6 +76,12 @@ pub fn check_revert<V: Copy>(
     comparison.history(earlier, new)
 }
 
+/// The messages that an `Any` of `old` could hold, and that `new` lacks although it has an `Any` too.
+pub(crate) fn deleted_payloads(old: &Schema, new: &Schema) -> Vec<MessageDescriptor> {
+    let shared = Shared::of(old, new);
+    [shared.lost, shared.unused].concat()
+}
+
 impl fmt::Display for Breach {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -125,23 +132,18 @@ impl Comparison {
         let shared = Shared::of(earlier, new);
         self.pairs(&shared.fields);
         // Releases up to 0.3 did not compare payloads, so stored versions may contradict each other. No new one could fit them all.
-        let has_payloads = !shared.payloads.messages.is_empty() || !shared.lost.is_empty();
-        if let Some(newest) = newest.filter(|_| has_payloads) {
+        if let Some(newest) = newest.filter(|_| !shared.payloads.messages.is_empty()) {
             let mut stored = Self::default();
-            stored.payloads(&Shared::of(earlier, newest));
+            stored.pairs(&Shared::of(earlier, newest).payloads);
             self.inherited = stored.seen;
         }
-        self.payloads(&shared);
-        std::mem::take(&mut self.breaches)
-    }
-
-    fn payloads(&mut self, shared: &Shared) {
         self.pairs(&shared.payloads);
-        for message in &shared.lost {
-            let cause =
-                "the message was deleted, but an Any may hold it; keep it, and supply its file";
+        // An update carries the messages of the newest version over, and only those.
+        for message in shared.lost.iter().filter(|_| newest.is_none()) {
+            let cause = "the message was deleted, but an Any may hold it, and a limit or a clash prevents that it stays; keep it, or replace the schema if no record has it";
             self.report(message.full_name(), "MESSAGE_NO_DELETE", cause);
         }
+        std::mem::take(&mut self.breaches)
     }
 
     fn pairs(&mut self, pairs: &Pairs) {

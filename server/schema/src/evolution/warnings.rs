@@ -15,6 +15,7 @@ use super::{BREACHES_MAX, Breach};
 use crate::Schema;
 use crate::editions::is_closed;
 use crate::error::excerpt;
+use crate::load::is_identifier;
 use crate::reach::{Member, camel_case, join, type_name};
 
 /// How a topic treats values that do not fit its schema.
@@ -107,7 +108,11 @@ impl Review {
         let mut cause = "the field was deleted, so readers no longer see its values".to_owned();
         if !is_json_name_reserved && self.leniency[1] == Leniency::default() {
             let name = &old.json_name;
-            cause += &format!("; JSON that has {name:?} is refused unless that name is reserved");
+            let cure = match is_identifier(name) {
+                true => "that name is reserved",
+                false => "the topic allows unknown fields",
+            };
+            cause += &format!("; JSON that has {name:?} is refused unless {cure}");
         }
         self.warn(&old.full_name, "FIELD_NO_DELETE", &cause);
     }

@@ -3,6 +3,7 @@
 //! Stored records and running producers may have any field, enum value or reserved number of a later version. So the earlier
 //! version gains these. It gains no rule, since a rule is a common reason for a revert.
 
+mod carry;
 mod draft;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use prost_reflect::{
 };
 use prost_types::{EnumOptions, descriptor_proto::ReservedRange};
 
+pub use self::carry::with_payloads;
 use self::draft::{FieldDraft, FileDraft, MessageDraft, SetDraft, drafted};
 use crate::{
     Schema, SchemaError,
@@ -54,39 +56,46 @@ struct Merge<'a> {
 /// # Errors
 /// If the result is no valid schema, as when the files of both versions would import each other.
 pub fn with_additions(earlier: &Schema, later: &Schema) -> Result<Schema, SchemaError> {
-    let original = SetDraft::decode(&earlier.descriptor_set()[..])
-        .map_err(|error| SchemaError::malformed(&error.to_string()))?;
     let own = earlier.message().parent_pool();
-    let mut merge = Merge::new(own, original.clone());
     let reach = Reach::with_payloads(later.message());
-    for message in &reach.messages {
-        match own.get_message_by_name(message.full_name()) {
-            Some(found) => merge.message(&found, message),
-            None => {
-                // No field needs the type of a payload.
-                if reach.has_any() && !message.is_map_entry() && !is_library(message) {
-                    merge.declare(&Declared::Message(message.clone()));
+    merged(earlier, later, |merge| {
+        for message in &reach.messages {
+            match own.get_message_by_name(message.full_name()) {
+                Some(found) => merge.message(&found, message),
+                None if reach.has_any() && !message.is_map_entry() && !is_library(message) => {
+                    merge.payload(message);
                 }
-                for extension in message.extensions() {
-                    merge.declare(&Declared::Extension(extension));
-                }
+                None => merge.extensions(message),
             }
         }
-    }
-    for values in &reach.enums {
-        if let Some(found) = own.get_enum_by_name(values.full_name()) {
-            merge.enumeration(&found, values);
+        for values in &reach.enums {
+            if let Some(found) = own.get_enum_by_name(values.full_name()) {
+                merge.enumeration(&found, values);
+            }
         }
-    }
+    })
+}
+
+/// `base` with the declarations that `add` copies from `other`, and with the types that these need.
+fn merged(
+    base: &Schema,
+    other: &Schema,
+    add: impl FnOnce(&mut Merge<'_>),
+) -> Result<Schema, SchemaError> {
+    let original = SetDraft::decode(&base.descriptor_set()[..])
+        .map_err(|error| SchemaError::malformed(&error.to_string()))?;
+    let own = base.message().parent_pool();
+    let mut merge = Merge::new(own, original.clone());
+    add(&mut merge);
     while let Some((file, kind)) = merge.needed.pop() {
         merge.import(file, kind);
     }
     if merge.set == original {
-        return Ok(earlier.clone());
+        return Ok(base.clone());
     }
-    let pools = [own, later.message().parent_pool()];
+    let pools = [own, other.message().parent_pool()];
     let set = raise::merged(&merge.set.encode_to_vec(), &pools)?;
-    Schema::load(&set, earlier.message_name())
+    Schema::load(&set, base.message_name())
 }
 
 impl<'a> Merge<'a> {
@@ -202,6 +211,18 @@ impl<'a> Merge<'a> {
         draft.reserved_names.extend(names);
     }
 
+    /// Copies a message that no field needs, since only an `Any` holds it.
+    fn payload(&mut self, message: &MessageDescriptor) {
+        self.declare(&Declared::Message(message.clone()));
+        self.extensions(message);
+    }
+
+    fn extensions(&mut self, message: &MessageDescriptor) {
+        for extension in message.extensions() {
+            self.declare(&Declared::Extension(extension));
+        }
+    }
+
     /// Lets a file see a type.
     fn import(&mut self, file: usize, kind: Kind) {
         let home = match kind {
@@ -270,15 +291,21 @@ impl<'a> Merge<'a> {
 
     /// The file that stands for one of the later version. Another import root gives the same file another name.
     fn file_for(&mut self, later: &FileDescriptor) -> usize {
-        if let Some(index) = self.files.get(later.name()) {
-            return *index;
+        if let Some(&index) = self.files.get(later.name())
+            && self.set.files[index].package.as_deref().unwrap_or("") == later.package_name()
+        {
+            return index;
         }
         let mut messages = later.messages();
         let renamed = messages.find_map(|it| self.homes.get(it.full_name()).copied());
         let index = renamed.unwrap_or_else(|| {
-            self.set
-                .files
-                .push(FileDraft::like(later.file_descriptor_proto()));
+            let mut file = FileDraft::like(later.file_descriptor_proto());
+            // A file of another package may have taken its name.
+            while self.files.contains_key(&file.name) {
+                file.name.insert_str(0, "kept/");
+            }
+            self.files.insert(file.name.clone(), self.set.files.len());
+            self.set.files.push(file);
             self.set.files.len() - 1
         });
         self.files.insert(later.name().to_owned(), index);

@@ -3,6 +3,7 @@
 mod bad_input;
 mod evolution;
 mod load;
+mod payloads;
 mod protovalidate;
 mod text;
 mod wire;

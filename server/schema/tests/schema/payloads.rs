@@ -2,7 +2,7 @@
 
 use kelda_schema::evolution::{Leniency, check, check_all, check_revert, warnings};
 use kelda_schema::limits::SCHEMA_BYTES_MAX;
-use kelda_schema::revert::with_additions;
+use kelda_schema::revert::{with_additions, with_payloads};
 use kelda_schema::{Schema, diff, json};
 
 use crate::{ROOT, compile, nested, schema, schema_of, source};
@@ -124,6 +124,16 @@ fn stored_versions_that_contradict_each_other_do_not_block_the_next_one() {
 }
 
 #[test]
+fn only_a_json_name_that_a_file_can_reserve_gets_that_advice() {
+    let new = with("message P { reserved 1; reserved 'a'; }");
+    for (name, cure) in [("Id", "is reserved"), ("x-id", "allows unknown fields")] {
+        let old = format!("message P {{ string a = 1 [json_name = '{name}']; }}");
+        let found = warnings(&with(&old), &new, [Leniency::default(); 2]);
+        assert!(found[0].message.ends_with(cure), "{found:?}");
+    }
+}
+
+#[test]
 fn a_revert_keeps_the_payloads_of_later_versions() {
     let later = with(&format!("{PAY} message Tip {{ map<int32, Pay> by = 1; }}"));
     for earlier in [
@@ -139,4 +149,66 @@ fn a_revert_keeps_the_payloads_of_later_versions() {
         let value = json::encode(&later, PAID.as_bytes()).unwrap();
         assert_eq!(json::decode(&reverted, &value).unwrap(), PAID);
     }
+}
+
+#[test]
+fn deleted_payloads_are_carried_over_and_a_repeat_changes_nothing() {
+    let in_root = |more: &str| schema(3, &format!("{ENVELOPE} {more}"));
+    let tip =
+        "message Tip { map<int32, Pay> by = 1; optional E e = 2; message In {} extensions 9; }
+        enum E { A = 0; } extend Tip { string note = 9; }";
+    let module = with(&format!("{tip} {PAY}"));
+    let other_package = schema_of(&[
+        ("order.proto", &source(3, ENVELOPE)),
+        ("pay.proto", "package bank; message Pay {}"),
+        ("all.proto", "import 'order.proto'; import 'pay.proto';"),
+    ]);
+    let edition = [
+        nested(1, &[b"pay.proto"]),
+        nested(2, &[b"shop"]),
+        nested(12, &[b"editions"]),
+        vec![0x70, 0xe8, 0x07],
+        nested(4, &[&nested(1, &[b"New"])]),
+    ];
+    let bare = in_root("");
+    let edition = [bare.descriptor_set(), &nested(1, &[&edition.concat()])[..]].concat();
+    let edition = Schema::load(&edition, ROOT).unwrap();
+    for (stored, new) in [
+        (&module, &bare),
+        (&module, &in_root("message New {}")),
+        (&module, &with(PAY)),
+        (&module, &other_package),
+        (&module, &edition),
+        (&in_root(&format!("message Z {{}} {PAY}")), &bare),
+    ] {
+        let (next, warning) = with_payloads(new, stored);
+        assert_eq!(warning.unwrap().rule, "MESSAGE_NO_DELETE");
+        assert_eq!(found(stored, &next), "", "{}", next.to_proto());
+        let value = json::encode(stored, PAID.as_bytes()).unwrap();
+        assert_eq!(json::decode(&next, &value).unwrap(), PAID);
+        assert_eq!(with_payloads(new, &next).0, next, "{}", next.to_proto());
+        let (changed, _) = with_payloads(&with("message Pay { string to = 1; }"), &next);
+        assert!(found(&next, &changed).contains("Pay.from FIELD_SAME_NAME"));
+    }
+    assert_eq!(with_payloads(&bare, &module).0, module);
+    assert_eq!(with_payloads(&module, &bare), (module, None));
+}
+
+#[test]
+fn a_payload_whose_name_is_taken_is_not_carried_over_and_so_refused() {
+    let (stored, new) = (
+        with(PAY),
+        schema(3, &format!("{ENVELOPE} enum Pay {{ A = 0; }}")),
+    );
+    let (next, warning) = with_payloads(&new, &stored);
+    assert_eq!((&next, warning.unwrap().rule), (&new, "ANY_TYPES_KEPT"));
+    assert_eq!(found(&stored, &next), "Pay MESSAGE_NO_DELETE");
+}
+
+#[test]
+fn payloads_that_left_with_their_any_need_not_return_with_another_one() {
+    let gone = "reserved 1; reserved 'body';";
+    let history = [schema(3, &format!("message Order {{ {gone} }}")), with(PAY)];
+    let again = ENVELOPE.replace("body = 1;", &format!("other = 2; {gone}"));
+    assert_eq!(check_all((0..).zip(history), &schema(3, &again)), []);
 }

@@ -50,8 +50,8 @@ struct Resolver {
     directory: PathBuf,
     /// Many topics may have one schema.
     compiled: HashMap<Origin, Result<Schema, Fault>>,
-    /// The rules of each schema that stay unenforced, by whether the file accepts that.
-    unenforced: HashMap<(Origin, bool), Result<Vec<String>, String>>,
+    /// The rules of each schema that stay unenforced.
+    unenforced: HashMap<Origin, Result<rules::Unenforced, String>>,
     problems: Vec<Problem>,
 }
 
@@ -135,17 +135,18 @@ impl Resolver {
         let validation = given.validation.map_or(ValidationMode::Enforce, |it| it.0);
         let is_accepted = given.allow_unenforced_rules.is_some_and(|it| it.0)
             || validation == ValidationMode::Count;
-        let unenforced = self.unenforced.entry((origin, is_accepted));
-        let unenforced =
-            unenforced.or_insert_with(|| rules::unenforced(&schema, is_accepted, validation));
+        let unenforced = self.unenforced.entry(origin);
+        let unenforced = unenforced.or_insert_with(|| rules::unenforced(&schema));
+        let unenforced = unenforced.clone().map_err(|cause| ("schema", cause))?;
         let as_key = |cause: String| {
             let key = "allow-unenforced-rules: true";
-            ("schema", cause.replacen("--allow-unenforced-rules", key, 1))
+            cause.replacen("--allow-unenforced-rules", key, 1)
         };
         Ok(Typed {
             schema,
             validation,
-            unenforced: unenforced.clone().map_err(as_key)?,
+            unenforced: unenforced.lines,
+            refusal: unenforced.refusal.filter(|_| !is_accepted).map(as_key),
             allows_unknown: given.allow_unknown_fields.is_some_and(|it| it.0),
         })
     }

@@ -241,10 +241,12 @@ impl Planner<'_> {
     ) {
         let (name, now) = (&topic.name, self.cluster.schemas.get(&topic.name));
         let revert = self.cluster.reverts.get(name).zip(now);
-        let next = match revert {
-            Some((version, now)) => self.reverted(name, *version, &typed.schema, now),
-            None => typed.schema.clone(),
+        let (next, kept) = match (revert, now) {
+            (Some((version, now)), _) => (self.reverted(name, *version, &typed.schema, now), None),
+            (None, Some(now)) if *now != typed.schema => warnings::carried(now, &typed.schema),
+            (None, _) => (typed.schema.clone(), None),
         };
+        self.plan.warnings.extend(kept.map(|it| (name.clone(), it)));
         let (mut phase, mut from) = (Phase::BeforeGroups, now.cloned());
         if !filters.can_precede(name, now, &next) {
             phase = Phase::AfterGroups;
@@ -260,10 +262,12 @@ impl Planner<'_> {
         details.extend(config_details(topic.schema.as_ref(), typed));
         if !details.is_empty() {
             request.config = Some(config(typed));
+            let before = topic.schema.as_ref().map(v1::SchemaSummary::validation);
+            let needs_consent = request.schema.is_some() || before != Some(typed.validation);
             if request.revert_to_version == 0 && !typed.unenforced.is_empty() {
                 request.schema.get_or_insert_with(rules::consent);
             }
-            self.note_unenforced(name, typed);
+            self.report_unenforced(name, typed, needs_consent);
             self.step(phase, Action::UpdateSchema(request), details);
             self.warn(topic, &next, typed);
         }
@@ -284,7 +288,10 @@ impl Planner<'_> {
         self.plan.warnings.extend(found);
     }
 
-    pub(super) fn note_unenforced(&mut self, topic: &str, typed: &Typed) {
+    pub(super) fn report_unenforced(&mut self, topic: &str, typed: &Typed, needs_consent: bool) {
+        if let Some(refusal) = typed.refusal.clone().filter(|_| needs_consent) {
+            return self.refuse(Exit::Usage, &["topics", topic, "schema"], refusal);
+        }
         let lines = typed.unenforced.iter();
         let notes = lines.map(|it| format!("topic {topic}: {it}"));
         self.plan.notes.extend(notes);

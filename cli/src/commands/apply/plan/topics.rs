@@ -123,7 +123,7 @@ impl Planner<'_> {
         if let Some(typed) = &topic.typed {
             details.push(Detail::new("schema", typed.schema.message_name()));
             details.extend(schemas::config_details(None, typed));
-            self.note_unenforced(name, typed);
+            self.report_unenforced(name, typed, true);
         }
         for detail in &mut details {
             detail.from = None;
@@ -133,7 +133,10 @@ impl Planner<'_> {
             partition_count: topic.partitions.unwrap_or(1),
             replication_factor: topic.replicas.unwrap_or(0),
             config: Some(config.into()),
-            schema: topic.typed.as_ref().map(|it| to_wire(&it.schema, !it.unenforced.is_empty())),
+            schema: topic
+                .typed
+                .as_ref()
+                .map(|it| to_wire(&it.schema, !it.unenforced.is_empty())),
             schema_config: topic.typed.as_ref().map(schemas::config),
             // The call of a killed run may still arrive.
             if_not_exists: true,
