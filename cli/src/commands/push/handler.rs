@@ -48,6 +48,8 @@ pub(super) struct Handler {
     pub(super) credentials: Reloaded,
     pub(super) options: MessageOptions,
     pub(super) reject_statuses: Vec<u16>,
+    /// Whether it pauses while every record fails.
+    pub(super) slows_down: bool,
     /// How long a record waits for a connection before the worker fails. None: for ever.
     pub(super) patience: Option<Duration>,
     pub(super) decoder: Decoder,
@@ -176,7 +178,7 @@ impl Handler {
                 // Both only wait. After the stop signal, a nack costs no attempt.
                 biased;
                 _ = context.stopped() => return Err(Verdict::nack("the worker stops")),
-                () = self.shared.turn(is_first) => {}
+                () = self.shared.turn(is_first && self.slows_down) => {}
             }
             if ttl.is_some_and(|ttl| since.elapsed() > ttl) {
                 // The queue drops it.
@@ -222,7 +224,7 @@ impl Handler {
     }
 
     fn count_failure(&self, is_first: bool) {
-        if lock(&self.shared.pace).fail(is_first) {
+        if lock(&self.shared.pace).fail(is_first) && self.slows_down {
             write_stderr(
                 "warning: every record fails, so the worker slows down until one succeeds: check the receiver, --to and the secrets",
             );
@@ -239,8 +241,8 @@ impl Handler {
         if lock(&self.shared.warned_at).take().is_some() {
             write_stderr(&format!("note: {origin} responds again"));
         }
-        let is_working = lock(&self.shared.pace).is_receiver_working();
-        let outcome = Outcome::of(response.status(), &self.reject_statuses, is_working);
+        let is_to_blame = lock(&self.shared.pace).is_record_to_blame(attempt);
+        let outcome = Outcome::of(response.status(), &self.reject_statuses, is_to_blame);
         if outcome == Outcome::Accepted {
             lock(&self.shared.pace).succeed();
             self.shared.succeeded.notify_waiters();

@@ -4,6 +4,8 @@ use http::{HeaderName, HeaderValue};
 
 /// Most headers in a file.
 pub(super) const COUNT_MAX: usize = 64;
+/// A longer content type is no real one, and servers refuse the request or close the connection.
+const MEDIA_TYPE_BYTES_MAX: usize = 1024;
 /// These route or frame a request.
 const RESERVED: [&str; 10] = [
     "connection",
@@ -78,9 +80,9 @@ pub(super) fn percent_encoded(bytes: &[u8]) -> HeaderValue {
     HeaderValue::try_from(text).expect("it is printable ASCII")
 }
 
-/// The bytes, if they begin with `type/subtype` and are a plain value.
+/// The bytes, if they begin with `type/subtype` and are a short, plain value.
 pub(super) fn media_type(bytes: &[u8]) -> Option<HeaderValue> {
-    let value = value(bytes)?;
+    let value = value(bytes).filter(|it| it.len() <= MEDIA_TYPE_BYTES_MAX)?;
     let essence = value.to_str().ok()?.split(';').next()?;
     let (kind, subtype) = essence.trim().split_once('/')?;
     let is_token = |text: &str| HeaderName::from_bytes(text.as_bytes()).is_ok();

@@ -43,9 +43,7 @@ const HEADERS_VARIABLE: &str = "KELDA_WEBHOOK_HEADERS";
 /// The variables that only this command reads.
 pub(crate) const VARIABLES: [&str; 3] = [URL_VARIABLE, SECRET_VARIABLE, HEADERS_VARIABLE];
 
-/// The broker's default, which gives up after 15 seconds.
-const QUEUE_ATTEMPTS: i32 = 5;
-/// With the default delays, these take a day.
+/// With the default delays, these take a day. The broker's default gives up after 15 seconds.
 const ATTEMPTS: i32 = 300;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 
@@ -61,12 +59,12 @@ Examples:
 /// Requests are signed as Standard Webhooks specifies. A record may arrive more than once, always with the same webhook-id.
 ///
 /// A 2xx status acknowledges the record. After any other, the queue retries it, and finally makes it a dead letter with the status
-/// and the start of the response. No redirect is followed. While the receiver accepts other records, 400, 413, 415 and 422 make
+/// and the start of the response. No redirect is followed. While the receiver accepts other records, 400, 413, 415, 422 and 431 make
 /// a dead letter at once. After 429 or 503, all requests wait for Retry-After. 410 ends the worker. While there is no connection
 /// to the receiver, records wait and use no attempts.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("attempts_max", |it| it.help(
-    "A record becomes a dead letter after this many failed requests [default: 300, which take a day, unless the queue has a value of its own]"
+    "A record becomes a dead letter after this many failed requests [default: as the queue does; 300 for a new one, which take a day]"
 )))]
 pub(crate) struct Push {
     /// Name of the topic; a consumer group that exists knows its topics
@@ -136,13 +134,15 @@ impl Push {
             true => options.wait_for_broker().await?,
             false => options.connect().await?,
         };
-        let hello = Box::pin(self.hello(&client)).await?;
+        let (hello, has_few_attempts) = Box::pin(self.hello(&client)).await?;
         let handler = Arc::new(Handler {
             receiver,
             credentials,
             decoder: Decoder::new(&client, self.values).patient(follows),
             options: self.message,
             reject_statuses: self.reject_statuses,
+            // Who has chosen few attempts wants dead letters soon.
+            slows_down: !has_few_attempts,
             patience: (!follows).then_some(self.request_timeout),
             attempts: Attempts::new(client.groups(), &self.group),
             control: Control::default(),
@@ -183,8 +183,9 @@ impl Push {
         }
     }
 
-    /// Fills in the mode and the attempts, which depend on the consumer group as it is.
-    async fn hello(&mut self, client: &Client) -> Result<SubscribeHello, Failure> {
+    /// Fills in the mode and the attempts, which depend on the consumer group as it is. Also says whether somebody has chosen fewer
+    /// attempts than a new queue gets.
+    async fn hello(&mut self, client: &Client) -> Result<(SubscribeHello, bool), Failure> {
         let group = match client.groups().describe(&self.group).await {
             Ok(described) => described.group.unwrap_or_default(),
             Err(error) if error.reason() == Some(ErrorReason::UnknownGroup) => Default::default(),
@@ -200,19 +201,20 @@ impl Push {
             GroupMode::QueueByKey => Mode::QueueByKey,
             _ => Mode::Queue,
         };
-        let attempts = group.config.and_then(|it| it.attempts_max);
-        let is_chosen = group.declared.iter().any(|it| it == "attempts_max")
-            || attempts.is_some_and(|it| it != QUEUE_ATTEMPTS);
-        if !is_chosen {
+        if group.mode() == GroupMode::Unspecified {
             self.queue.attempts_max.get_or_insert(ATTEMPTS);
         }
-        Ok(SubscribeHello {
+        let is_declared = group.declared.iter().any(|it| it == "attempts_max");
+        let declared = group.config.and_then(|it| it.attempts_max);
+        let chosen = self.queue.attempts_max.or(declared.filter(|_| is_declared));
+        let hello = SubscribeHello {
             group: self.group.clone(),
             mode: Mode::wire(self.mode.or(Some(mode))).into(),
             start: self.from,
             filter: self.filter.clone().unwrap_or_default(),
             ..self.membership.hello(self.topic.as_deref(), &self.queue)
-        })
+        };
+        Ok((hello, chosen.is_some_and(|it| (1..ATTEMPTS).contains(&it))))
     }
 }
 

@@ -18,14 +18,14 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    pub(super) fn of(status: StatusCode, rejected: &[u16], is_receiver_working: bool) -> Self {
+    pub(super) fn of(status: StatusCode, rejected: &[u16], is_record_to_blame: bool) -> Self {
         match status.as_u16() {
             200..=299 => Self::Accepted,
             status if rejected.contains(&status) => Self::Rejected,
             410 => Self::Gone,
             429 | 503 => Self::Busy,
             // Many receivers also answer a wrong signature like this, and then no record is to blame.
-            400 | 413 | 415 | 422 if is_receiver_working => Self::Refused,
+            400 | 413 | 415 | 422 | 431 if is_record_to_blame => Self::Refused,
             _ => Self::Failed,
         }
     }

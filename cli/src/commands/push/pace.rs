@@ -6,6 +6,8 @@ use tokio::time::Instant;
 
 /// So many records may fail in a row before the receiver is suspected.
 const FAILURES_FREE: u32 = 10;
+/// A record that is refused so often is bad, even if the worker has had no other to try.
+const REFUSALS_MAX: u32 = 5;
 /// Each further failure adds this to the pause. It grows slowly, since the cause may also be a run of bad records.
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 /// The first wait for a receiver that is busy or cannot be reached. It doubles.
@@ -78,8 +80,8 @@ impl Pace {
         self.held_until = self.held_until.max(now + wait);
     }
 
-    /// Whether the receiver has lately accepted a record, so that a refusal is about the record and not about the worker's options.
-    pub(super) fn is_receiver_working(&self) -> bool {
-        self.has_succeeded && self.failures < FAILURES_FREE
+    /// Whether a refusal of this attempt is about the record, and not about the worker's options.
+    pub(super) fn is_record_to_blame(&self, attempt: u32) -> bool {
+        self.failures < FAILURES_FREE && (self.has_succeeded || attempt >= REFUSALS_MAX)
     }
 }

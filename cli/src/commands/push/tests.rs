@@ -119,7 +119,9 @@ fn the_id_tells_records_apart_and_never_changes() {
 
 #[test]
 fn the_content_type_is_the_stored_one_if_that_is_valid() {
+    let long = format!("text/csv; a={}", "b".repeat(1024));
     for (value, stored, expected) in [
+        ("{}", long.as_str(), "application/json"),
         ("a", "text/csv; charset=utf-8", "text/csv; charset=utf-8"),
         ("{}", "text/csv\r\nhost: a", "application/json"),
         ("a", "csv", "application/octet-stream"),
@@ -219,6 +221,7 @@ fn only_a_receiver_that_works_can_refuse_a_record() {
         Outcome::of(StatusCode::from_u16(status).unwrap(), rejected, works)
     };
     assert_eq!(outcome(400, &[], true), Outcome::Refused);
+    assert_eq!(outcome(431, &[], true), Outcome::Refused);
     assert_eq!(outcome(400, &[], false), Outcome::Failed);
     assert_eq!(outcome(410, &[410], false), Outcome::Rejected);
     for status in [101, 301, 401, 403, 404, 408, 500, 502] {
@@ -230,12 +233,13 @@ fn only_a_receiver_that_works_can_refuse_a_record() {
 fn an_hour_of_failures_touches_few_records_and_one_success_ends_the_pauses() {
     let start = Instant::now();
     let (mut pace, mut now, mut touched, mut refusable) = (Pace::new(start), start, 0, 0);
+    assert_eq!([4, 5].map(|it| pace.is_record_to_blame(it)), [false, true]);
     pace.succeed();
     while now < start + 3600 * SECOND {
         match pace.admit(true, now) {
             Ok(()) => {
                 touched += 1;
-                refusable += u32::from(pace.is_receiver_working());
+                refusable += u32::from(pace.is_record_to_blame(1));
                 pace.fail(true);
             }
             Err(turn) => {

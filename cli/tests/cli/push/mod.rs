@@ -155,13 +155,13 @@ fn a_key_waits_for_its_failed_record_while_other_keys_pass() {
 }
 
 #[test]
-fn a_queue_gets_attempts_for_a_day_unless_it_has_its_own() {
+fn only_a_new_queue_gets_attempts_for_a_day() {
     let (site, _broker) = with_jobs("");
     let receiver = Receiver::start(|_| status(200));
     let url = &receiver.url;
     site.ok("group create plain --topic jobs --mode queue-by-key");
     site.ok("group create declared --topic jobs --mode queue --attempts-max 5");
-    for (group, attempts) in [("new", "300"), ("plain", "300"), ("declared", "5")] {
+    for (group, attempts) in [("new", "300"), ("plain", "5"), ("declared", "5")] {
         site.ok(&format!("push jobs -g {group} --to {url} --until-done"));
         let described = json(&site.ok(&format!("group describe {group} -o json")));
         let wanted = format!("\"attempts_max\":{attempts},");
