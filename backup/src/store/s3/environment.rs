@@ -8,6 +8,15 @@ use url::Url;
 use super::ini::{self, Section};
 use crate::{Error, store::location::from_home};
 
+/// Release 0.3 took its identity from one of these, and read no file.
+const IDENTITY_VARIABLES: [&str; 5] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_METADATA_ENDPOINT",
+];
+
 pub(super) struct Environment {
     /// Without the empty ones, which count as not set.
     variables: BTreeMap<String, String>,
@@ -29,6 +38,12 @@ impl Environment {
             variables: variables.filter(|(_, value)| !value.is_empty()).collect(),
             sections: BTreeMap::new(),
         };
+        // A profile that nobody has asked for must not send such a command to another store, or as somebody else.
+        let named_file = environment.variable(&["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"]);
+        let wants_files = named_file.is_some() || environment.named_profile().is_some();
+        if !wants_files && environment.variable(&IDENTITY_VARIABLES).is_some() {
+            return Ok(environment);
+        }
         let config = environment.file("AWS_CONFIG_FILE", "~/.aws/config")?;
         let keys = environment.file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")?;
         let config = config.into_iter().map(|(title, it)| match title.as_str() {

@@ -81,7 +81,8 @@ impl Fault {
     /// Nothing for a success. S3 may send its status 200 before it knows the outcome, so the body counts too.
     pub(super) fn of(response: &Response<Bytes>) -> Option<Self> {
         let (status, error) = (response.status(), xml::error(response.body()));
-        if status.is_success() && error.is_none() {
+        // A part of an object may begin with any text.
+        if status == http::StatusCode::PARTIAL_CONTENT || (status.is_success() && error.is_none()) {
             return None;
         }
         let error = error.unwrap_or_default();

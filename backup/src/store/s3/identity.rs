@@ -184,7 +184,9 @@ impl Chooser<'_> {
         let s3 = self.environment.endpoint("s3")?;
         let is_amazon = s3.as_ref().is_none_or(|url| {
             let host = url.domain().unwrap_or_default();
-            host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn")
+            // Amazon also names the machines and load balancers on which others run their stores.
+            let is_s3 = host.split('.').any(|it| it.starts_with("s3")) && !host.contains(".elb.");
+            is_s3 && (host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn"))
         });
         match self.environment.endpoint("sts")? {
             // Unlike other stores, Amazon's S3 does not serve STS.

@@ -27,7 +27,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use http::{HeaderValue, Method, Request, Response, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use object_store::aws::AwsAuthorizer;
 
 pub(super) use self::fault::{Fault, Kind};
@@ -37,7 +37,7 @@ use self::{
     request::{form, path, request, sha256, sign},
     retry::{Attempt, Retry},
     settings::{Checksum, Settings},
-    transport::Transport,
+    transport::{Partial, Transport},
 };
 use super::Object;
 use crate::{Error, task};
@@ -122,18 +122,34 @@ impl Bucket {
         Ok(())
     }
 
+    /// A download that breaks goes on where it stopped. The caller verifies the content, and so notices parts that do not fit.
     pub(super) async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes, Fault> {
-        let call = self.reading(Method::GET, name, bytes_max)?;
-        let read = |response: Response<Bytes>| {
-            let has = |name| response.headers().contains_key(name);
-            // Without these headers, a broken connection looks like the end of the object.
-            let is_whole = has(header::CONTENT_LENGTH)
-                || has(header::TRANSFER_ENCODING)
-                || response.body().len() as u64 == bytes_max;
-            let whole = is_whole.then(|| response.into_body());
-            whole.ok_or_else(|| Fault::passing("the response has no length"))
-        };
-        self.run(&call, read).await
+        let (mut bytes, mut parts) = (Vec::<u8>::new(), 0_u32);
+        loop {
+            let (mut call, start) = (self.reading(Method::GET, name, bytes_max)?, bytes.len());
+            parts += 1;
+            if parts < self.retry.attempts_max {
+                call.request.extensions_mut().insert(Partial);
+            }
+            if start > 0 {
+                let range = HeaderValue::try_from(format!("bytes={start}-"));
+                let range = range.expect("digits are printable");
+                call.request.headers_mut().insert(header::RANGE, range);
+            }
+            let read = |response| check_part(response, start, bytes_max);
+            let (head, body) = self.run(&call, read).await?.into_parts();
+            if head.status == StatusCode::PARTIAL_CONTENT {
+                bytes.extend_from_slice(&body);
+            } else {
+                bytes = body.into();
+            }
+            if bytes.len() as u64 > bytes_max {
+                return Err(Fault::new(Kind::TooLarge, "the response is too large"));
+            }
+            if head.extensions.get::<Partial>().is_none() {
+                return Ok(bytes.into());
+            }
+        }
     }
 
     /// A repeat asks only for the page that failed.
@@ -261,6 +277,31 @@ impl Bucket {
         let sent = self.transport.send(request, bytes_max, &attempt).await;
         sent.map_err(|fault| credentials.judge(&keys, fault))
     }
+}
+
+/// Accepts a response that gets a download beyond `start`. A store may ignore the range, and begin again.
+fn check_part(
+    response: Response<Bytes>,
+    start: usize,
+    bytes_max: u64,
+) -> Result<Response<Bytes>, Fault> {
+    let (headers, length) = (response.headers(), response.body().len());
+    // Without these headers, a broken connection looks like the end of the object.
+    let has_length = headers.contains_key(header::CONTENT_LENGTH)
+        || headers.contains_key(header::TRANSFER_ENCODING);
+    if !has_length && length as u64 != bytes_max {
+        return Err(Fault::passing("the response has no length"));
+    }
+    if response.status() == StatusCode::PARTIAL_CONTENT {
+        let wanted = format!("bytes {start}-");
+        let range = headers.get(header::CONTENT_RANGE);
+        if !range.is_some_and(|it| it.as_bytes().starts_with(wanted.as_bytes())) {
+            return Err(Fault::passing("the response has the wrong range"));
+        }
+    } else if length <= start && response.extensions().get::<Partial>().is_some() {
+        return Err(Fault::passing("the response broke off"));
+    }
+    Ok(response)
 }
 
 impl Call {

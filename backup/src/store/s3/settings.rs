@@ -138,7 +138,8 @@ fn bucket_url(
 ) -> Result<String, Error> {
     let names_bucket = is_on(environment.variable(&["AWS_VIRTUAL_HOSTED_STYLE_REQUEST"]))?;
     let style = environment.get(&[], "s3.addressing_style");
-    let is_virtual = style.is_some_and(|it| it.text == "virtual");
+    // No wildcard certificate covers a name with a dot, so such a bucket stays in the path.
+    let is_virtual = style.is_some_and(|it| it.text == "virtual") && !bucket.contains('.');
     let text = |url: &Url| url.as_str().trim_end_matches('/').to_owned();
     let url = match environment.endpoint("s3")? {
         Some(endpoint) if names_bucket => text(&endpoint),

@@ -28,10 +28,14 @@ aws_secret_access_key = old
 
 /// It only reads: nothing here sends a request.
 fn read(variables: &str) -> Result<Settings, Error> {
+    read_with(CONFIG, variables)
+}
+
+fn read_with(config: &str, variables: &str) -> Result<Settings, Error> {
     let home = tempfile::tempdir().unwrap();
     let folder = home.path().join(".aws");
     std::fs::create_dir(&folder).unwrap();
-    std::fs::write(folder.join("config"), CONFIG).unwrap();
+    std::fs::write(folder.join("config"), config).unwrap();
     let keys = "[store]\r\nAWS_ACCESS_KEY_ID=file\r\naws_secret_access_key = a=b\r\n";
     std::fs::write(folder.join("credentials"), keys).unwrap();
     let variables = variables.split(' ').filter_map(|it| it.split_once('='));
@@ -108,6 +112,10 @@ fn credentials_have_the_precedence_of_aws_and_a_token_goes_to_its_own_store() {
         ),
         (format!("{WEB} {container}"), amazon),
         (
+            format!("{WEB} AWS_ENDPOINT_URL=https://s3-1.eu-west-1.elb.amazonaws.com"),
+            "web https://s3-1.eu-west-1.elb.amazonaws.com/",
+        ),
+        (
             format!("{WEB} AWS_ENDPOINT_URL=https://s3.amazonaws.com"),
             amazon,
         ),
@@ -126,6 +134,28 @@ fn credentials_have_the_precedence_of_aws_and_a_token_goes_to_its_own_store() {
             describe(&read(&variables).unwrap().identity.unwrap()),
             source
         );
+    }
+}
+
+#[test]
+fn the_default_profile_changes_nothing_for_credentials_in_variables_unless_it_is_named() {
+    let config =
+        "[default]\nendpoint_url=http://a.test\naws_access_key_id=file\naws_secret_access_key=s";
+    let (agent, amazon) = (
+        "http://127.0.0.1:1/",
+        "https://s3.us-east-1.amazonaws.com/b",
+    );
+    let container = format!("AWS_CONTAINER_CREDENTIALS_FULL_URI={agent}");
+    let named = format!("{KEYS} AWS_PROFILE=default");
+    for (variables, url, source) in [
+        ("", "http://a.test/b", "file"),
+        (KEYS, amazon, "variable"),
+        (container.as_str(), amazon, agent),
+        (named.as_str(), "http://a.test/b", "variable"),
+    ] {
+        let settings = read_with(config, variables).unwrap();
+        assert_eq!(settings.url, url);
+        assert_eq!(describe(&settings.identity.unwrap()), source);
     }
 }
 
@@ -188,6 +218,9 @@ fn only_a_whole_listing_is_one() {
         assert!(xml::page(&whole.as_bytes()[..length]).is_none(), "{length}");
     }
     assert!(xml::page(whole.replace("false", "true").as_bytes()).is_none());
+    for lax in ["False", ""] {
+        assert!(xml::page(whole.replace("false", lax).as_bytes()).is_some());
+    }
     assert!(xml::page(b"<html><body>Sign in</body></html>").is_none());
     assert!(
         xml::page(b"<ListBucketResult/>")

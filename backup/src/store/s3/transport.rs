@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, header::ETAG};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -51,6 +51,10 @@ pub(super) struct Transport {
     /// Why no certificate is trusted. That matters only for `https`.
     no_roots: Option<String>,
 }
+
+/// On a request: the caller can use the start of an object that breaks off. On a response: the body is only that start.
+#[derive(Clone)]
+pub(super) struct Partial;
 
 struct Upload {
     rest: Bytes,
@@ -109,11 +113,14 @@ impl Transport {
         } else {
             &self.pooled
         };
+        let takes_partial = request.extensions().get::<Partial>().is_some();
         let sent = client.request(request.map(|rest| Upload {
             rest,
             attempt: attempt.clone(),
         }));
-        let (head, mut body) = sent.await.map_err(|it| broken(&it))?.into_parts();
+        let (mut head, mut body) = sent.await.map_err(|it| broken(&it))?.into_parts();
+        // An error with status 200 has no tag.
+        let is_object = head.status.is_success() && head.headers.contains_key(ETAG);
         attempt.moved();
         let limit = bytes_max.max(ERROR_BYTES_MAX);
         let announced = body.size_hint().lower();
@@ -125,6 +132,11 @@ impl Transport {
         while announced.max(bytes.len() as u64) <= limit
             && let Some(frame) = body.frame().await
         {
+            let is_midway = (1..announced).contains(&(bytes.len() as u64));
+            if frame.is_err() && takes_partial && is_object && is_midway {
+                head.extensions.insert(Partial);
+                break;
+            }
             let frame = frame.map_err(|it| broken(&it))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             attempt.moved();

@@ -19,7 +19,7 @@ pub(super) struct Page {
     #[serde(default)]
     pub(super) contents: Vec<Entry>,
     #[serde(default)]
-    is_truncated: bool,
+    is_truncated: String,
     /// Empty on the last page.
     #[serde(default)]
     pub(super) next_continuation_token: String,
@@ -83,7 +83,8 @@ pub(super) fn page(body: &[u8]) -> Option<Page> {
     let Document::ListBucketResult(page) = document(body)? else {
         return None;
     };
-    (!page.is_truncated || !page.next_continuation_token.is_empty()).then_some(page)
+    let is_truncated = page.is_truncated.trim().eq_ignore_ascii_case("true");
+    (!is_truncated || !page.next_continuation_token.is_empty()).then_some(page)
 }
 
 /// Whether a bulk delete has deleted all its objects.

@@ -120,7 +120,13 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
         if matches!(ruled, Some(Reply::Short)) {
             length = body.len();
         }
-        let head = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n");
+        let mut head = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n");
+        if status.starts_with("206") {
+            let start = request.range_start();
+            let end = start + length;
+            head += &format!("Content-Range: bytes {start}-{}/{end}\r\n", end - 1);
+        }
+        head += "\r\n";
         stream
             .get_mut()
             .write_all(&[head.as_bytes(), &body].concat())?;
@@ -160,6 +166,13 @@ fn after<'a>(text: &'a str, start: &str, end: char) -> &'a str {
     rest.split(end).next().unwrap_or_default()
 }
 
+impl Request {
+    /// Zero without a range.
+    pub(super) fn range_start(&self) -> usize {
+        after(&self.head, "range: bytes=", '-').parse().unwrap_or(0)
+    }
+}
+
 impl State {
     fn respond(&mut self, request: &Request) -> (&'static str, Vec<u8>) {
         let key = request.target.trim_start_matches("/backups/");
@@ -179,6 +192,10 @@ impl State {
                 self.objects
                     .retain(|key, _| !keys.contains(&format!(">{key}<")));
                 "<DeleteResult><Deleted><Key>all</Key></Deleted></DeleteResult>".into()
+            }
+            ("GET", Some((content, _))) if request.range_start() > 0 => {
+                let rest = content[request.range_start()..].to_vec();
+                return ("206 Partial Content\r\nETag: \"0\"", rest);
             }
             ("GET", Some((content, _))) => content.clone(),
             ("HEAD", Some(_)) => Vec::new(),

@@ -71,6 +71,19 @@ async fn each_passing_fault_of_each_kind_of_request_is_repeated() {
 }
 
 #[tokio::test]
+async fn a_download_that_never_arrives_whole_goes_on_where_it_broke() {
+    let mock = Mock::start(None);
+    let operator = operator_of(&mock).await;
+    operator.ok(CREATE);
+    let mut resumed = 0;
+    mock.rule(move |it| {
+        resumed += usize::from(it.range_start() > 0);
+        (it.kind == "GET" && (it.range_start() == 0 || resumed == 1)).then_some(Reply::Cut)
+    });
+    operator.ok(VERIFY);
+}
+
+#[tokio::test]
 async fn a_lasting_fault_is_not_repeated_and_no_redirect_is_followed() {
     let mock = Mock::start(None);
     let mut operator = operator_of(&mock).await;
