@@ -38,6 +38,10 @@ fn certificates_and_credentials_are_enforced_by_default() {
         ("admin-hash-file=h", "Off Off Enforce"),
         ("kubernetes-auth=true", "Off Off Enforce"),
         (
+            "kubernetes-auth=true oidc-issuer=https://a.example",
+            "Off Off Enforce",
+        ),
+        (
             "oidc-issuer=https://a.example oidc-audience=k",
             "Off Off Enforce",
         ),
@@ -115,6 +119,10 @@ fn a_setting_without_effect_is_an_error() {
         ),
         ("secrets=s peer-tls=required", "needs a --cluster-port"),
         ("oidc-issuer=https://a.example", "needs --oidc-audience"),
+        (
+            "kubernetes-auth=true oidc-issuer=https://a.example,https://b.example",
+            "needs --oidc-audience",
+        ),
         ("oidc-issuer=http://a.example oidc-audience=k", "https://"),
         ("oidc-audience=k", "needs --oidc-issuer"),
         ("oidc-groups-claim=g", "needs --oidc-issuer"),

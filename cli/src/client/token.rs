@@ -6,10 +6,10 @@ use std::{
     path::Path,
 };
 
-use kelda_client::Token;
+use kelda_client::{Client, Token};
 use kelda_server::config::text::{clean, decode};
 
-use crate::{failure::Failure, files, page};
+use crate::{failure::Failure, files, output::write_stderr, page};
 
 /// No flag stands for it, so that a token is in no list of processes and in no help.
 pub(crate) const VARIABLE: &str = "KELDA_TOKEN";
@@ -17,6 +17,8 @@ pub(crate) const VARIABLE: &str = "KELDA_TOKEN";
 const BYTES_MAX: u64 = 256 << 10;
 /// As much as a node takes.
 const TOKEN_BYTES_MAX: usize = 32 << 10;
+/// Why a caller lacks the grants of its groups, and the cure.
+pub(crate) const GROUPS_OMITTED: &str = "the issuer has left the groups out of this JWT, as Entra ID does for too many groups (overage), so no grant of a group applies: let it send only the groups that are assigned to the application";
 
 /// The token of the environment.
 pub(super) fn of_variable() -> Result<Option<String>, Failure> {
@@ -53,6 +55,20 @@ pub(crate) fn text(token: &Token) -> Result<String, Failure> {
     match token {
         Token::Text(text) => parse(text),
         Token::File(file) => parse(&files::read(file)?).map_err(|it| it.context(file.display())),
+    }
+}
+
+/// Says so if a list may be empty only because a JWT lacks its groups. A failure costs only the note.
+pub(crate) async fn explain_empty_list(client: &Client) {
+    let token = client.options().token.as_ref();
+    let is_jwt = token.is_some_and(|it| text(it).is_ok_and(|it| !it.starts_with("kelda_")));
+    if is_jwt
+        && let Ok(caller) = Box::pin(client.auth().who_am_i()).await
+        && caller.groups_omitted
+    {
+        write_stderr(&format!(
+            "note: the list has only what you may see, and {GROUPS_OMITTED}"
+        ));
     }
 }
 

@@ -104,7 +104,7 @@ impl Broker {
         let changes = ChangeRunner::new(Handle::current());
         let decompression = Decompression::default();
 
-        let quotas = shared(Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics()));
+        let quotas = shared(Quotas::new(config, catalog(), readiness(), metrics()));
         let access =
             AccessAdmin::new(catalog(), raft_groups(), readiness(), config.oidc_issuers.clone());
         let reader = Reader::new(

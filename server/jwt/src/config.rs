@@ -15,7 +15,7 @@ const ISSUER_BYTES_MAX: usize = 250;
 pub struct Config {
     /// URLs. Principals have these spellings, while tokens must have those of the discovery documents.
     pub oidc_issuers: Vec<String>,
-    /// The value that their tokens must have in `aud`, or several with commas between them.
+    /// The value that their tokens must have in `aud`, or several plain names with commas between them.
     pub oidc_audience: String,
     /// The claim that lists groups. Dots lead into nested objects.
     pub oidc_groups_claim: String,

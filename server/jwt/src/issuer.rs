@@ -96,20 +96,6 @@ impl Issuer {
         self.rules.check(token, &keys, now_ms)
     }
 
-    /// Whether it has no keys, and the last attempt to get them has failed.
-    pub(crate) fn is_out_of_reach(&self) -> bool {
-        let state = self.state.borrow();
-        state.has_failed && state.keys.count() == 0
-    }
-
-    /// Returns once a token has needed its keys, in this run of the node or an earlier one.
-    pub(crate) async fn needed(&self) {
-        let has_keys = self.state.borrow().keys.count() > 0;
-        if !has_keys {
-            self.wanted.notified().await;
-        }
-    }
-
     pub(crate) async fn verify(&self, token: &str, now_ms: i64) -> Result<Verified, Refusal> {
         let before = self.state.borrow().clone();
         let mut verdict = self.rules.check(token, &before.keys, now_ms);

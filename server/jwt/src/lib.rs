@@ -15,5 +15,5 @@ mod verifier;
 
 pub use config::{ACCOUNT_DIR, Config, ConfigError, Kubernetes, api_server_of_pod, check_issuer};
 pub use keys::{KeySet, Trust};
-pub use rules::{Refusal, Rules, Subjects, Verified, claimed_issuer};
+pub use rules::{Refusal, Rules, Subjects, Verified, check_size, claimed_issuer};
 pub use verifier::Verifier;

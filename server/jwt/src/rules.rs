@@ -28,7 +28,7 @@ pub(crate) const WRONG_SIGNATURE: Refusal = Refusal::Invalid("the JWT's signatur
 pub struct Rules {
     /// The issuer in the names of principals. It is also the value of `iss`, unless the key set spells it otherwise.
     pub issuer: String,
-    /// A value of `aud`. For OIDC, it may list several with commas between them.
+    /// A value of `aud`. For OIDC, it may list several plain names with commas between them.
     pub audience: String,
     /// The meaning of `sub`.
     pub subjects: Subjects,
@@ -70,17 +70,23 @@ pub enum Refusal {
     Unavailable,
 }
 
+/// Refuses a token that is too large for any issuer.
+pub fn check_size(token: &str) -> Result<(), Refusal> {
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(Refusal::Invalid(
+            "the JWT is too large, with more than 32 KiB: let the issuer send fewer groups or claims",
+        ));
+    }
+    Ok(())
+}
+
 /// The issuer that a token names, unverified: it only selects the [`Rules`].
 pub fn claimed_issuer(token: &str) -> Result<String, Refusal> {
     #[derive(Deserialize)]
     struct Claims {
         iss: Option<String>,
     }
-    if token.len() > TOKEN_BYTES_MAX {
-        return Err(Refusal::Invalid(
-            "the JWT is too large, with more than 32 KiB: let the issuer send fewer groups or claims",
-        ));
-    }
+    check_size(token)?;
     let claims: Claims = dangerous::insecure_decode_claims(token).map_err(|_| MALFORMED)?;
     claims.iss.ok_or(missing("iss"))
 }
@@ -151,9 +157,11 @@ impl Rules {
 
     fn check_audience(&self, claims: &Value) -> Result<(), Refusal> {
         let is_oidc = matches!(self.subjects, Subjects::Oidc { .. });
+        let parts = || self.audience.split(',').map(str::trim);
+        // A distinguished name, a URL or a phrase may have commas of its own, and its parts are no audiences.
+        let is_list = is_oidc && !parts().any(|it| it.contains(['=', ':', '/', ' ']));
         let is_ours = |value: &Value| {
-            let mut listed = self.audience.split(',').map(str::trim);
-            *value == self.audience || is_oidc && listed.any(|it| !it.is_empty() && *value == it)
+            *value == self.audience || is_list && parts().any(|it| !it.is_empty() && *value == it)
         };
         let other = Refusal::Invalid("the JWT is for another audience (aud)");
         match &claims["aud"] {

@@ -8,7 +8,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Config, ConfigError, Kubernetes, Refusal, Rules, Subjects, Verified,
-    accounts::Accounts,
+    accounts::{Accounts, is_of_eks},
     cache::Cache,
     check_issuer, claimed_issuer,
     config::protected_url,
@@ -54,19 +54,9 @@ impl Verifier {
         let this = self.clone();
         async move {
             let mut tasks = JoinSet::new();
-            for issuer in this.all() {
+            let published = this.accounts.iter().flat_map(|it| &it.published);
+            for issuer in this.all().chain(published) {
                 tasks.spawn(issuer.clone().keep_current(this.withdrawals.clone()));
-            }
-            if let Some(accounts) = &this.accounts
-                && let Some(published) = accounts.published.clone()
-            {
-                let (is_named, withdrawals) = (accounts.is_named, this.withdrawals.clone());
-                tasks.spawn(async move {
-                    if !is_named {
-                        published.needed().await;
-                    }
-                    published.keep_current(withdrawals).await;
-                });
             }
             tasks.join_all().await;
         }
@@ -157,16 +147,13 @@ fn kubernetes(cluster: &Kubernetes, config: &Config) -> Result<Accounts, ConfigE
         account_dir: cluster.account_dir.clone(),
     };
     source.check().map_err(unusable)?;
-    let published = check_issuer(&issuer)
-        .is_ok()
-        .then(|| discovered(rules(), config));
+    let mut named = config.oidc_issuers.iter();
+    let is_trusted = named.any(|it| is_same_issuer(it, &issuer)) || is_of_eks(&issuer);
+    let published =
+        (is_trusted && check_issuer(&issuer).is_ok()).then(|| discovered(rules(), config));
     Ok(Accounts {
         api_server: Arc::new(Issuer::new(rules(), source, config.cache_dir.as_deref())),
         published: published.transpose()?.map(Arc::new),
-        is_named: config
-            .oidc_issuers
-            .iter()
-            .any(|it| is_same_issuer(it, &issuer)),
     })
 }
 

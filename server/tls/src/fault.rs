@@ -41,7 +41,7 @@ pub enum Fault {
     )]
     Purpose,
     #[error(
-        "is that of a CA (CA:TRUE), and is used as a leaf: issue one with basicConstraints=CA:FALSE"
+        "is that of a CA (CA:TRUE), and is used as a leaf: issue one with basicConstraints=CA:FALSE, or, if it is self-signed, add it to the trusted CAs"
     )]
     AuthorityAsLeaf,
     #[error(

@@ -8,7 +8,7 @@ use std::{
 
 use kelda_proto::v1::{self, QuotaScope};
 
-use crate::access::Principal;
+use crate::access::{Principal, is_same_issuer};
 
 /// Names of the scopes.
 pub const SCOPES: [&str; 4] = ["node", "address", "topic", "principal"];
@@ -110,6 +110,30 @@ impl Quota {
     }
 }
 
+impl Key {
+    /// The key, with the spelling that `issuers` has for the OIDC issuer of its principal.
+    #[must_use]
+    pub fn with_issuers(&self, issuers: &[String]) -> Self {
+        let mut key = self.clone();
+        if let Subject::Principal(Some(name)) = &mut key.subject
+            && let Ok(respelled) = Principal::parse_with_issuers(name.as_str(), issuers)
+        {
+            *name = respelled;
+        }
+        key
+    }
+
+    /// Whether the keys differ at most in the spelling of an OIDC issuer.
+    pub fn is_like(&self, other: &Self) -> bool {
+        let [Some((issuer, name)), Some((other_issuer, other_name))] =
+            [self, other].map(|it| it.subject.oidc_parts())
+        else {
+            return self == other;
+        };
+        self.kind == other.kind && name == other_name && is_same_issuer(issuer, other_issuer)
+    }
+}
+
 impl Kind {
     /// Its name.
     pub fn name(self) -> &'static str {
@@ -158,6 +182,13 @@ impl Subject {
                     "must be one principal, as kelda auth whoami shows it",
                 )),
             },
+        }
+    }
+
+    fn oidc_parts(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Principal(Some(name)) => name.as_str().strip_prefix("oidc:")?.split_once('#'),
+            _ => None,
         }
     }
 

@@ -202,3 +202,29 @@ async fn only_an_access_token_of_cognito_passes_by_its_client_id() {
     let account = changed(access, &json!({"sub": "system:serviceaccount:shop:cart"}));
     assert!(judge_as(Subjects::ServiceAccounts, &issuer.sign(&account), &keys).is_err());
 }
+
+#[tokio::test]
+async fn only_plain_names_form_a_list_of_audiences() {
+    let issuer = Issuer::start().await;
+    let keys = json!({"keys": [issuer.jwk()]}).to_string();
+    let keys = KeySet::parse(keys.as_bytes()).unwrap();
+    for (audience, part, is_list) in [
+        ("web-1, app_2.x", "app_2.x", true),
+        ("CN=kelda,O=corp", "O=corp", false),
+        ("urn:kelda:eu,us", "us", false),
+        ("corp/kelda,prod", "prod", false),
+        ("Example Shop, Inc.", "Inc.", false),
+    ] {
+        let rules = Rules {
+            issuer: ISSUER.to_owned(),
+            audience: audience.to_owned(),
+            subjects: oidc("groups"),
+        };
+        let passes = |aud: &str| {
+            let token = issuer.sign(&claims(&json!({"aud": aud})));
+            rules.check(&token, &keys, NOW_S * 1_000).is_ok()
+        };
+        assert!(passes(audience), "{audience}");
+        assert_eq!(passes(part), is_list, "{audience}");
+    }
+}

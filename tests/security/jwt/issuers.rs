@@ -217,32 +217,29 @@ async fn the_token_of_the_pod_names_the_issuer_and_goes_to_the_api_server_alone(
 
     let renewed = named.token("renewed");
     fs::write(dir.path().join("token"), format!("{renewed}\n")).unwrap();
-    assert!(named.requests().is_empty());
     let look = || async {
         invalid(&verifier, &oidc.sign(&claims)).await;
         api.requests().concat().find(&format!("Bearer {renewed}"))
     };
     eventually("the renewed token is sent", look).await;
     accepted(&verifier, &oidc.token("ada")).await;
-    let caller = accepted(&verifier, &named.sign(&claims)).await;
+
+    config.oidc_issuers.push(named.url() + "/");
+    let caller = accepted(&start(&config), &named.sign(&claims)).await;
     assert_eq!(caller.identity.principal.to_string(), "k8s:shop/cart");
     for request in [oidc.requests(), named.requests()].concat() {
         assert!(!request.contains("Bearer"));
         assert!(request.contains("accept-encoding: identity"));
     }
-
-    config.oidc_issuers.push(named.url() + "/");
-    let caller = accepted(&start(&config), &named.sign(&claims)).await;
-    assert_eq!(caller.identity.principal.to_string(), "k8s:shop/cart");
 }
 
 #[tokio::test]
-async fn the_url_of_a_cluster_s_issuer_may_lead_nowhere_and_its_keys_outlast_a_restart() {
+async fn the_keys_at_the_url_of_a_cluster_s_issuer_count_only_while_it_is_named() {
     let ((api, certificate), named) = (secure_issuer().await, Issuer::start().await);
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("ca.crt"), certificate).unwrap();
     fs::write(dir.path().join("token"), named.token("pod")).unwrap();
-    let config = Config {
+    let unnamed = Config {
         kubernetes: Some(Kubernetes {
             audience: AUDIENCE.to_owned(),
             account_dir: dir.path().to_owned(),
@@ -253,6 +250,25 @@ async fn the_url_of_a_cluster_s_issuer_may_lead_nowhere_and_its_keys_outlast_a_r
     };
     let claims = named.claims("system:serviceaccount:shop:cart");
     let tokens = [api.sign(&claims), named.sign(&claims)];
+    let verifier = start(&unnamed);
+    accepted(&verifier, &tokens[0]).await;
+    let unknown = named.sign_with_header(&json!({"alg": "ES256", "kid": "other"}), &claims);
+    invalid(&verifier, &tokens[1]).await;
+    let look = || async {
+        let refusal = refusal(&verifier, &unknown).await?.to_string();
+        refusal.find("add that URL to --oidc-issuer")
+    };
+    eventually("the refusal names the cure", look).await;
+    assert!(named.requests().is_empty());
+
+    // Only the issuer of the cluster needs no --oidc-audience.
+    let naming = |issuer: &Issuer| Config {
+        oidc_issuers: vec![issuer.url()],
+        ..unnamed.clone()
+    };
+    let error = Verifier::new(&naming(&api)).unwrap_err().to_string();
+    assert!(error.contains("--oidc-audience"), "{error}");
+    let config = naming(&named);
     let verifier = start(&config);
     for token in &tokens {
         accepted(&verifier, token).await;
@@ -263,10 +279,8 @@ async fn the_url_of_a_cluster_s_issuer_may_lead_nowhere_and_its_keys_outlast_a_r
         assert_eq!(refusal(&restarted, token).await, None);
     }
 
-    let verifier = start(&Config {
-        cache_dir: None,
-        ..config
-    });
+    // The saved keys of that URL lose their trust with its name.
+    let verifier = start(&unnamed);
     invalid(&verifier, &tokens[1]).await;
     api.rotate();
     accepted(&verifier, &api.sign(&claims)).await;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::view::{GrantView, grant_table, moment, names};
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, token::GROUPS_OMITTED},
     failure::Failure,
     output::{OutputOption, pairs, write_stderr},
     parse::duration::human,
@@ -62,9 +62,7 @@ impl Whoami {
         };
         self.output.output.print(&caller, |it| it.text(meaning))?;
         if caller.groups_omitted {
-            write_stderr(
-                "warning: the issuer has left the groups out of this JWT, as Entra ID does for too many groups (overage), so no grant of a group applies: let it send only the groups that are assigned to the application",
-            );
+            write_stderr(&format!("warning: {GROUPS_OMITTED}"));
         }
         if let (Some(_), Some(end_ms)) = (&caller.token_id, caller.expire_time_ms)
             && end_ms < now_ms() + SOON_MS

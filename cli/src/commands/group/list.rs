@@ -11,6 +11,7 @@ use tonic::Code;
 
 use super::view;
 use crate::{
+    client::token::explain_empty_list,
     failure::Failure,
     output::{OutputOption, write_stderr},
 };
@@ -51,6 +52,9 @@ impl List {
             write_stderr(&format!(
                 "warning: partition {partition} of __groups is damaged, and its consumer groups are not listed: see `kelda group reset-partition --help`"
             ));
+        }
+        if listed.groups.is_empty() {
+            explain_empty_list(client).await;
         }
         // The list is of use without them, above all while the cluster is in trouble.
         let mut stats = stats(client, &listed.groups).await.unwrap_or_else(|error| {

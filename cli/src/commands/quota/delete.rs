@@ -34,9 +34,14 @@ impl Delete {
         let before = View::find(&client, &key).await?;
         client.cluster().delete_quota((&key).into()).await?;
         let after = View::find(&client, &key).await?;
+        let stored = |view: Option<&View>| {
+            let view = view.filter(|it| !it.from_configuration);
+            view.map(|it| it.key.clone())
+        };
+        let deleted = stored(before.as_ref()).is_some_and(|it| Some(it) != stored(after.as_ref()));
         let default = after.filter(|view| view.from_configuration);
         let outcome = Outcome {
-            deleted: before.is_some_and(|view| !view.from_configuration),
+            deleted,
             default_per_second: default.map(|view| view.per_second),
         };
         self.output.output.print(&outcome, |it| it.text(&key))

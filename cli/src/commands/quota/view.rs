@@ -11,7 +11,7 @@ use crate::{failure::Failure, output::Table, parse::size};
 #[derive(Debug, Serialize)]
 pub(super) struct View {
     #[serde(skip)]
-    key: Key,
+    pub(super) key: Key,
     subject: String,
     kind: &'static str,
     pub(super) per_second: i64,
@@ -29,10 +29,11 @@ impl View {
         })
     }
 
-    /// The one with this key.
+    /// The one with this key, or otherwise with the node's spelling of its OIDC issuer.
     pub(super) async fn find(client: &Client, key: &Key) -> Result<Option<Self>, Failure> {
         let all = Self::all(client).await?;
-        Ok(all.into_iter().find(|view| view.key == *key))
+        let alike = all.into_iter().filter(|view| view.key.is_like(key));
+        Ok(alike.min_by_key(|view| view.key != *key))
     }
 
     fn new(info: &QuotaInfo) -> Option<Self> {

@@ -15,9 +15,13 @@ use super::{
 };
 use crate::{Client, Kind, Pool, observe::SpanPrincipal};
 
-/// Requests that may wait, and those of addresses with too many failures.
+/// Places for requests that wait, and for those of addresses with too many failures.
 const WAITING_MAX: usize = 4096;
 const SUSPECTS_MAX: usize = 256;
+/// A request takes a place for each so many bytes of its head, so the places also bound the memory.
+const PLACE_BYTES: usize = 16 << 10;
+/// What HTTP/2 counts for a header beside its name and value.
+const HEADER_OVERHEAD_BYTES: usize = 32;
 /// How long a new JWT from such an address waits. With their number, this bounds the signatures that they get verified.
 const SUSPECT_DELAY: Duration = Duration::from_millis(200);
 
@@ -107,7 +111,7 @@ impl Admission {
                 Denied::Unavailable("too many calls wait for that"),
             ),
         };
-        let Ok(_place) = pool.take(&self.client, 1) else {
+        let Ok(_places) = pool.take(&self.client, places(head)) else {
             return match self.verdict {
                 Ok(()) | Err(Denied::Missing) => self,
                 Err(_) => self.with(Caller::anonymous(authenticator).refused(full)),
@@ -179,6 +183,16 @@ impl Admission {
     }
 }
 
+fn places(head: &Parts) -> usize {
+    let headers = head.headers.iter();
+    let headers =
+        headers.map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES);
+    let host = head.uri.authority().map_or(0, |it| it.as_str().len());
+    let path = head.uri.path_and_query().map_or(0, |it| it.as_str().len());
+    let bytes = head.method.as_str().len() + host + path + headers.sum::<usize>();
+    bytes.div_ceil(PLACE_BYTES)
+}
+
 /// Only guesses count as failures. A client with expired or revoked credentials must hear that, or it would not renew them.
 fn limited(call: &Call, denied: Denied) -> Denied {
     let is_guess = matches!(denied, Denied::Invalid(_)) && call.caller.identified().is_none();
@@ -188,5 +202,59 @@ fn limited(call: &Call, denied: Denied) -> Denied {
             Denied::TooManyFailures
         }
         _ => denied,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_jwt::Verifier;
+    use kelda_telemetry::Metrics;
+
+    use super::*;
+    use crate::auth::{AuthConfig, Mode};
+
+    fn authenticator() -> Arc<Authenticator> {
+        let config = AuthConfig {
+            mode: Mode::Enforce,
+            stale_timeout: Duration::from_secs(60),
+            failures_per_minute: 0,
+        };
+        let verifier = Verifier::new(&kelda_jwt::Config::default()).unwrap();
+        Authenticator::new(config, Some(verifier), &Metrics::new("1"))
+    }
+
+    fn head(token_bytes: usize, header_bytes: usize, query_bytes: usize) -> Parts {
+        let request = Request::get(format!("/?{}", "a".repeat(query_bytes)))
+            .header(AUTHORIZATION, format!("Bearer {}", "a".repeat(token_bytes)))
+            .header("cookie", "a".repeat(header_bytes));
+        request.body(()).unwrap().into_parts().0
+    }
+
+    #[tokio::test]
+    async fn a_waiting_request_takes_places_by_the_size_of_its_head() {
+        let authenticator = authenticator();
+        let pool = &authenticator.waiting.ordinary;
+        let _others = pool.take(&Arc::default(), WAITING_MAX - 2).unwrap();
+        for (head, has_room) in [
+            (head(100, 0, 0), true),
+            (head(30 << 10, 0, 0), true),
+            (head(30 << 10, 4 << 10, 0), false),
+            (head(100, 0, 40 << 10), false),
+        ] {
+            let admission = Admission::begin(&authenticator, Rule::Write, &head);
+            let verdict = admission.wait(&head).await.verdict;
+            let is_full = matches!(verdict, Err(Denied::Unavailable(_)));
+            assert_eq!(is_full, !has_room, "{verdict:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_oversized_jwt_is_refused_before_it_waits() {
+        let authenticator = authenticator();
+        let begin = |bytes| Admission::begin(&authenticator, Rule::Filtered, &head(bytes, 0, 0));
+        assert!(begin(32 << 10).must_wait());
+        let oversized = begin((32 << 10) + 1);
+        assert!(!oversized.must_wait());
+        assert!(matches!(oversized.verdict, Err(Denied::Invalid(it)) if it.contains("too large")));
     }
 }

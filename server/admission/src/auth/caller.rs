@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kelda_jwt::{Refusal, Trust, Verified};
+use kelda_jwt::{Refusal, Trust, Verified, check_size};
 use kelda_tls::ClientCertificate;
 use kelda_types::access::{Identity, Operation, Permission, Principal, Resource, TokenId};
 
@@ -95,7 +95,10 @@ impl Caller {
             let verifier = self.authenticator.verifier.as_ref();
             return match verifier.map(|it| it.cached(&secret, now_ms)) {
                 Some(Some(verified)) => self.with_jwt(Ok(verified)),
-                Some(None) => self.with(Credentials::UnverifiedJwt(secret)),
+                Some(None) => match check_size(&secret) {
+                    Ok(()) => self.with(Credentials::UnverifiedJwt(secret)),
+                    Err(refusal) => self.with_jwt(Err(refusal)),
+                },
                 None => self.refused(Denied::Invalid(
                     "a token begins with kelda_, and this node trusts no issuer of JWTs",
                 )),

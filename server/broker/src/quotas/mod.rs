@@ -22,7 +22,7 @@ use kelda_types::{
 };
 
 use super::Error;
-use crate::{Proof, catalog, may, readiness::Readiness};
+use crate::{Config, Proof, catalog, may, readiness::Readiness};
 
 pub use throttle::{Cost, Throttle, Throttled};
 
@@ -33,6 +33,8 @@ pub struct Quotas {
     metrics: Arc<Metrics>,
     /// From its configuration. They count where the catalog has none with the same key.
     defaults: Vec<Quota>,
+    /// Callers have these spellings in their principals, so a quota with another would hold for nobody.
+    oidc_issuers: Vec<String>,
     limiter: Arc<Limiter>,
     /// The last version of the catalog that the limiter has followed, and its rates.
     applied: Mutex<(u64, Vec<(Key, f64)>)>,
@@ -40,16 +42,21 @@ pub struct Quotas {
 
 impl Quotas {
     pub(super) fn new(
-        defaults: Vec<Quota>,
+        config: &Config,
         catalog: CatalogGroup,
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
     ) -> Self {
+        let mut defaults = config.quotas.clone();
+        for quota in &mut defaults {
+            quota.key = quota.key.with_issuers(&config.oidc_issuers);
+        }
         let quotas = Self {
             catalog,
             readiness,
             metrics,
             defaults,
+            oidc_issuers: config.oidc_issuers.clone(),
             limiter: Arc::default(),
             applied: Mutex::default(),
         };
@@ -115,11 +122,18 @@ impl Quotas {
         proof: &Proof<may::ManageCluster>,
         quota: &v1::Quota,
     ) -> Result<(), Error> {
-        let quota = Quota::try_from(quota)
+        let mut quota = Quota::try_from(quota)
             .map_err(|it| Error::invalid(format!("quota.{}", it.field), it.rule))?;
+        let typed = quota.key;
+        quota.key = typed.with_issuers(&self.oidc_issuers);
         let command = Command::SetQuota((&quota).into());
         self.change_quotas(proof, &quota.key, "quota.key.name", command)
-            .await
+            .await?;
+        // A quota that was stored under the typed spelling would stay in the list, with its old rate.
+        if typed != quota.key && self.is_stored(&typed) {
+            self.delete(proof, &(&typed).into()).await?;
+        }
+        Ok(())
     }
 
     /// Deletes a quota of the cluster, if it is there.
@@ -128,9 +142,17 @@ impl Quotas {
         proof: &Proof<may::ManageCluster>,
         key: &v1::QuotaKey,
     ) -> Result<(), Error> {
-        let key = Key::try_from(key).map_err(|it| Error::invalid(it.field, it.rule))?;
+        let mut key = Key::try_from(key).map_err(|it| Error::invalid(it.field, it.rule))?;
+        // A stored quota may spell its issuer otherwise than the node's settings do now.
+        if !self.is_stored(&key) {
+            key = key.with_issuers(&self.oidc_issuers);
+        }
         let command = Command::DeleteQuota((&key).into());
         self.change_quotas(proof, &key, "key.name", command).await
+    }
+
+    fn is_stored(&self, key: &Key) -> bool {
+        self.catalog.view().quotas().any(|it| it.key == *key)
     }
 
     async fn change_quotas(

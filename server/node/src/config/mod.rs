@@ -195,7 +195,7 @@ pub struct Config {
     /// OIDC issuers whose JWTs are accepted, separated by commas
     #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SECURITY)]
     pub oidc_issuer: Vec<String>,
-    /// Audiences of which those JWTs must have one, separated by commas; for Cognito, the ids of app clients
+    /// Audience that those JWTs must have, or several plain names separated by commas; for Cognito, the ids of app clients
     #[arg(long, value_name = "NAME", help_heading = SECURITY)]
     pub oidc_audience: Option<String>,
     /// Claim that lists the groups of a caller; by default groups

@@ -257,8 +257,10 @@ impl Config {
                 require(false, &error.to_string());
             }
         }
+        // The issuer of the cluster has --kubernetes-audience. Only the pod's token tells which one that is, so the verifier checks it.
+        let of_cluster = usize::from(self.kubernetes_auth);
         require(
-            self.oidc_issuer.is_empty() || self.oidc_audience.is_some(),
+            self.oidc_issuer.len() <= of_cluster || self.oidc_audience.is_some(),
             "--oidc-issuer needs --oidc-audience, or tokens for any other application would pass",
         );
         for (flag, name) in [

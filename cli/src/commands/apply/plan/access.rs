@@ -108,9 +108,15 @@ impl Planner<'_> {
             );
             self.refuse(Exit::Failed, &["quotas", &subject], cause);
         }
-        for (key, &per_second) in given.iter().filter(|(key, it)| stored.get(key) != Some(it)) {
+        // The node stores an OIDC issuer in its own spelling.
+        let others = Vec::from_iter(stored.iter().filter(|it| !given.contains_key(it.0)));
+        let present = |key: &Key| {
+            let respelled = || others.iter().find(|it| it.0.is_like(key)).map(|it| it.1);
+            stored.get(key).or_else(respelled)
+        };
+        for (key, &per_second) in given.iter().filter(|(key, it)| present(key) != Some(it)) {
             let detail = Detail {
-                from: stored.get(key).map(|it| rate(key, *it)),
+                from: present(key).map(|it| rate(key, *it)),
                 ..Detail::new(key.kind.name(), rate(key, per_second))
             };
             let key = key.clone();
@@ -120,8 +126,8 @@ impl Planner<'_> {
                 vec![detail],
             );
         }
-        for (key, per_second) in stored {
-            if !given.contains_key(key)
+        for &(key, per_second) in &others {
+            if !given.keys().any(|it| it.is_like(key))
                 && !lacks_topic(key)
                 && wanted.owns_quota(key)
                 && self.deletes(format!("quota {key}"))
