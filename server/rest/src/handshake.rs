@@ -65,7 +65,8 @@ pub(crate) fn options(allowed: &'static str) -> Response<Body> {
     response
 }
 
-async fn try_topic(caller: Caller, topic: String) -> Result<(), Status> {
+/// Fails as a produce to this topic would, and stores nothing.
+pub(crate) async fn try_topic(caller: Caller, topic: String) -> Result<(), Status> {
     let hello = ProduceHello {
         topic,
         without_sequences: true,

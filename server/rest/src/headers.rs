@@ -146,6 +146,11 @@ impl Copied {
             Some("") => String::new(),
             Some(prefix) => public_name(prefix)?.as_str().to_owned(),
         };
+        if prefix.starts_with("kelda-") {
+            return Err(format!(
+                "{prefix}* would copy nothing: Kelda-Header-NAME is stored without copy_header"
+            ));
+        }
         if may_be_secret(&prefix) {
             return Err(format!(
                 "{prefix}* would copy nothing, since such headers may hold credentials: name each header"
@@ -163,6 +168,7 @@ impl Copied {
                     && !name.starts_with("kelda-")
                     && !TRANSFER_HEADERS.contains(&name)
                     && !may_be_secret(name)
+                    && !is_key_or_certificate(name)
                     // Proxies pass the first URL on in a header.
                     && !contains(value.as_bytes(), b"access_token=")
             }
@@ -173,6 +179,12 @@ impl Copied {
 fn may_be_secret(name: &str) -> bool {
     let words = format!("-{}-", name.replace('_', "-"));
     !name.starts_with(ATTRIBUTE_PREFIX) && SECRET_PARTS.iter().any(|it| words.contains(it))
+}
+
+fn is_key_or_certificate(name: &str) -> bool {
+    let words = format!("-{}", name.replace('_', "-"));
+    let is_key = words.ends_with("-key") && !words.ends_with("-idempotency-key");
+    !name.starts_with(ATTRIBUTE_PREFIX) && (is_key || words.ends_with("-cert"))
 }
 
 fn contains(text: &[u8], part: &[u8]) -> bool {

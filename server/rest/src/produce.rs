@@ -6,8 +6,9 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use kelda_connect::{FieldCheck, Precheck, Room};
 use kelda_proto::{
+    batch::framed_len,
     payload,
-    v1::{ErrorReason, LogRecord, ProduceRequest, ProduceResponse},
+    v1::{ErrorReason, Header, LogRecord, ProduceRequest, ProduceResponse},
 };
 use kelda_types::parse::start::{due_time, moment};
 use prost::Message as _;
@@ -16,7 +17,8 @@ use tonic::{Code, Status, body::Body};
 
 use crate::{
     call::{BINARY_TYPES, Caller, decode, is_type, json_response},
-    events::{self, ATTRIBUTE_PREFIX, Mode, Named},
+    events::{self, ATTRIBUTE_PREFIX, Fit, Mode, Named},
+    handshake::try_topic,
     headers::{self, public_name},
     lines,
     query::{Query, count, invalid, milliseconds, zoned},
@@ -51,11 +53,12 @@ const JSON_MESSAGES: [&str; 3] = [
 ];
 
 /// A produce that lacks only its value.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Produce {
     pub(crate) request: ProduceRequest,
     pub(crate) record: LogRecord,
     is_tombstone: bool,
+    is_binary_event: bool,
     /// Whether the URL has a token.
     pub(crate) is_private: bool,
     /// Set if the body is in one of the formats of CloudEvents.
@@ -64,12 +67,17 @@ pub(crate) struct Produce {
     former: Option<Box<LogRecord>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Envelope {
     is_json: bool,
     /// `None` lets the topic decide.
     unwraps: Option<bool>,
     named: Named,
+    /// Those of the request's headers, if the body is not JSON.
+    attributes: Vec<Header>,
+    fit: Fit,
+    /// Set once an attempt has left its events whole, so that the next one may do with fewer headers.
+    is_whole: Arc<OnceLock<()>>,
 }
 
 #[derive(Serialize)]
@@ -144,6 +152,7 @@ impl Produce {
                 ttl_ms: query.get("ttl", milliseconds)?,
             },
             is_tombstone: query.flag("tombstone")?,
+            is_binary_event: mode == Some(Mode::Binary),
             is_private: query.has("access_token"),
             envelope: None,
             former: None,
@@ -181,18 +190,24 @@ impl Produce {
             Some((_, None)) if self.record.key.is_some() => return Err(headers::second_key()),
             Some((name, None)) => named.key = Some(name),
             Some((name, Some(value))) if name.as_str().starts_with(ATTRIBUTE_PREFIX) => {
-                self.record.key = Some(events::decoded(&name, &value)?);
+                self.record.key = Some(events::decoded(&value));
             }
             _ => {}
         }
-        let attributes = events::decode_attributes(headers, &mut self.record)?;
-        if mode != Mode::Structured {
-            events::add_attributes(&mut self.record, attributes)?;
+        let mut attributes = events::decode_attributes(headers, &mut self.record);
+        if mode == Mode::Structured {
+            attributes = Vec::new();
         }
-        self.envelope = (mode != Mode::Binary && !self.is_tombstone).then(|| Envelope {
+        if mode == Mode::Binary || self.is_tombstone {
+            return events::add_attributes(&mut self.record, attributes);
+        }
+        self.envelope = Some(Envelope {
             is_json: mode == Mode::Structured,
             unwraps,
             named,
+            attributes,
+            fit: Fit::WIDEST,
+            is_whole: Arc::default(),
         });
         Ok(())
     }
@@ -200,8 +215,10 @@ impl Produce {
     pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
         let topic = self.request.topic.clone();
         let source = Source::new(&caller, body)?;
-        let response = if self.former.is_some() {
-            Box::pin(self.send_in_both_forms(caller, source)).await?
+        let may_stay_whole = |it: &Envelope| it.unwraps != Some(true);
+        let has_forms = self.former.is_some() || self.envelope.as_ref().is_some_and(may_stay_whole);
+        let response = if has_forms {
+            Box::pin(self.send_in_each_form(caller, source)).await?
         } else {
             self.send(caller, source).await?
         };
@@ -215,30 +232,34 @@ impl Produce {
         }))
     }
 
-    /// Release 0.3 stored an event without its attributes, so a repeat of such a request has another fingerprint now.
-    async fn send_in_both_forms(
+    /// Tries fewer attributes if whole events are too large with them. Also, release 0.3 stored an event without its
+    /// attributes, so a repeat of such a request has another fingerprint now.
+    async fn send_in_each_form(
         mut self,
         caller: Caller,
         mut source: Source,
     ) -> Result<ProduceResponse, Status> {
-        let former = Self {
-            request: self.request.clone(),
-            record: *self.former.take().unwrap_or_default(),
-            envelope: None,
-            former: None,
-            ..self
-        };
+        let former = self.former.take();
         let copy = source.keep(&caller);
-        match (self.send(caller.clone(), source).await, copy.get()) {
-            (Err(reused), Some((body, _)))
-                if status::reason(&reused) == ErrorReason::IdempotencyKeyReused =>
-            {
-                let source = Source::decoded(&caller, body.clone());
-                let outcome = former.send(caller, source).await;
-                outcome.map_err(|it| if status::is_passing(&it) { it } else { reused })
+        let refusal = loop {
+            let outcome = self.clone().send(caller.clone(), source).await;
+            let (refusal, body) = match (outcome, copy.get()) {
+                (Err(refusal), Some((body, _))) => (refusal, body.clone()),
+                (outcome, _) => return outcome,
+            };
+            source = Source::decoded(&caller, body);
+            let narrow = |it: &mut Envelope| it.is_whole.get().is_some() && it.fit.narrow(&refusal);
+            if !self.envelope.as_mut().is_some_and(narrow) {
+                break refusal;
             }
-            (outcome, _) => outcome,
-        }
+        };
+        let is_reused = status::reason(&refusal) == ErrorReason::IdempotencyKeyReused;
+        let Some(former) = former.filter(|_| is_reused) else {
+            return Err(refusal);
+        };
+        (self.record, self.envelope) = (*former, None);
+        let outcome = self.send(caller, source).await;
+        outcome.map_err(|it| if status::is_passing(&it) { it } else { refusal })
     }
 
     async fn send(self, caller: Caller, source: Source) -> Result<ProduceResponse, Status> {
@@ -265,7 +286,8 @@ impl Produce {
         source: Source,
         message_name: Option<String>,
     ) -> Result<ProduceResponse, Status> {
-        let (backend, mut head) = (caller.backend, caller.head);
+        let topic = self.request.topic.clone();
+        let mut head = caller.head.clone();
         let precheck = Precheck::offer(&mut head.extensions);
         let sent_type = head.headers.get(header::CONTENT_TYPE).cloned();
         let fields = FieldCheck::default();
@@ -277,25 +299,18 @@ impl Produce {
         let request = async move {
             let topic = &self.request.topic;
             precheck.run(topic).await?;
-            let unwraps = match (self.envelope.as_ref().map(|it| it.unwraps), &message_name) {
-                (Some(Some(unwraps)), _) => unwraps,
-                // The type describes the data, unless it can hold a whole event.
-                (Some(None), Some(name)) if !JSON_MESSAGES.contains(&name.as_str()) => {
-                    !fields.run(topic, "specversion").await?
+            let unwraps = match (&self.envelope, &message_name) {
+                (Some(it), _) if it.unwraps.is_some() => it.unwraps == Some(true),
+                // The type describes the data, unless it is that of an event.
+                (Some(it), Some(name)) if it.is_json && !JSON_MESSAGES.contains(&name.as_str()) => {
+                    !describes_event(&fields, topic).await?
                 }
                 _ => false,
             };
-            // The content type of the body is not that of the stored value.
-            if let Some(sent) = sent_type.filter(|_| unwraps || message_name.is_some()) {
-                let headers = &mut self.record.headers;
-                headers.pop_if(|it| it.key == "content-type" && it.value == sent.as_bytes());
-                if unwraps {
-                    headers.retain(|it| it.key != "content-type" || it.value != sent.as_bytes());
-                }
-            }
             let (body, room) = source.read().await?;
             room.offload(body.len(), move |mut room| {
-                match self.records(body, message_name.as_deref(), unwraps, &mut room) {
+                let sent_type = sent_type.as_ref().map(HeaderValue::as_bytes);
+                match self.records(body, sent_type, message_name.as_deref(), unwraps, &mut room) {
                     Ok(records) if !records.is_empty() => {
                         self.request.payload = payload::records(records);
                     }
@@ -306,9 +321,12 @@ impl Produce {
             })
             .await
         };
-        match (backend.call(head, PRODUCE, request).await, own.get()) {
+        match (caller.backend.call(head, PRODUCE, request).await, own.get()) {
             (Err(status), Some(own)) if status.code() == Code::InvalidArgument => {
-                own.clone().map(|()| ProduceResponse::default())
+                own.clone()?;
+                // The broker has refused the empty batch before it looked for the topic.
+                Box::pin(try_topic(caller, topic)).await?;
+                Ok(ProduceResponse::default())
             }
             (outcome, _) => decode(outcome?.single().await?),
         }
@@ -318,10 +336,26 @@ impl Produce {
     fn records(
         &mut self,
         body: Bytes,
+        sent_type: Option<&[u8]>,
         message_name: Option<&str>,
         unwraps: bool,
         room: &mut Room,
     ) -> Result<Vec<LogRecord>, Status> {
+        // The content type of the body is not that of the stored value.
+        let is_sent_type = |it: &Header| it.key == "content-type" && Some(&*it.value) == sent_type;
+        if unwraps || message_name.is_some() {
+            self.record.headers.pop_if(|it| is_sent_type(it));
+        }
+        if let Some(envelope) = self.envelope.as_mut().filter(|it| !it.is_json) {
+            let attributes = std::mem::take(&mut envelope.attributes);
+            let value_bytes = framed_len(body.len());
+            envelope.fit.add(&mut self.record, attributes, value_bytes);
+            envelope.is_whole.get_or_init(|| ());
+        }
+        // An event without data is the empty message.
+        if self.is_binary_event && body.is_empty() {
+            self.request.json_values = false;
+        }
         let envelope = self.envelope.as_ref().filter(|it| it.is_json);
         let mut records = match message_name {
             _ if unwraps && envelope.is_none() => {
@@ -329,7 +363,7 @@ impl Produce {
                     "the data of an event in this format cannot be unwrapped: send it in binary mode, or as JSON",
                 ));
             }
-            _ if unwraps && lines::is_empty_array(&body) => Vec::new(),
+            _ if unwraps && lines::is_empty_array(&body) => return Ok(Vec::new()),
             _ if unwraps => lines::records(&self.record, body, "", room)?,
             Some(name) => lines::records(&self.record, body, name, room)?,
             None => vec![LogRecord {
@@ -337,13 +371,19 @@ impl Produce {
                 ..self.record.clone()
             }],
         };
-        match envelope.map(|it| &it.named) {
-            Some(named) if unwraps => {
-                let is_typed = message_name.is_some();
-                named.unwrap_data(&mut records, is_typed, &mut self.request, room)?;
+        let Some(envelope) = envelope else {
+            return Ok(records);
+        };
+        let (named, request) = (&envelope.named, &mut self.request);
+        // Only the URL can demand events. Otherwise a body without any is stored as any other.
+        if unwraps && (envelope.unwraps.is_some() || named.finds_event(&records)) {
+            for record in &mut records {
+                record.headers.retain(|it| !is_sent_type(it));
             }
-            Some(named) => named.annotate(&mut records, &mut self.request, room)?,
-            None => {}
+            named.unwrap_data(&mut records, message_name, request, room)?;
+        } else {
+            envelope.is_whole.get_or_init(|| ());
+            named.annotate(&mut records, envelope.fit, request, room)?;
         }
         Ok(records)
     }
@@ -359,6 +399,16 @@ impl Produce {
         self.request.payload = payload::records(vec![self.record]);
         Ok(self.request.encode_to_vec().into())
     }
+}
+
+/// Whether the type of a topic is that of a whole event. If the topic allows unknown fields, it need not have the version.
+async fn describes_event(fields: &FieldCheck, topic: &str) -> Result<bool, Status> {
+    for name in ["id", "source", "type", "data"] {
+        if !fields.run(topic, name).await? {
+            return fields.run(topic, "specversion").await;
+        }
+    }
+    Ok(true)
 }
 
 /// The header that a parameter names, with its value. That is `None` for an attribute of the events in the body.

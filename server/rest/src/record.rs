@@ -82,16 +82,19 @@ impl<'a> Located<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// Shows the value as its message. One that is no message is always base64, so that no reader takes it for ProtoJSON.
+    /// Shows the value as its message. One that is no message is always base64, so that no reader takes it for ProtoJSON. So is
+    /// a message whose JSON is `null`, which would read as a tombstone.
     #[must_use]
     pub fn decoded(mut self, outcome: Option<&'a Decoded>) -> Self {
         match outcome {
-            Some(Ok(json)) => (self.value, self.value_base64) = (Some(Value::Message(json)), None),
-            Some(Err(cause)) => {
+            Some(Ok(json)) if json.get() != "null" => {
+                (self.value, self.value_base64) = (Some(Value::Message(json)), None);
+            }
+            Some(outcome) => {
                 if let Some(Value::Text(text)) = self.value.take() {
                     self.value_base64 = Some(Base64(text.as_bytes()));
                 }
-                self.value_error = Some(cause);
+                self.value_error = outcome.as_ref().err().map(String::as_str);
             }
             None => {}
         }
@@ -138,5 +141,21 @@ fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<Base64<'_>>) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (Some(text), None),
         Err(_) => (None, Some(Base64(bytes))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_that_is_null_differs_from_a_tombstone() {
+        let record = v1::LogRecord {
+            value: Some(vec![8_u8, 0].into()),
+            ..Default::default()
+        };
+        let null: Decoded = Ok(RawValue::from_string("null".to_owned()).unwrap());
+        let text = serde_json::to_string(&Content::from(&record).decoded(Some(&null))).unwrap();
+        assert!(text.ends_with(r#""value_base64":"CAA="}"#), "{text}");
     }
 }

@@ -43,6 +43,11 @@ pub(crate) fn reason(status: &Status) -> ErrorReason {
     ErrorReason::of(&details(status))
 }
 
+/// The limit that a refusal for size names.
+pub(crate) fn limit_bytes(status: &Status) -> Option<usize> {
+    metadata(&details(status)).get("limit_bytes")?.parse().ok()
+}
+
 /// For a body in a content coding that the routes cannot decode.
 pub(crate) fn unsupported_coding(message: &str) -> Status {
     let status = refusal(ErrorReason::Unimplemented, message, &[]);

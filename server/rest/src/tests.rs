@@ -151,8 +151,8 @@ fn a_webhook_is_refused_rather_than_stored_in_part() {
         ),
         ("GET /topics/t?access_token=a", "access_token: unknown"),
         (
-            "POST /topics/t\nce-specversion: 1.0\nce-id: %C0%A0",
-            "ce-id: its percent",
+            "POST /topics/t?copy_header=Kelda-*",
+            "copy_header: kelda-* would",
         ),
     ] {
         let message = refusal(request);
@@ -202,14 +202,11 @@ fn stored_headers(request: &str) -> String {
 
 #[test]
 fn a_prefix_copies_neither_credentials_nor_the_headers_of_the_transfer() {
-    let sent = "X-Event-Key: 1\nAuthorization: s\nCookie: s\nX-Api-Key: s\nX-Gitlab-Token: s\nContent-Length: 9\n\
+    let sent = "X-Event: 1\nAuthorization: s\nCookie: s\nX-Api-Key: s\nX-Gitlab-Token: s\nContent-Length: 9\n\
                 X-Original-Uri: /?access_token=s\nCE-Authtype: 2\nX-Author: 3\nContent-Type: a/b";
     for (copied, expected) in [
-        (
-            "*",
-            "x-event-key=1 ce-authtype=2 x-author=3 content-type=a/b",
-        ),
-        ("X-*,x-e*", "x-event-key=1 x-author=3 content-type=a/b"),
+        ("*", "x-event=1 ce-authtype=2 x-author=3 content-type=a/b"),
+        ("X-*,x-e*", "x-event=1 x-author=3 content-type=a/b"),
         (
             "ce-*,x-gitlab-token",
             "x-gitlab-token=s ce-authtype=2 content-type=a/b",
@@ -221,12 +218,22 @@ fn a_prefix_copies_neither_credentials_nor_the_headers_of_the_transfer() {
 }
 
 #[test]
+fn a_prefix_copies_neither_keys_nor_certificates() {
+    let request = "POST /topics/t?copy_header=*,x-event-key\nX-Webhook-Key: s\nX-Key: s\nX_Key: s\n\
+                   X-Forwarded-Client-Cert: s\nIdempotency-Key: 1\nX-Monkey: 2\nX-Event-Key: 3\nce-key: 4";
+    let expected = "idempotency-key=1 x-monkey=2 x-event-key=3 ce-key=4";
+    assert_eq!(stored_headers(request), expected);
+}
+
+#[test]
 fn an_attribute_in_a_header_is_unquoted_and_decoded_once() {
     for (sent, expected) in [
         ("a%20%e2%82%AC+%2541", "a €+%41"),
         (r#""a \"b\" %25""#, r#"a "b" %"#),
         (r#""a" or "b""#, r#""a" or "b""#),
         ("100%", "100%"),
+        ("50%ab", "50%ab"),
+        ("%20%C0%A0", "%20%C0%A0"),
     ] {
         for query in ["", "copy_header=ce-*"] {
             let request = format!("POST /topics/t?{query}\nCE-A: {sent}\nce-specversion: 1.0");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use support::secure::SecureNode;
 
 use super::{lines, node, ok, refused, text};
-use crate::client::Http;
+use crate::client::{Http, reason};
 
 const ONE: &str = "Application/CloudEvents+JSON; charset=utf-8";
 const BATCH: &str = "application/cloudevents-batch+json";
@@ -163,6 +163,132 @@ async fn a_typed_topic_takes_the_data_unless_its_type_is_that_of_an_event() {
     for line in &found {
         assert_eq!(headers(line), format!("ce-id=1 {ATTRIBUTES}"));
     }
+}
+
+#[tokio::test]
+async fn the_type_of_an_event_may_spell_its_version_as_protobuf_does() {
+    let (_node, at) = node(1).await;
+    let fields = "string spec_version = 1; string type = 2; string source = 3; string id = 4;";
+    set_schema(at, fields).await;
+    let whole = event("1", "").replace("specversion", "specVersion");
+    ok(post(at, "", ONE, &whole)).await;
+    assert_eq!(lines(at, "").await[0]["value"], super::parse(&whole));
+}
+
+#[tokio::test]
+async fn the_type_of_an_event_needs_no_version_if_unknown_fields_are_allowed() {
+    let (_node, at) = node(1).await;
+    let fields = "string id = 1; string type = 2; string source = 3; M data = 4;";
+    set_schema(at, fields).await;
+    let allow = json!({"topic": "t", "config": {"allowUnknownFields": true}});
+    ok(Http::rpc(at, "SchemaService/UpdateSchema", &allow)).await;
+    ok(post(at, "", ONE, &event("1", r#","data":{"id":"2"}"#))).await;
+    let expected = json!({"id": "1", "type": "t", "source": "/s", "data": {"id": "2"}});
+    assert_eq!(lines(at, "").await[0]["value"], expected);
+}
+
+#[tokio::test]
+async fn a_whole_event_is_stored_with_the_headers_that_fit() {
+    let (_node, at) = node(1).await;
+    let extensions = |count| String::from_iter((0..count).map(|it| format!(r#""a{it}":1,"#)));
+    let large = "x".repeat(600_000);
+    for (members, header_count) in [
+        (format!(r#""{}":1,"a b":1,"#, "a".repeat(253)), 6),
+        (extensions(60), 64),
+        (extensions(70), 64),
+        (format!(r#""a":"{large}","#), 6),
+    ] {
+        let whole = event("1", r#","subject":"k""#).replacen('{', &format!("{{{members}"), 1);
+        ok(post(at, "key_header=ce-subject", ONE, &whole)).await;
+        let line = &lines(at, "last=1").await[0];
+        assert!(line["value"] == whole && line["key"] == "k");
+        assert_eq!(line["headers"].as_array().unwrap().len(), header_count);
+        let kept = headers(line).replace("ce-subject=k ", "");
+        assert!(kept.contains(&format!("ce-id=1 {ATTRIBUTES}")), "{kept}");
+    }
+    // Here the headers are all that is left of the attributes.
+    let many = event("1", &format!(r#",{}"data":1"#, extensions(70)));
+    refused(post(at, "unwrap", ONE, &many), 400, "MALFORMED_REQUEST").await;
+    let long = format!("ce-{}", "a".repeat(253));
+    let request = binary(at, "", "1", "1").header(&long, "1");
+    refused(request, 400, "INVALID_FIELD").await;
+    let other = post(at, "", "application/cloudevents+avro", "1").header("ce-id", "1");
+    ok(other.header(&long, "1")).await;
+    let kept = headers(&lines(at, "last=1").await[0]);
+    assert_eq!(kept, "ce-id=1 content-type=application/cloudevents+avro");
+}
+
+#[tokio::test]
+async fn the_headers_of_a_whole_event_yield_to_the_limits_of_its_topic() {
+    let whole = event("1", &format!(r#","a":"{}""#, "x".repeat(1500)));
+    for config in [
+        json!({"recordBytesMax": 2048}),
+        json!({"batchBytesMax": 4096}),
+    ] {
+        let node = support::TestNode::ephemeral().await;
+        let at = node.node.address();
+        let topic = json!({"name": "t", "partitionCount": 1, "config": config});
+        ok(Http::rpc(at, "TopicService/CreateTopic", &topic)).await;
+        set_schema(at, "string specversion = 1; string type = 2; string source = 3; string id = 4; string a = 5;").await;
+        let batch = format!("[{whole},{whole}]");
+        for is_duplicate in [false, true] {
+            let ack = ok(post(at, "idempotency_header=ce-id", BATCH, &batch)).await;
+            assert_eq!(ack["duplicate"], is_duplicate);
+        }
+        let found = Vec::from_iter(lines(at, "").await.iter().map(headers));
+        assert_eq!(found, vec![format!("ce-id=1 {ATTRIBUTES}"); 2]);
+        let larger = whole.replace('x', "xxx");
+        assert_eq!(post(at, "", ONE, &larger).send().await.status, 413);
+    }
+}
+
+#[tokio::test]
+async fn a_typed_topic_takes_a_message_that_is_no_event_and_an_event_without_data() {
+    let (_node, at) = node(1).await;
+    set_schema(at, "int32 n = 1;").await;
+    for content_type in [ONE, "application/cloudevents"] {
+        ok(post(at, "", content_type, r#"{"n":1}"#)).await;
+    }
+    let demanded = post(at, "unwrap", ONE, r#"{"n":1}"#);
+    refused(demanded, 400, "MALFORMED_REQUEST").await;
+    ok(post(at, "", ONE, &event("1", ""))).await;
+    let null = event("1", r#","data":null,"datacontenttype":"application/json""#);
+    ok(post(at, "", ONE, &null)).await;
+    ok(binary(at, "", "1", "")).await;
+    let found = lines(at, "").await;
+    let values = Vec::from_iter(found.iter().map(|it| &it["value"]));
+    assert_eq!(json!(values), json!([{"n": 1}, {"n": 1}, {}, {}, {}]));
+    for line in &found[2..] {
+        assert_eq!(headers(line), format!("ce-id=1 {ATTRIBUTES}"));
+    }
+}
+
+#[tokio::test]
+async fn an_empty_batch_gets_the_error_of_its_topic() {
+    let (_node, at) = node(1).await;
+    for topic in ["none", "a%20b"] {
+        let send = |batch: &str| {
+            let request = Http::post(at, &format!("/topics/{topic}?unwrap"), batch.to_owned());
+            request.header("content-type", BATCH).send()
+        };
+        let (empty, full) = (send("[]").await, send(&event("1", "")).await);
+        assert!(matches!(empty.status, 400 | 404), "{}", empty.text());
+        assert_eq!(reason(&empty), reason(&full));
+    }
+}
+
+#[tokio::test]
+async fn an_id_is_the_same_idempotency_key_in_both_modes() {
+    let (_node, at) = node(1).await;
+    let query = "unwrap&idempotency_header=ce-id";
+    ok(binary(at, query, "a%20%C3%A4%25/", "1")).await;
+    let whole = event("a ä%/", r#","data":1"#);
+    assert_eq!(ok(post(at, query, ONE, &whole)).await["duplicate"], true);
+    // Release 0.3 made this record of the event below.
+    ok(post(at, "", "application/json", "1").header("idempotency-key", "b%20c")).await;
+    assert_eq!(ok(binary(at, query, "b%20c", "1")).await["duplicate"], true);
+    ok(post(at, query, ONE, &event(&"ä".repeat(100), ""))).await;
+    assert_eq!(lines(at, "").await.len(), 3);
 }
 
 #[tokio::test]

@@ -8,20 +8,22 @@ use base64::{
 };
 use bytes::Bytes;
 use http::HeaderName;
-use kelda_proto::{limits::RECORD_HEADERS_MAX, v1::Header};
+use kelda_proto::{
+    limits::{HEADER_KEY_BYTES_MAX, RECORD_HEADERS_MAX},
+    v1::Header,
+};
 use serde::{
-    Deserialize, Deserializer,
+    Deserializer as _,
     de::{self, MapAccess, Visitor},
 };
 use serde_json::value::RawValue;
 
-use super::ATTRIBUTE_PREFIX;
+use super::{ATTRIBUTE_PREFIX, Named, REQUIRED};
 use crate::{
     call::{BINARY_TYPES, is_type},
     lines::trimmed,
 };
 
-const REQUIRED: [&str; 4] = ["ce-specversion", "ce-id", "ce-source", "ce-type"];
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -35,6 +37,8 @@ pub(super) struct Event<'a> {
     content_type: Option<String>,
     data: Option<&'a RawValue>,
     data_base64: Option<&'a RawValue>,
+    /// Why a member was left out.
+    flaw: Option<String>,
 }
 
 /// The data of an event, as binary mode would carry it.
@@ -45,35 +49,50 @@ pub(super) struct Data {
     pub(super) is_json: bool,
 }
 
-/// Those of an object, with their names in lower case.
-struct Members<'a>(Vec<(String, &'a RawValue)>);
+/// Collects the members of an event. However many it has, the required attributes and the named ones are among them.
+struct Members<'a>(&'a Named);
 
 impl<'a> Event<'a> {
-    pub(super) fn parse(json: &'a [u8]) -> Result<Self, String> {
-        let Members(mut members) =
-            serde_json::from_slice(trimmed(json)).map_err(|it| it.to_string())?;
-        members.sort_by(|a, b| a.0.cmp(&b.0));
-        if let Some(twice) = members.windows(2).find(|it| it[0].0 == it[1].0) {
-            return Err(format!("it has {} twice", twice[0].0));
-        }
-        let mut event = Self::default();
-        for (name, value) in members {
-            match &*name {
-                "data" => event.data = Some(value),
-                _ if value.get() == "null" => {}
-                "data_base64" => event.data_base64 = Some(value),
-                "datacontenttype" => event.content_type = Some(text(value)?),
-                _ => {
-                    let key = format!("{ATTRIBUTE_PREFIX}{name}");
-                    if name.is_empty() || HeaderName::try_from(&key).is_err() {
-                        return Err(format!("{name:?} is not the name of an attribute"));
-                    }
-                    let value = text(value)?.into();
-                    event.attributes.push(Header { key, value });
-                }
-            }
-        }
+    /// Fails for a value that is no event.
+    pub(super) fn parse(json: &'a [u8], named: &Named) -> Result<Self, String> {
+        let mut parser = serde_json::Deserializer::from_slice(trimmed(json));
+        let event = parser.deserialize_map(Members(named));
+        let mut event = event.map_err(|it| it.to_string())?;
+        parser.end().map_err(|it| it.to_string())?;
+        event.required("ce-specversion")?;
+        event.attributes.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(event)
+    }
+
+    /// Takes the member that has the header `key` in binary mode.
+    fn take(&mut self, key: &str, value: &'a RawValue, is_needed: bool) -> Result<(), String> {
+        let name = key.strip_prefix(ATTRIBUTE_PREFIX).unwrap_or(key);
+        let is_twice = match name {
+            "data" => self.data.replace(value).is_some(),
+            _ if value.get() == "null" => false,
+            "data_base64" => self.data_base64.replace(value).is_some(),
+            "datacontenttype" => self.content_type.replace(text(value)?).is_some(),
+            _ if self.attributes.len() >= RECORD_HEADERS_MAX && !is_needed => {
+                return Err(format!("it has more than {RECORD_HEADERS_MAX} attributes"));
+            }
+            _ if key.len() > HEADER_KEY_BYTES_MAX => {
+                let most = HEADER_KEY_BYTES_MAX - ATTRIBUTE_PREFIX.len();
+                return Err(format!("an attribute's name has more than {most} bytes"));
+            }
+            _ if name.is_empty() || HeaderName::try_from(key).is_err() => {
+                return Err(format!("{name:?} is not the name of an attribute"));
+            }
+            _ if self.attributes.iter().any(|it| it.key == key) => true,
+            _ => {
+                let (key, value) = (key.to_owned(), text(value)?.into());
+                self.attributes.push(Header { key, value });
+                false
+            }
+        };
+        if is_twice {
+            return Err(format!("it has {name} twice"));
+        }
+        Ok(())
     }
 
     /// The value of the attribute that has this header in binary mode.
@@ -84,8 +103,11 @@ impl<'a> Event<'a> {
         value.ok_or_else(|| format!("it has no attribute {name}"))
     }
 
-    /// Fails for an event that is not valid.
-    pub(super) fn data(&self) -> Result<Data, String> {
+    /// Fails for an event that is not valid, or that would lose an attribute. Unless it `keeps_null`, null stands for no data.
+    pub(super) fn data(&self, keeps_null: bool) -> Result<Data, String> {
+        if let Some(flaw) = &self.flaw {
+            return Err(flaw.clone());
+        }
         for header in REQUIRED {
             self.required(header)?;
         }
@@ -105,12 +127,14 @@ impl<'a> Event<'a> {
                 let bytes = bytes.map_err(|_| "its data_base64 is not base64")?;
                 (bytes, declares_json)
             }
-            (Some(data), None) if declares_json || declared.is_none() => {
+            (Some(data), None)
+                if (keeps_null || !is_null) && (declares_json || declared.is_none()) =>
+            {
                 content_type.get_or_insert_with(|| "application/json".to_owned());
                 (data.get().as_bytes().to_vec(), true)
             }
             (Some(data), None) if !is_null => (text(data)?.into_bytes(), !declares_binary),
-            _ => (Vec::new(), false),
+            _ => (Vec::new(), !declares_binary),
         };
         Ok(Data {
             bytes: bytes.into(),
@@ -134,29 +158,25 @@ fn is_json_type(content_type: &str) -> bool {
     essence.ends_with("/json") || essence.ends_with("+json")
 }
 
-impl<'de> Deserialize<'de> for Members<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(Vec::new()))
-    }
-}
-
-impl<'de> Visitor<'de> for Members<'de> {
-    type Value = Self;
+impl<'de> Visitor<'de> for Members<'_> {
+    type Value = Event<'de>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some((mut name, value)) = map.next_entry::<String, &RawValue>()? {
-            // The data is no header.
-            if self.0.len() > RECORD_HEADERS_MAX {
-                let cause = format!("it has more than {RECORD_HEADERS_MAX} attributes");
-                return Err(de::Error::custom(cause));
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Event<'de>, A::Error> {
+        let mut event = Event::default();
+        while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
+            let mut key = format!("{ATTRIBUTE_PREFIX}{name}");
+            key.make_ascii_lowercase();
+            let mut named = self.0.key.iter().chain(&self.0.idempotency_key);
+            let is_needed = REQUIRED.contains(&key.as_str()) || named.any(|it| it.as_str() == key);
+            match event.take(&key, value, is_needed) {
+                Err(cause) if is_needed => return Err(de::Error::custom(cause)),
+                outcome => event.flaw = event.flaw.or(outcome.err()),
             }
-            name.make_ascii_lowercase();
-            self.0.push((name, value));
         }
-        Ok(self)
+        Ok(event)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! In structured mode, the record's value is either the whole event, as any other body is stored, or its *unwrapped* data.
 
+mod fit;
 mod json;
 
 use std::borrow::Cow;
@@ -10,16 +11,23 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use kelda_connect::{Room, malformed};
-use kelda_proto::v1::{Header, LogRecord, ProduceRequest};
-use percent_encoding::percent_decode;
+use kelda_proto::{
+    limits::IDEMPOTENCY_KEY_BYTES_MAX,
+    v1::{Header, LogRecord, ProduceRequest},
+};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 
+pub(crate) use self::fit::Fit;
 use self::json::Event;
-use crate::{call::is_type, headers::check_count, query::invalid};
+use crate::{call::is_type, headers::check_count};
 
 pub(crate) const ATTRIBUTE_PREFIX: &str = "ce-";
 
+const REQUIRED: [&str; 4] = ["ce-id", "ce-source", "ce-type", "ce-specversion"];
+/// Binary mode percent-encodes these, and all that is not ASCII.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 const TYPE_PREFIX: &[u8] = b"application/cloudevents";
 const JSON_TYPES: [&str; 2] = [
     "application/cloudevents+json",
@@ -62,14 +70,11 @@ impl Mode {
 }
 
 /// The attributes among these request headers, sorted by name. Those that `copy_header` has put into `record` are decoded there too.
-pub(crate) fn decode_attributes(
-    headers: &HeaderMap,
-    record: &mut LogRecord,
-) -> Result<Vec<Header>, Status> {
+pub(crate) fn decode_attributes(headers: &HeaderMap, record: &mut LogRecord) -> Vec<Header> {
     let mut attributes = Vec::new();
     for (name, sent) in headers {
         if name.as_str().starts_with(ATTRIBUTE_PREFIX) {
-            let (key, value) = (name.as_str().to_owned(), decoded(name, sent)?);
+            let (key, value) = (name.as_str().to_owned(), decoded(sent));
             let is_copy = |it: &&mut Header| it.key == key && it.value == sent.as_bytes();
             if let Some(copy) = record.headers.iter_mut().find(is_copy) {
                 copy.value = value.clone();
@@ -78,19 +83,17 @@ pub(crate) fn decode_attributes(
         }
     }
     attributes.sort_by(|a, b| a.key.cmp(&b.key));
-    Ok(attributes)
+    attributes
 }
 
 /// The value of an attribute in a request header: first without its quotes, then percent-decoded once.
-pub(crate) fn decoded(name: &HeaderName, value: &HeaderValue) -> Result<Bytes, Status> {
+pub(crate) fn decoded(value: &HeaderValue) -> Bytes {
     let text = unquoted(value.as_bytes()).map_or(Cow::Borrowed(value.as_bytes()), Cow::Owned);
-    let bytes = Vec::from_iter(percent_decode(&text));
-    // Some senders encode nothing, and write Latin-1. Their bytes are kept.
-    if str::from_utf8(&text).is_ok() && str::from_utf8(&bytes).is_err() {
-        let cause = "its percent-encoding is not UTF-8; write a percent sign as %25";
-        return Err(invalid(name.as_str(), cause));
+    match percent_decode(&text).decode_utf8() {
+        Ok(text) => text.into_owned().into(),
+        // Some senders encode nothing, or write Latin-1. Their bytes are kept.
+        Err(_) => Bytes::copy_from_slice(value.as_bytes()),
     }
-    Ok(bytes.into())
 }
 
 /// `None` unless the whole text is one quoted string.
@@ -123,22 +126,28 @@ fn has_header(record: &LogRecord, key: &str) -> bool {
 }
 
 impl Named {
+    /// Whether the value of one of these records is an event, if only an invalid one.
+    pub(crate) fn finds_event(&self, records: &[LogRecord]) -> bool {
+        let mut values = records.iter().map(LogRecord::value);
+        values.any(|it| Event::parse(it, self).is_ok())
+    }
+
     /// Gives each record the attributes of the event that is its value. A value that is no event is stored as any other body.
     pub(crate) fn annotate(
         &self,
         records: &mut [LogRecord],
+        fit: Fit,
         request: &mut ProduceRequest,
         room: &mut Room,
     ) -> Result<(), Status> {
         let mut ids = Vec::new();
         for (index, record) in records.iter_mut().enumerate() {
             let value = record.value.clone().unwrap_or_default();
-            let event = Event::parse(&value).and_then(|event| {
-                event.required("ce-specversion")?;
-                Ok(event)
-            });
-            match event {
-                Ok(event) => self.apply(index, event, record, &mut ids, room)?,
+            match Event::parse(&value, self) {
+                Ok(event) => {
+                    self.apply(index, &event, record, &mut ids, room)?;
+                    fit.add(record, event.attributes, 0);
+                }
                 Err(_) if self.key.is_none() && self.idempotency_key.is_none() => {}
                 Err(cause) => {
                     let cause = format!("{cause}; to split a batch, add unwrap to the URL");
@@ -154,15 +163,18 @@ impl Named {
     pub(crate) fn unwrap_data(
         &self,
         records: &mut [LogRecord],
-        is_typed: bool,
+        message_name: Option<&str>,
         request: &mut ProduceRequest,
         room: &mut Room,
     ) -> Result<(), Status> {
         let (mut ids, mut is_json) = (Vec::new(), None);
+        let is_typed = message_name.is_some();
+        let keeps_null = message_name.is_none_or(|it| it == "google.protobuf.Value");
         for (index, record) in records.iter_mut().enumerate() {
             let value = record.value.take().unwrap_or_default();
-            let event = Event::parse(&value).map_err(|it| not_an_event(index, &it))?;
-            let data = event.data().map_err(|it| not_an_event(index, &it))?;
+            let invalid = |cause: String| not_an_event(index, &cause);
+            let event = Event::parse(&value, self).map_err(invalid)?;
+            let data = event.data(keeps_null).map_err(invalid)?;
             room.take(data.bytes.len())?;
             if is_typed
                 && !data.bytes.is_empty()
@@ -182,7 +194,8 @@ impl Named {
                 });
             }
             record.value = Some(data.bytes);
-            self.apply(index, event, record, &mut ids, room)?;
+            self.apply(index, &event, record, &mut ids, room)?;
+            add_attributes(record, event.attributes)?;
         }
         request.json_values = is_json == Some(true);
         // An event without data is the empty message.
@@ -194,10 +207,11 @@ impl Named {
         Ok(())
     }
 
+    /// Takes the attributes that the URL names, and room for all of them.
     fn apply(
         &self,
         index: usize,
-        event: Event<'_>,
+        event: &Event<'_>,
         record: &mut LogRecord,
         ids: &mut Vec<Bytes>,
         room: &mut Room,
@@ -214,16 +228,20 @@ impl Named {
             ids.push(value_of(name)?);
         }
         let bytes = |it: &Header| size_of::<Header>() + it.key.len() + it.value.len();
-        room.take(event.attributes.iter().map(bytes).sum())?;
-        add_attributes(record, event.attributes)
+        room.take(event.attributes.iter().map(bytes).sum())
     }
 }
 
 /// A request has one key, so a batch counts as a repeat only as a whole.
+///
+/// One id is encoded as in binary mode. There the key is the header as it was sent, since release 0.3 has stored such keys.
 fn set_idempotency_key(request: &mut ProduceRequest, ids: &[Bytes]) {
+    let encoded = |id| percent_encode(id, ENCODED);
     request.idempotency_key = match ids {
         [] => return,
-        [id] => String::from_utf8_lossy(id).into_owned(),
+        [id] if encoded(id).map(str::len).sum::<usize>() <= IDEMPOTENCY_KEY_BYTES_MAX => {
+            encoded(id).to_string()
+        }
         _ => {
             let mut hash = Sha256::new();
             for id in ids {
