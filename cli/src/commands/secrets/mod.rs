@@ -18,7 +18,9 @@ use clap::{Args, Subcommand};
 use kelda_server::config::secrets::{CA_KEY, CERTIFICATE, CLUSTER_KEY};
 
 pub(crate) use self::init::Init;
-use crate::{client::ClientOptions, failure::Failure, files, output::write_line, parse::path::directory};
+use crate::{
+    client::ClientOptions, failure::Failure, files, output::write_line, parse::path::directory,
+};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secrets {

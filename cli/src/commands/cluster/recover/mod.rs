@@ -9,7 +9,11 @@ use std::{
 
 use clap::Args;
 use kelda_salvage::recover::{Plan, Recovery};
-use kelda_server::{config::{path, text}, machine::catalog::validate_node_name, telemetry::clock};
+use kelda_server::{
+    config::{path, text},
+    machine::catalog::validate_node_name,
+    telemetry::clock,
+};
 
 use crate::{
     commands::{confirm::confirmed, storage::Progress},
