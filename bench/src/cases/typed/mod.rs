@@ -22,14 +22,16 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         ("typed", &plan.workspace, Typing::Typed),
         ("untyped", &plan.workspace, Typing::Untyped),
     ];
-    turns.extend(
-        plan.earlier
-            .as_ref()
-            .map(|it| ("untyped, earlier build", it, Typing::Untyped)),
-    );
+    if let Some(earlier) = &plan.earlier {
+        turns.extend([
+            ("with five rules, earlier build", earlier, Typing::FiveRules),
+            ("typed, earlier build", earlier, Typing::Typed),
+            ("untyped, earlier build", earlier, Typing::Untyped),
+        ]);
+    }
     let mut order: Vec<_> = (0..turns.len()).collect();
     for _ in 0..plan.repeat {
-        let mut rates = [0.0; 4];
+        let mut rates = [0.0; 6];
         for &at in &order {
             let (name, binary, typing) = turns[at];
             let (rate, cpu_ns) = produce(plan, binary, typing)?;
@@ -37,12 +39,16 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
             figures.note(&format!("{name}: broker's CPU for a record"), "ns", cpu_ns);
             rates[at] = rate;
         }
-        let [ruled, typed, untyped, earlier] = rates;
+        let [ruled, typed, untyped, earlier @ ..] = rates;
         let mut judge = |name, ratio, goal| figures.judge(name, "x", ratio, Goal::AtLeast(goal));
         judge("typed beside untyped", typed / untyped, 0.7);
         judge("with five rules beside untyped", ruled / untyped, 0.5);
         if plan.earlier.is_some() {
-            judge("untyped beside the earlier build", untyped / earlier, 0.98);
+            let [was_ruled, was_typed, was_untyped] = earlier;
+            judge("rules beside the earlier build", ruled / was_ruled, 0.97);
+            judge("typed beside the earlier build", typed / was_typed, 0.97);
+            let ratio = untyped / was_untyped;
+            judge("untyped beside the earlier build", ratio, 0.98);
         }
         // A later turn finds a disk that has just worked.
         order.reverse();
