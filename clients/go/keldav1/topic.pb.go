@@ -672,8 +672,9 @@ type Schema struct {
 	// Full name of the message, such as "shop.v1.Order".
 	MessageName string `protobuf:"bytes,2,opt,name=message_name,json=messageName,proto3" json:"message_name,omitempty"`
 	// Accept rules that the broker cannot check, such as options of protoc-gen-validate without an equivalent, and leave them
-	// unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call. VALIDATION_MODE_COUNT needs it
-	// only in the UpdateSchema that begins to enforce; there it may come without a descriptor set, and then accepts the stored one.
+	// unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call, and the schema in force does
+	// not need it again. VALIDATION_MODE_COUNT needs it only in the UpdateSchema that begins to enforce; there it may come without
+	// a descriptor set, and then accepts the stored one.
 	AllowUnenforcedRules bool `protobuf:"varint,3,opt,name=allow_unenforced_rules,json=allowUnenforcedRules,proto3" json:"allow_unenforced_rules,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache

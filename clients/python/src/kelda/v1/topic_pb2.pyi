@@ -410,8 +410,9 @@ class Schema(_message.Message):
     """Full name of the message, such as "shop.v1.Order"."""
     allow_unenforced_rules: _builtins.bool
     """Accept rules that the broker cannot check, such as options of protoc-gen-validate without an equivalent, and leave them
-    unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call. VALIDATION_MODE_COUNT needs it
-    only in the UpdateSchema that begins to enforce; there it may come without a descriptor set, and then accepts the stored one.
+    unenforced. Otherwise INVALID_SCHEMA names the first of them. It concerns only this call, and the schema in force does
+    not need it again. VALIDATION_MODE_COUNT needs it only in the UpdateSchema that begins to enforce; there it may come without
+    a descriptor set, and then accepts the stored one.
     """
     def __init__(
         self,
