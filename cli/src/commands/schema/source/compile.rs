@@ -22,7 +22,7 @@ use protox::{
     prost_reflect::{DescriptorError, DescriptorPool},
 };
 
-use super::{Descriptors, mend, overridden, ranges, read, roots::Roots, text::Text};
+use super::{Descriptors, mend, misplaced, overridden, ranges, read, roots::Roots, text::Text};
 use crate::failure::Failure;
 
 pub(super) const FILE_BYTES_MAX: usize = 2 << 20;
@@ -122,6 +122,8 @@ impl Compiler {
         added
             .map_err(|error| parsed.error(error.path().unwrap_or_default(), self.cause(&error)))?;
         let compiled = self.pool.get_file_by_name(name).expect("it was added");
+        misplaced::check(&compiled, parsed.text.edition.is_some())
+            .map_err(|(path, cause)| parsed.error(&path, cause))?;
         let mut file = compiled.encode_to_vec();
         if let Some(syntax) = withheld {
             syntax.put(&mut file);

@@ -2,6 +2,7 @@
 
 mod compile;
 mod mend;
+mod misplaced;
 mod overridden;
 mod ranges;
 mod rewrite;

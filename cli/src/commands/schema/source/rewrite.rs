@@ -125,6 +125,10 @@ impl Rewriter {
                 self.escape_impossible_names(tokens);
             }
             _ if self.edition.is_none() => {}
+            (Block::File, "syntax", _) => {
+                return tokens[0]
+                    .refuse("a file with an edition has no syntax: remove one of them");
+            }
             (Block::File, "import", _) => self.import(tokens),
             (_, "option", _) => {
                 if self.option(&tokens[1..tokens.len() - 1])? {
@@ -227,11 +231,17 @@ impl Rewriter {
         if tokens[0].is_string() {
             return tokens[0].refuse("an edition writes reserved names without quotes");
         }
-        for name in tokens
-            .iter()
-            .filter(|it| it.is_name() && tokens[0].is_name())
-        {
-            self.escape(*name, name.text);
+        if !tokens[0].is_name() {
+            return Ok(());
+        }
+        // The parser would join two strings without a comma between them.
+        for (index, token) in tokens.iter().enumerate() {
+            match (index % 2, token.text) {
+                (0, name) if token.is_name() => self.escape(*token, name),
+                (0, _) => return token.refuse("expected a name without quotes"),
+                (_, "," | ";") => {}
+                _ => return token.refuse("expected ',' or ';'"),
+            }
         }
         Ok(())
     }

@@ -328,6 +328,42 @@ fn what_an_edition_forbids_is_refused() {
     }
 }
 
+#[test]
+fn a_feature_is_refused_where_it_would_have_no_effect() {
+    for first in ["syntax = 'proto2'", "syntax = 'proto3'"] {
+        let field = "optional int32 a = 1 [features.field_presence = EXPLICIT];";
+        assert_refused(
+            compiled(format!("{first}; message M {{\n{field} }}")),
+            "2:1: features.field_presence needs an edition",
+        );
+    }
+    assert_refused(
+        compiled("edition = '2023';\nsyntax = 'proto3'; message M { int32 a = 1; }"),
+        "2:1: a file with an edition has no syntax",
+    );
+    for body in [
+        "E e = 1 [features.enum_type = CLOSED]; enum E { Z = 0; }",
+        "option features.field_presence = IMPLICIT;",
+        "oneof o { int32 a = 1 [features.field_presence = LEGACY_REQUIRED]; }",
+        "repeated int32 a = 1 [features.field_presence = LEGACY_REQUIRED];",
+        "extensions 1; extend M { int32 a = 1 [features.field_presence = LEGACY_REQUIRED]; }",
+        "map<string, M> a = 1 [features.message_encoding = DELIMITED];",
+    ] {
+        assert_refused(
+            compiled(format!("edition = '2023'; message M {{ {body} }}")),
+            "does not apply here: state it at the file",
+        );
+    }
+}
+
+#[test]
+fn reserved_names_need_commas_between_them() {
+    assert_refused(
+        compiled("edition = '2023'; message M {\nreserved a b; }"),
+        "2:12: expected ',' or ';'",
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
