@@ -22,7 +22,9 @@ use protox::{
     prost_reflect::{DescriptorError, DescriptorPool},
 };
 
-use super::{Descriptors, mend, misplaced, overridden, ranges, read, roots::Roots, text::Text};
+use super::{
+    Descriptors, mend, misplaced, overridden, qualify, ranges, read, roots::Roots, text::Text,
+};
 use crate::failure::Failure;
 
 pub(super) const FILE_BYTES_MAX: usize = 2 << 20;
@@ -117,6 +119,7 @@ impl Compiler {
             ..parsed.descriptor.clone()
         };
         self.flatten_imports(&mut descriptor);
+        qualify::file(&mut descriptor, &self.pool);
         let withheld = withhold_syntax(&mut descriptor, parsed.text.edition);
         let added = self.pool.add_file_descriptor_proto(descriptor);
         added

@@ -191,3 +191,29 @@ fn the_statements_of_all_files_are_limited() {
         &format!("1.proto:1:{}: the files have more than", STATEMENTS_MAX - 2),
     );
 }
+
+#[test]
+fn a_package_hides_a_name_only_from_the_files_that_import_it() {
+    let tree = Tree::new();
+    tree.write("ads.proto", "package acme.google; message Ad {}");
+    tree.write("buffer.proto", "package acme.buf;");
+    tree.write(
+        "campaign.proto",
+        "package acme.shop; import 'ads.proto'; import 'buffer.proto';
+        message Campaign { optional google.Ad ad = 1; }",
+    );
+    let order = "package acme.shop; import 'google/protobuf/empty.proto'; import 'campaign.proto';
+        import 'buf/validate/validate.proto';
+        message Order { optional google.protobuf.Empty a = 1 [(buf.validate.field).required = true]; }";
+    tree.write("order.proto", order);
+    let set = tree.compile("order.proto", &[]).unwrap();
+    let set = FileDescriptorSet::decode(set.as_slice()).unwrap();
+    let field = &set.file.last().unwrap().message_type[0].field[0];
+    assert_eq!(field.type_name(), ".google.protobuf.Empty");
+
+    tree.write("order.proto", format!("import 'ads.proto'; {order}"));
+    assert_refused(
+        tree.compile("order.proto", &[]),
+        "acme.google.protobuf.Empty",
+    );
+}
