@@ -4,9 +4,20 @@ use std::collections::HashSet;
 
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
-use super::rewrite::{MAP_ESCAPE, NAME_ESCAPE};
+use super::{
+    parts::Parts,
+    rewrite::{MAP_ESCAPE, NAME_ESCAPE},
+};
 
 pub(super) fn file(file: &mut FileDescriptorProto) {
+    for option in Parts::of(file).options {
+        // The name stays too, since the option may be an enum.
+        match option.identifier_value() {
+            "inf" => option.double_value = Some(f64::INFINITY),
+            "nan" => option.double_value = Some(f64::NAN),
+            _ => {}
+        }
+    }
     file.extension.iter_mut().for_each(field);
     let mut enums = Vec::from_iter(&mut file.enum_type);
     let mut waiting = Vec::from_iter(&mut file.message_type);
@@ -32,15 +43,6 @@ fn reserved_name(name: &mut String) {
 fn field(field: &mut FieldDescriptorProto) {
     if let Some(name) = field.type_name().strip_prefix(MAP_ESCAPE) {
         field.type_name = Some(name.to_owned());
-    }
-    let options = field.options.iter_mut();
-    for option in options.flat_map(|it| &mut it.uninterpreted_option) {
-        // The name stays too, since the option may be an enum.
-        match option.identifier_value() {
-            "inf" => option.double_value = Some(f64::INFINITY),
-            "nan" => option.double_value = Some(f64::NAN),
-            _ => {}
-        }
     }
 }
 

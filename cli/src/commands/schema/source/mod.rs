@@ -4,6 +4,7 @@ mod compile;
 mod mend;
 mod misplaced;
 mod overridden;
+mod parts;
 mod qualify;
 mod ranges;
 mod rewrite;

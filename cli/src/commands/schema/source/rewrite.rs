@@ -173,6 +173,11 @@ impl Rewriter {
                 self.bytes[value.start..value.end()].copy_from_slice(b"9e9");
                 self.insert(value.end(), "99");
             }
+            if let [_, equals, minus, value] = window
+                && (equals.text, minus.text, value.text) == ("=", "-", "nan")
+            {
+                self.blank(&[*minus]);
+            }
         }
     }
 

@@ -364,6 +364,18 @@ fn reserved_names_need_commas_between_them() {
     );
 }
 
+#[test]
+fn an_option_of_any_declaration_may_be_infinite_or_no_number() {
+    let schema = message(
+        "syntax = 'proto3'; import 'google/protobuf/descriptor.proto'",
+        "extend google.protobuf.MessageOptions { repeated double bound = 5000; }
+        option (bound) = inf; option (bound) = nan; option (bound) = -nan;",
+    );
+    let text = schema.to_proto();
+    let count = |value: &str| text.matches(&format!("bound) = {value};")).count();
+    assert_eq!((count("inf"), count("nan")), (1, 2), "{text}");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
