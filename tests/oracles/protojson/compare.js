@@ -17,6 +17,8 @@ import { Generator } from "./generate.js";
 const CASES = 5000;
 /** A merge can give an Any the bytes of another type. The oracle hides them, and Kelda must not. */
 const FOREIGN_ANY = /^!\S*any\S*: (\S+ has no field|the wire type)/;
+/** Base64 whose last character has bits that belong to no byte. The oracle drops them, and Kelda must not. */
+const STRAY_BITS = /:"([\w+/-]{4})*[\w+/-]([^AQgw"=]|[\w+/-][^AEIMQUYcgkosw048"=])=*"/;
 const [driver, set] = process.argv.slice(2);
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, readFileSync(set)));
 const type = registry.getMessage("test.All");
@@ -51,7 +53,7 @@ function compare(title, direction, inputs, { ours, theirs, refusedMax, intended 
     const [line, expected] = [lines[index], attempt(() => theirs(input))];
     const found = line.startsWith("!") ? line : ours(line);
     if (line.startsWith("!") && expected instanceof Error) refused++;
-    else if (intended?.test(line)) expectedDifferences++;
+    else if (intended?.(line, input)) expectedDifferences++;
     else if (!isDeepStrictEqual(found, expected) && differences++ < 10) {
       const oracle = expected instanceof Error ? expected.message : JSON.stringify(expected);
       console.log(`input  ${input}\nkelda  ${JSON.stringify(found)}\noracle ${oracle}\n`);
@@ -76,7 +78,11 @@ compare("JSON out", "decode", values.map(base64), decoding);
 compare("merged messages out", "decode", merged.map(base64), {
   ...decoding,
   refusedMax: 0.1,
-  intended: FOREIGN_ANY,
+  intended: (line) => FOREIGN_ANY.test(line),
 });
 generator.mistakes = 0.1;
-compare("JSON with mistakes in", "encode", generate(), { ...encoding, refusedMax: 0.7 });
+compare("JSON with mistakes in", "encode", generate(), {
+  ...encoding,
+  refusedMax: 0.7,
+  intended: (line, input) => line.endsWith("expected bytes as base64") && STRAY_BITS.test(input),
+});
