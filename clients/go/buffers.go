@@ -36,3 +36,11 @@ func (p *bufferPool) grow(b []byte, capacity int) []byte {
 	}
 	return grown
 }
+
+// emptied returns b without its content, or a new buffer if b has less than this capacity.
+func emptied(b []byte, capacity int) []byte {
+	if cap(b) < capacity {
+		return make([]byte, 0, capacity)
+	}
+	return b[:0]
+}

@@ -23,8 +23,11 @@ func (streamCodec) Marshal(message any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(encoded)}, err
 }
 
-// Unmarshal fills an empty message, which keeps no reference to the frames.
+// Unmarshal fills an empty message or a lender, which keeps no reference to the frames.
 func (streamCodec) Unmarshal(frames mem.BufferSlice, message any) error {
+	if l, ok := message.(*lender); ok {
+		return l.unmarshal(frames)
+	}
 	whole := frames.MaterializeToBuffer(&buffers)
 	defer whole.Free()
 	return proto.Unmarshal(whole.ReadOnlyData(), message.(proto.Message))

@@ -87,7 +87,8 @@ func compressWith(pool *sync.Pool, encoded []byte) []byte {
 	return compressed.Bytes()
 }
 
-func decompress(content []byte, compression Compression) ([]byte, error) {
+// decompress overwrites spare, which may be nil, if that is large enough. It returns content itself if that is not compressed.
+func decompress(content []byte, compression Compression, spare []byte) ([]byte, error) {
 	switch compression {
 	case 0, CompressionNone:
 		if len(content) > decompressedBytesMax {
@@ -95,22 +96,22 @@ func decompress(content []byte, compression Compression) ([]byte, error) {
 		}
 		return content, nil
 	case CompressionLZ4:
-		return readBounded(lz4.NewReader(bytes.NewReader(content)), len(content))
+		return readBounded(lz4.NewReader(bytes.NewReader(content)), len(content), spare)
 	case CompressionGzip:
 		reader, err := gzip.NewReader(bytes.NewReader(content))
 		if err != nil {
 			return nil, err
 		}
-		return readBounded(reader, len(content))
+		return readBounded(reader, len(content), spare)
 	case CompressionZstd:
-		return decompressZstd(content)
+		return decompressZstd(content, spare)
 	default:
 		return nil, fmt.Errorf("compression %d is not known; update the client", compression)
 	}
 }
 
-func readBounded(reader io.Reader, compressedBytes int) ([]byte, error) {
-	encoded := bytes.NewBuffer(make([]byte, 0, min(4*compressedBytes, decompressedBytesMax)))
+func readBounded(reader io.Reader, compressedBytes int, spare []byte) ([]byte, error) {
+	encoded := bytes.NewBuffer(emptied(spare, min(4*compressedBytes, decompressedBytesMax)))
 	if _, err := encoded.ReadFrom(io.LimitReader(reader, decompressedBytesMax+1)); err != nil {
 		return nil, err
 	}
@@ -122,7 +123,7 @@ func readBounded(reader io.Reader, compressedBytes int) ([]byte, error) {
 
 // decompressZstd decodes into one buffer: a streaming decoder would allocate the window, of up to 128 MiB. If the frame does
 // not tell its size, the buffer grows until it fits.
-func decompressZstd(content []byte) ([]byte, error) {
+func decompressZstd(content, spare []byte) ([]byte, error) {
 	var header zstd.Header
 	if err := header.Decode(content); err != nil {
 		return nil, err
@@ -134,7 +135,7 @@ func decompressZstd(content []byte) ([]byte, error) {
 	decoder := zstdDecoders.Get().(*zstd.Decoder)
 	defer zstdDecoders.Put(decoder)
 	for ; ; room *= 4 {
-		encoded, err := decoder.DecodeAll(content, make([]byte, 0, min(room, decompressedBytesMax)))
+		encoded, err := decoder.DecodeAll(content, emptied(spare, int(min(room, decompressedBytesMax))))
 		if err == nil || header.HasFCS || room >= decompressedBytesMax {
 			return encoded, err
 		}

@@ -39,7 +39,7 @@ func Pack(records []Record, compression Compression) (*keldav1.RecordBatch, erro
 // It fails with the code DataLoss if the checksum or the count is wrong, if the batch is malformed, or if it decompresses to
 // more than 16 MiB.
 func Unpack(batch *keldav1.RecordBatch) ([]Record, error) {
-	records, err := unpack(batch, nil)
+	records, err := unpack(batch, nil, nil)
 	return records, err.orNil()
 }
 
@@ -52,8 +52,9 @@ func newBatch(content []byte, count int, compression Compression) *keldav1.Recor
 	}
 }
 
-// unpack reuses the memory of spare, which is nil or an earlier result.
-func unpack(batch *keldav1.RecordBatch, spare []Record) ([]Record, *Error) {
+// unpack reuses the memory of spare, which is nil or an earlier result. Unless room is nil, it decompresses into that buffer,
+// and replaces one that is too small.
+func unpack(batch *keldav1.RecordBatch, spare []Record, room *[]byte) ([]Record, *Error) {
 	count := int(batch.GetRecordCount())
 	if count < 1 || count > batchRecordsMax {
 		return nil, newError(codes.DataLoss, "a batch claims %d records", count)
@@ -61,9 +62,16 @@ func unpack(batch *keldav1.RecordBatch, spare []Record) ([]Record, *Error) {
 	if crc32.Checksum(batch.GetRecords(), castagnoli) != batch.GetCrc32C() {
 		return nil, newError(codes.DataLoss, "the checksum of a batch does not match its bytes")
 	}
-	encoded, err := decompress(batch.GetRecords(), Compression(batch.GetCompression()))
+	if room == nil {
+		room = new([]byte)
+	}
+	compression := Compression(batch.GetCompression())
+	encoded, err := decompress(batch.GetRecords(), compression, *room)
 	if err != nil {
 		return nil, newError(codes.DataLoss, "cannot decompress a batch: %v", err)
+	}
+	if compression > CompressionNone {
+		*room = encoded
 	}
 	clear(spare)
 	records := slices.Grow(spare[:0], count)[:count]

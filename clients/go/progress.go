@@ -29,6 +29,7 @@ type progress struct {
 	emit func(step) bool
 	// lent has the records that the program reads. It takes a step only after those of the last, so two slices can take turns.
 	lent, spare []Record
+	lender      *lender
 }
 
 // cursor has the offsets [next, stop) that are still to be read. A later stream may end later than the first.
@@ -119,7 +120,7 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 		return protocolError("records are of a partition that the stream does not read")
 	}
 	for _, stored := range message.GetBatches() {
-		records, err := unpack(stored.GetBatch(), p.spare)
+		records, err := unpack(stored.GetBatch(), p.spare, p.lender.room())
 		if err != nil {
 			return err
 		}
@@ -146,6 +147,7 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 		if !p.emit(step{partition: message.GetPartition(), records: records, nextOffset: to}) {
 			return closedError("reader")
 		}
+		p.lender.lend()
 	}
 	p.pass(message.GetPartition(), message.GetNextOffset())
 	return nil

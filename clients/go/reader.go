@@ -53,6 +53,9 @@ func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderO
 		resumption: c.newResumption(config.follow, "the reader", slog.String("topic", topic)),
 		refusals:   r.refusals,
 	}
+	if config.reuseBuffers {
+		f.lender = &lender{}
+	}
 	f.emit = func(s step) bool {
 		r.position.Offsets[s.partition] = s.nextOffset
 		return true
@@ -96,6 +99,8 @@ func (r *Reader) handOver(s step) bool {
 //
 // Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], the code DataLoss for a damaged batch, or the last failure if
 // the reader has run out of time; see [WithTimeout].
+//
+// With [WithBufferReuse], each call ends the life of the record before, even if it fails.
 func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
 	if r.life.Err() != nil {
 		return ConsumedRecord{}, contextError(r.life)
@@ -259,7 +264,7 @@ func (f *feed) serve(ctx context.Context) *Error {
 	for {
 		// The time that the program takes is no silence.
 		stop := r.limitSilence(silence)
-		message, err := f.rpc.Recv()
+		message, err := f.lender.receive(f.rpc)
 		stop()
 		if err != nil {
 			return r.explain(err)

@@ -38,6 +38,7 @@ type readerConfig struct {
 	partitions       []int32
 	follow, skipGaps bool
 	skipDamaged      bool
+	reuseBuffers     bool
 	filter           string
 	onGap            func(Gap)
 }
@@ -79,6 +80,16 @@ func WithSkipGaps(onGap func(Gap)) ReaderOption {
 // [Gap] goes to the function of [WithSkipGaps], or without one to the log.
 func WithSkipDamaged() ReaderOption {
 	return func(c *readerConfig) { c.skipDamaged = true }
+}
+
+// WithBufferReuse saves CPU time and garbage collections: the reader lends its buffers, as [bufio.Scanner.Bytes] does. The Key,
+// the Value and the header values of a record are then valid only until the next call of [Reader.Next], or the next turn of a
+// loop over [Reader.Records]. To keep a record, or to give it to another goroutine, call [ConsumedRecord.Clone].
+//
+// [Reader.Close] leaves the last record valid. The reader reuses up to four buffers of at most 4 MiB each. By default the
+// program may keep every record.
+func WithBufferReuse() ReaderOption {
+	return func(c *readerConfig) { c.reuseBuffers = true }
 }
 
 // request returns the request of the first stream.

@@ -1,6 +1,8 @@
 package kelda
 
 import (
+	"bytes"
+	"slices"
 	"time"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
@@ -34,8 +36,9 @@ type Header struct {
 	Value []byte
 }
 
-// ConsumedRecord is a record that was read, and its place. The program may keep it. The records of a [Reader] share the
-// memory of their batch, so clone the bytes if you keep a few of many.
+// ConsumedRecord is a record that was read, and its place. The program may keep it, unless its reader has
+// [WithBufferReuse]. The records of a [Reader] share the memory of their batch, so use [ConsumedRecord.Clone] if you keep a few
+// of many.
 type ConsumedRecord struct {
 	Record
 	// Topic is the topic that has the record.
@@ -51,6 +54,15 @@ type ConsumedRecord struct {
 	// Epoch is, in [ModeLog], that in which the member got the partition. Each later owner has a higher one, so a database can
 	// use it as a fencing token. Elsewhere it is 0.
 	Epoch uint64
+}
+
+// Clone returns a copy that shares no memory with r. Nil stays nil, and empty stays empty.
+func (r ConsumedRecord) Clone() ConsumedRecord {
+	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+	}
+	return r
 }
 
 // Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read, or are damaged.
