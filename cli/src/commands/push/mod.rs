@@ -141,7 +141,7 @@ impl Push {
             decoder: Decoder::new(&client, self.values).patient(follows),
             options: self.message,
             reject_statuses: self.reject_statuses,
-            // Who has chosen few attempts wants dead letters soon.
+            // A user who has chosen few attempts wants dead letters soon.
             slows_down: !has_few_attempts,
             patience: (!follows).then_some(self.request_timeout),
             attempts: Attempts::new(client.groups(), &self.group),

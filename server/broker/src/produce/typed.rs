@@ -42,7 +42,7 @@ impl Producer {
         topic.is_some_and(|it| it.topic.current_schema().is_some())
     }
 
-    /// Whether the type of the topic has a field of this name in JSON, in any case, as far as this node knows.
+    /// Whether the type of the topic has a field of this name in JSON, ignoring case, as far as this node knows.
     pub async fn has_field(&self, proof: &Proof<may::Produce>, name: &str) -> Result<bool, Error> {
         let Some(handle) = self.lookup.directory().topics.get(proof.name()).cloned() else {
             return Ok(false);
