@@ -120,6 +120,8 @@ impl Compiler {
         };
         self.flatten_imports(&mut descriptor);
         qualify::file(&mut descriptor, &self.pool);
+        qualify::past(&self.only_for_options(parsed), &mut descriptor, &self.pool)
+            .map_err(|cause| parsed.error(&[], cause))?;
         let withheld = withhold_syntax(&mut descriptor, parsed.text.edition);
         let added = self.pool.add_file_descriptor_proto(descriptor);
         added
@@ -139,6 +141,20 @@ impl Compiler {
             )),
             None => Ok(()),
         }
+    }
+
+    /// The files that `parsed` sees through `import option` alone.
+    fn only_for_options(&self, parsed: &Parsed<'_>) -> BTreeSet<&str> {
+        let seen_through = |is_for_options: bool| -> BTreeSet<&str> {
+            let imports = parsed.descriptor.dependency.iter();
+            imports
+                .filter(|it| parsed.text.option_imports.contains(it) == is_for_options)
+                .filter_map(|it| self.exports.get_key_value(it))
+                .flat_map(|(name, exports)| exports.iter().chain([name]))
+                .map(String::as_str)
+                .collect()
+        };
+        &seen_through(true) - &seen_through(false)
     }
 
     /// The built-in descriptor.proto is older than that of protoc, so an option that it lacks need not be a mistake.

@@ -11,7 +11,7 @@ pub(super) struct Parts<'a> {
     /// The names of the types that the file uses.
     pub(super) type_names: Vec<&'a mut String>,
     pub(super) options: Vec<&'a mut UninterpretedOption>,
-    /// The short names of its messages.
+    /// The short names of its messages and enums.
     pub(super) declared: HashSet<String>,
 }
 
@@ -59,6 +59,7 @@ impl<'a> Parts<'a> {
 
     fn enums(&mut self, enums: &'a mut [EnumDescriptorProto]) {
         for declared in enums {
+            self.declared.insert(declared.name().to_owned());
             let options = declared.options.as_mut();
             self.options(options.map(|it| &mut it.uninterpreted_option));
             for value in &mut declared.value {

@@ -28,6 +28,8 @@ pub(super) struct Rewritten {
     /// In rising order.
     pub(super) inserted: Vec<Range<usize>>,
     pub(super) edition: Option<Syntax>,
+    /// The files of `import option`, which the parser takes for plain imports.
+    pub(super) option_imports: Vec<String>,
 }
 
 /// A word, a number, a string or one other character.
@@ -52,6 +54,7 @@ struct Rewriter {
     bytes: Vec<u8>,
     insertions: Vec<(usize, String)>,
     edition: Option<Syntax>,
+    option_imports: Vec<String>,
 }
 
 /// `content` has no comments, and each of its strings ends. Mistakes that the parser finds are left to it.
@@ -60,6 +63,7 @@ pub(super) fn rewrite(content: &str) -> Outcome<Rewritten> {
         bytes: content.into(),
         insertions: Vec::new(),
         edition: None,
+        option_imports: Vec::new(),
     };
     let (mut blocks, mut statement) = (Vec::new(), Vec::<Token<'_>>::new());
     // After `=` or `[`, braces belong to the value of an option.
@@ -225,10 +229,12 @@ impl Rewriter {
 
     fn import(&mut self, tokens: &[Token<'_>]) {
         let name = tokens.iter().find(|it| it.is_string());
-        if name.is_some_and(|it| is_language_features(it.text.trim_matches(['"', '\'']))) {
+        let name = name.map(|it| it.text.trim_matches(['"', '\'']));
+        if name.is_some_and(is_language_features) {
             self.blank(tokens);
         } else if word(tokens, 1) == "option" && self.edition >= Some(Syntax::Edition2024) {
             self.blank(&tokens[1..2]);
+            self.option_imports.extend(name.map(str::to_owned));
         }
     }
 
@@ -347,6 +353,7 @@ impl Rewriter {
             content,
             inserted,
             edition: self.edition,
+            option_imports: self.option_imports,
         }
     }
 }

@@ -26,6 +26,7 @@ pub(super) struct Text<'a> {
     inserted: Vec<Range<usize>>,
     /// With one, the content is proto2 that declares the same.
     pub(super) edition: Option<Syntax>,
+    pub(super) option_imports: Vec<String>,
     /// With those of the files before it.
     pub(super) statements: usize,
 }
@@ -51,6 +52,7 @@ impl<'a> Text<'a> {
             content,
             inserted: Vec::new(),
             edition: None,
+            option_imports: Vec::new(),
             statements: statements_before,
         };
         if let Err(cause) = text.append(&to_utf8(saved)) {
@@ -59,7 +61,7 @@ impl<'a> Text<'a> {
         let rewritten =
             rewrite(&text.content).map_err(|(offset, cause)| text.error(offset, cause))?;
         (text.content, text.inserted) = (rewritten.content, rewritten.inserted);
-        text.edition = rewritten.edition;
+        (text.edition, text.option_imports) = (rewritten.edition, rewritten.option_imports);
         Ok(text)
     }
 

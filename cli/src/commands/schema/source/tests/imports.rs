@@ -217,3 +217,25 @@ fn a_package_hides_a_name_only_from_the_files_that_import_it() {
         "acme.google.protobuf.Empty",
     );
 }
+
+#[test]
+fn an_import_for_options_gives_no_type() {
+    let tree = Tree::new();
+    tree.write("plain.proto", "package p; message Foo {}");
+    tree.write(
+        "options.proto",
+        "package p.q; message Foo {} message Bar {}",
+    );
+    let head =
+        "edition = '2024'; package p.q; import 'plain.proto'; import option 'options.proto';";
+    tree.write("a.proto", format!("{head} message M {{ Foo foo = 1; }}"));
+    let set = tree.compile("a.proto", &[]).unwrap();
+    let set = FileDescriptorSet::decode(set.as_slice()).unwrap();
+    let field = &set.file.last().unwrap().message_type[0].field[0];
+    assert_eq!(field.type_name(), ".p.Foo");
+
+    for name in ["Bar", ".p.q.Foo"] {
+        tree.write("a.proto", format!("{head} message M {{ {name} it = 1; }}"));
+        assert_refused(tree.compile("a.proto", &[]), "for its options alone");
+    }
+}
