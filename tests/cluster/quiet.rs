@@ -65,6 +65,16 @@ async fn quiet_partitions_go_on_when_they_are_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_partitions_of_a_lone_node_fall_quiet_too() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.create_topic(TOPIC, PARTITIONS, 1).await;
+    for _ in 0..2 {
+        use_all_of(TOPIC, &mut cluster).await;
+        quiet(&mut cluster, f64::from(PARTITIONS)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quiet_partitions_survive_the_death_and_the_return_of_their_leaders() {
     let mut cluster = start().await;
     for (killed, topic) in TOPICS.into_iter().enumerate() {

@@ -86,7 +86,7 @@ async fn any_node_has_all_figures_wakes_nothing_and_says_what_is_missing() {
         );
     }
     eventually(
-        "the replicated partitions quiesce while they are polled",
+        "the partitions quiesce while they are polled",
         async || {
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
             let records = topic_stats(&channel, &["orders", "replicated"])
@@ -94,7 +94,7 @@ async fn any_node_has_all_figures_wakes_nothing_and_says_what_is_missing() {
                 .topics[0]
                 .records;
             let quiet = pages::metric(cluster[0].address(), "kelda_quiesced_partitions").await?;
-            (records == 6 && quiet == 17.0).then_some(())
+            (records == 6 && quiet == 18.0).then_some(())
         },
     )
     .await;

@@ -95,7 +95,7 @@ fn cluster(status: &Arc<NodeStatus>, metrics: &Metrics) {
     );
     register(
         "kelda.quiesced_partitions",
-        "Number of replicated partitions that are idle.",
+        "Number of partitions with a replica on this node that are idle.",
         |status| i64::try_from(status.quiesced_partitions()).ok(),
     );
     register(

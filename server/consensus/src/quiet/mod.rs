@@ -15,14 +15,12 @@ use kelda_types::NodeId;
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use seat::Seat;
 use signs::Signs;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Groups;
 
 /// How often to look, while there is a group that is not quiet.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// The same while all such groups have one voter. They never fall quiet, and a node may have thousands.
-const LOOK_AGAIN_ALONE: Duration = Duration::from_secs(10);
 /// Looks without anything asked after which a group may be quiet.
 const QUIET_LOOKS: u64 = 5;
 
@@ -33,10 +31,9 @@ impl Groups {
         let signs = self.home.inbox.signs();
         loop {
             let count = stir.count();
-            let seats = self.home.inbox.seats();
-            let (mut awake, mut alone) = (0_usize, 0);
-            for seat in seats.iter().filter(|seat| !seat.is_quiet()) {
-                awake += 1;
+            let mut is_asleep = true;
+            for seat in self.home.inbox.seats().iter().filter(|it| !it.is_quiet()) {
+                is_asleep = false;
                 if seat.quiet_looks() < QUIET_LOOKS {
                     continue;
                 }
@@ -44,17 +41,12 @@ impl Groups {
                     Stands::Settled => seat.fall_quiet(),
                     // It may have missed what nobody says twice.
                     Stands::Behind => seat.doubt(),
-                    Stands::Alone => alone += 1,
                     Stands::Unsettled => {}
                 }
             }
-            if awake == 0 {
+            if is_asleep {
                 stir.found_asleep(count);
                 stir.stirred(count).await;
-            } else if awake == alone {
-                // The seats of deleted partitions must not wait for the next look.
-                drop(seats);
-                let _ = timeout(LOOK_AGAIN_ALONE, stir.stirred(count)).await;
             } else {
                 sleep(LOOK_AGAIN).await;
             }
@@ -66,8 +58,6 @@ impl Groups {
 enum Stands {
     /// Everything is done that was begun.
     Settled,
-    /// This node is its only member.
-    Alone,
     /// Something is going on.
     Unsettled,
     /// This member follows a leader, and has entries of which it does not know whether they are committed.
@@ -96,9 +86,6 @@ fn stands(seat: &Seat, signs: &Signs) -> Stands {
     if !has_applied || membership.get_joint_config().len() != 1 {
         return Stands::Unsettled;
     }
-    if membership.nodes().count() == 1 {
-        return Stands::Alone;
-    }
     let lives = |node: &NodeId| *node == metrics.id || signs.lives(*node);
     let has_all = |node: &NodeId| {
         let replication = metrics.replication.as_ref();
@@ -110,7 +97,8 @@ fn stands(seat: &Seat, signs: &Signs) -> Stands {
     let living = voters.iter().filter(|node| lives(node)).count();
     let mut members = membership.nodes().map(|(node, _)| node);
     let is_settled = metrics.state == ServerState::Leader
-        && voters.len() > 1
+        // A sole voter with a learner is in the middle of a move.
+        && (voters.len() > 1 || membership.nodes().count() == 1)
         && living * 2 > voters.len()
         && members.all(|node| !lives(node) || has_all(node));
     match is_settled {
