@@ -65,13 +65,18 @@ async fn quiet_partitions_go_on_when_they_are_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_partitions_of_a_lone_node_fall_quiet_too() {
+async fn a_lone_node_has_quiet_partitions_and_no_pulse() {
     let mut cluster = Cluster::start(1).await;
-    cluster.create_topic(TOPIC, PARTITIONS, 1).await;
-    for _ in 0..2 {
-        use_all_of(TOPIC, &mut cluster).await;
-        quiet(&mut cluster, f64::from(PARTITIONS)).await;
+    for topic in TOPICS {
+        cluster.create_topic(topic, PARTITIONS, 1).await;
     }
+    let mut beats = Vec::new();
+    for topic in &TOPICS[..2] {
+        use_all_of(topic, &mut cluster).await;
+        all_quiet(&mut cluster).await;
+        beats.push(cluster[0].sleeps("pulse"));
+    }
+    assert!(beats[0] > 0 && beats[0] == beats[1], "{beats:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

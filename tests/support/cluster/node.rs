@@ -201,6 +201,19 @@ impl Node {
         names.map(|name| name.trim_end().to_owned()).collect()
     }
 
+    /// How many times its threads of this name have gone to sleep.
+    pub fn sleeps(&self, thread: &str) -> u64 {
+        let child = self.child.as_ref().expect("it runs");
+        let tasks = fs::read_dir(format!("/proc/{}/task", child.id())).expect("it runs");
+        let sleeps = |task: fs::DirEntry| {
+            let status = fs::read_to_string(task.path().join("status")).ok()?;
+            let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
+            field("Name:").filter(|name| name.trim() == thread)?;
+            field("voluntary_ctxt_switches:")?.trim().parse::<u64>().ok()
+        };
+        tasks.filter_map(|task| sleeps(task.ok()?)).sum()
+    }
+
     /// Whether it runs; a node that ended by itself fails the test.
     pub fn runs(&mut self) -> bool {
         let Some(child) = &mut self.child else {

@@ -2,7 +2,13 @@
 //! on without it meanwhile, so it acknowledges no write until it has carried out the current catalog, or has found that
 //! none can be had (ADR 0040).
 
-use std::{sync::Mutex, time::Duration};
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use kelda_telemetry::clock;
 use kelda_types::lock::Locked as _;
@@ -20,6 +26,8 @@ const CATCH_UP_PATIENCE: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 pub(crate) struct Absences {
     ran: LastTime,
+    /// The cluster has no other node, so nobody can go on without this one.
+    is_alone: AtomicBool,
     heard: LastTime,
     counts: watch::Sender<Counts>,
 }
@@ -41,7 +49,17 @@ struct LastTime(Mutex<Option<Instant>>);
 impl Absences {
     /// This process runs. The pulse calls it, so that an idle node is not taken for a frozen one.
     pub(crate) fn note_running(&self) {
-        self.note(&self.ran);
+        if !self.is_alone.load(Ordering::SeqCst) {
+            self.note(&self.ran);
+        }
+    }
+
+    /// The only node of a cluster has no pulse, and its pauses are no absences.
+    pub(crate) fn set_alone(&self, is_alone: bool) {
+        self.is_alone.store(is_alone, Ordering::SeqCst);
+        if is_alone {
+            self.ran.0.locked().take();
+        }
     }
 
     /// Some other node has said something.
@@ -157,5 +175,22 @@ mod tests {
         }
         signs.hear(NodeId(2));
         assert!(!signs.absences.has_caught_up().await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_is_an_absence_only_in_a_cluster_with_other_nodes() {
+        let absences = Absences::default();
+        absences.counts.send_modify(|it| {
+            (it.absences, it.caught_up) = (1, 1);
+        });
+        absences.note_running();
+        absences.set_alone(true);
+        for is_alone in [true, false] {
+            sleep(OUT_OF_TOUCH * 2).await;
+            absences.set_alone(is_alone);
+            assert!(absences.has_caught_up().await);
+        }
+        sleep(OUT_OF_TOUCH * 2).await;
+        assert!(!absences.has_caught_up().await);
     }
 }

@@ -67,8 +67,11 @@ impl Pulse {
         let mut known = Vec::new();
         let mut catalog = self.catalog.watch();
         loop {
-            self.signs().absences.note_running();
             let nodes = self.others();
+            // The stored catalog may lag behind the members of its own Raft group.
+            let is_alone = nodes.is_empty() && self.catalog.group().is_of(&[self.groups.node()]);
+            self.signs().absences.set_alone(is_alone);
+            self.signs().absences.note_running();
             if nodes != known {
                 for node in nodes.iter().filter(|node| !known.contains(node)) {
                     self.signs().meet(*node);
@@ -81,6 +84,10 @@ impl Pulse {
                 beat = Instant::now() + PULSE_INTERVAL;
             }
             self.look(&nodes);
+            if is_alone && catalog.changed().await.is_ok() {
+                beat = Instant::now();
+                continue;
+            }
             let deaths = nodes.iter().filter(|node| !self.dead.contains(node));
             let deaths = deaths.map(|node| self.signs().dies_at(*node));
             let wake = deaths.min().map_or(beat, |death| death.min(beat));
