@@ -317,7 +317,7 @@ async fn a_node_that_lost_its_active_volume_in_a_crash_serves_and_gets_its_repli
     cluster.create_topic(TOPIC, 1, 3).await;
     settled(&cluster, 0, 3).await;
     // So large that it goes straight to the volume.
-    let large = "a".repeat(40_000);
+    let large = "a".repeat(140_000);
     let produced = ask::produce(cluster.addresses()[0], &large).await;
     produced.expect("produced");
     // Then it has stored the record, whether it led before or not.

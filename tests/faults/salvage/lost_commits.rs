@@ -24,6 +24,7 @@ use super::{
 
 const BATCHES: u64 = 5;
 
+/// With volumes of 16 MiB, such an entry is large.
 fn value(topic: &str, offset: u64) -> String {
     format!("<{topic} {offset}>{}", "x".repeat(40_000))
 }
@@ -169,6 +170,7 @@ async fn a_batch_that_a_new_leader_has_replaced_shifts_no_offset() {
     node.stop().await;
     let config = Config {
         data_dir: Some(site.path("live")),
+        volume_bytes: 16 << 20,
         ..Config::in_memory()
     };
     let storage = Storage::open(config, Hooks::default()).expect("opened");

@@ -15,9 +15,6 @@ use super::{Order, Read, Visit, all, first};
 use crate::keys::{self, Meta, Place, Table};
 use crate::{Error, reader, rows};
 
-/// With so many bytes of chunks, a second sync costs less than writing them twice.
-const LARGE_BYTES: usize = 32 << 10;
-
 /// A row on its way to a volume, with its value in pieces. Only a chunk has several.
 pub(super) type LogRow = (Table, Bytes, Vec<Bytes>);
 
@@ -75,12 +72,12 @@ impl Transaction {
         });
     }
 
-    /// Takes the entries out that go straight to the volume: those with chunks, if they are large together, and the entries
-    /// before them that are still in the memtable.
-    pub(super) fn take_large_entries(&mut self) -> Vec<LogRow> {
+    /// Takes the entries out that go straight to the volume: those with chunks, if they have `large_bytes` together, and the
+    /// entries before them that are still in the memtable.
+    pub(super) fn take_large_entries(&mut self, large_bytes: usize) -> Vec<LogRow> {
         let bytes: usize = self.chunks.values().flatten().map(Bytes::len).sum();
         // After a truncation they would replace rows that a crash brings back.
-        if bytes < LARGE_BYTES || self.truncates {
+        if bytes < large_bytes || self.truncates {
             self.put_chunks();
             return Vec::new();
         }

@@ -248,7 +248,7 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
         ..Hooks::default()
     };
     let mut config = config(None);
-    config.cache_bytes = 0;
+    (config.cache_bytes, config.volume_bytes) = (0, 16 << 20);
     let disk = Disk::default();
     let storage = Storage::open_on(disk.clone(), config, hooks).unwrap();
     let group = storage.group(GROUP);
@@ -288,7 +288,11 @@ async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or
             on_fatal: Arc::new(|_| {}),
             ..Hooks::default()
         };
-        let storage = Storage::open_on(disk.clone(), config(None), hooks).unwrap();
+        let config = Config {
+            volume_bytes: 4 << 20,
+            ..config(None)
+        };
+        let storage = Storage::open_on(disk.clone(), config, hooks).unwrap();
         let (group, catalog) = (storage.group(GROUP), storage.group(CATALOG_GROUP));
         append(&group, old.clone()).await.unwrap();
         catalog.save_vote("first".into()).await.unwrap();
@@ -301,7 +305,7 @@ async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or
         );
         let is_acknowledged = in_one_transaction(&storage, all).await.is_ok();
         let image = disk.after_power_loss(&mut Random::new(call));
-        let after = open_on(&Disk::new(image, None), 256 << 20);
+        let after = open_on(&Disk::new(image, None), 4 << 20);
         let vote = after.group(CATALOG_GROUP).load().await.unwrap().vote;
         let is_new = vote.unwrap() == "second";
         assert!(is_new || !is_acknowledged, "call {call}");

@@ -12,7 +12,8 @@ const BAD: RaftGroupId = RaftGroupId(1);
 const GOOD: RaftGroupId = RaftGroupId(2);
 
 fn open(disk: &Disk) -> Storage {
-    open_on(disk, 256 << 20)
+    // With larger volumes, entries of 100 kB would stay in the write-ahead log.
+    open_on(disk, 8 << 20)
 }
 
 /// What a closed storage has left, with other rows in a table of its first volume, or of its metadata without a mirror.

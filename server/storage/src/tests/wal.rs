@@ -279,3 +279,25 @@ async fn rows_that_one_copy_loses_while_storage_runs_come_from_the_other() {
     assert_holds(&storage.group(GROUP), &written()).await;
     assert_whole(disk.after_kill()).await;
 }
+
+#[tokio::test]
+async fn a_medium_entry_takes_one_sync_and_a_large_one_passes_the_log_by() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, 64 << 20);
+    let group = storage.group(GROUP);
+    let written = [1 << 20, 64 << 10, 1 << 20];
+    let written = Vec::from_iter((0..).zip(written).map(|(at, it)| entry(1, at, &[it])));
+    let (mut syncs, mut is_logged) = (Vec::new(), Vec::new());
+    for entry in &written {
+        let before = disk.counts().syncs;
+        append(&group, vec![entry.clone()]).await.unwrap();
+        syncs.push(disk.counts().syncs - before);
+        let (image, sample) = (disk.after_kill(), &entry.parts[0].bytes[40_000..40_016]);
+        is_logged.push(image["kelda.wal"].windows(16).any(|it| it == sample));
+        storage.reclaimed().await;
+    }
+    assert_eq!((syncs[1], is_logged), (1, vec![false, true, false]));
+    let storage = open_on(&Disk::new(disk.after_kill(), None), 64 << 20);
+    let unreadable = unreadable_entries(&storage.group(GROUP), &written).await;
+    assert!(unreadable.is_empty(), "{unreadable:?}");
+}

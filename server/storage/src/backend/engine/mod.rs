@@ -75,9 +75,10 @@ impl Engine {
             .databases
             .reserve
             .prepare_for(self.pending.checkpoint_bytes());
+        let large_bytes = self.wal.large_bytes();
         let transaction = self.with_volume(&mut |transaction| {
             work(transaction)?;
-            Ok(transaction.take_large_entries())
+            Ok(transaction.take_large_entries(large_bytes))
         })?;
         self.commit(transaction)
     }

@@ -38,6 +38,9 @@ const GROWN_BYTES_MAX: u64 = 32 << 20;
 const GROWTH_BYTES: u64 = 2 << 20;
 /// The part of a small volume that the file takes.
 const VOLUME_PART: u64 = 8;
+/// The part of the file that the chunks of one transaction may take: 128 KiB of a usual one.
+const LARGE_PART: u64 = 64;
+const LARGE_BYTES_MIN: u64 = 32 << 10;
 /// Bytes that are read or zeroed with one call.
 const STEP_BYTES: usize = 256 << 10;
 
@@ -182,6 +185,12 @@ impl Wal {
         self.length = self.length.max(bytes.end);
         self.space.occupy(bytes);
         self.file.sync_data().map_err(Error::failed)
+    }
+
+    /// With so many bytes of chunks, a second sync costs less than writing them twice. A sustained load of batches makes
+    /// larger transactions, so it writes them once.
+    pub(super) fn large_bytes(&self) -> usize {
+        (self.bytes_min / LARGE_PART).max(LARGE_BYTES_MIN) as usize
     }
 
     /// Whether a checkpoint is due. The other half is for the commits beside it, or for a full disk, on which none can be made.
