@@ -11,7 +11,7 @@ use redb::StorageBackend;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::{Directory, File};
+use super::{Directory, File, paced};
 use crate::marker::private;
 
 /// Bytes of a block as counted by the operating system.
@@ -144,10 +144,12 @@ impl StorageBackend for PlainFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        paced::write_back(|slice| kelda_sys::start_writeback(&self.0, slice).is_ok());
         self.0.sync_data()
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        paced::note_write(offset..offset + bytes.len() as u64);
         self.0.write_all_at(bytes, offset)
     }
 }

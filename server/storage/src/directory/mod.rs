@@ -3,6 +3,7 @@
 mod files;
 mod memory;
 mod overlay;
+mod paced;
 mod shadow;
 
 use std::io;
@@ -13,6 +14,7 @@ use redb::StorageBackend;
 pub(super) use files::{Files, PlainFile};
 pub(super) use memory::Memory;
 pub(super) use overlay::Overlay;
+pub(super) use paced::{Pacer, Patience};
 pub(super) use shadow::Shadow;
 
 /// What a disk reads or fails to read as a whole, and the smallest page of redb.

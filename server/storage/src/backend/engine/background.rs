@@ -14,6 +14,7 @@ use crate::backend::memtable::Memtable;
 use crate::backend::view::View;
 use crate::backend::wal::Change;
 use crate::backend::{Transaction, guarded};
+use crate::directory::{Pacer, Patience};
 
 /// Without a thread, a checkpoint is put off for so many turns of the writer. A simulation thus has commits beside it, too.
 const DEFERRED_TURNS: u32 = 3;
@@ -21,6 +22,8 @@ const DEFERRED_TURNS: u32 = 3;
 /// A checkpoint that has begun.
 pub(super) struct Background {
     worker: Worker,
+    /// Its writes are paced as long as this is there.
+    pub(super) patience: Option<Patience>,
     /// The transactions that it does not cover, by commit sequence number.
     pub(super) later: BTreeMap<u64, Vec<Change>>,
 }
@@ -30,7 +33,7 @@ pub(super) struct Background {
 pub(super) struct Checkpointer(Option<SyncSender<Request>>);
 
 enum Request {
-    Run(Box<Job>, SyncSender<Result<Outcome, Error>>),
+    Run(Box<Job>, Pacer, SyncSender<Result<Outcome, Error>>),
     Discard(Arc<Memtable>),
 }
 
@@ -54,14 +57,14 @@ enum Outcome {
 }
 
 impl Checkpointer {
-    fn start(&mut self, job: Box<Job>) -> Worker {
+    fn start(&mut self, job: Box<Job>, pacer: Pacer) -> Worker {
         self.0 = self.0.take().or_else(spawn);
         let Some(requests) = &self.0 else {
             return Worker::Deferred { job, turns: 0 };
         };
         let (done, outcome) = sync_channel(1);
         // If this fails, so does the wait for the outcome.
-        let _ = requests.send(Request::Run(job, done));
+        let _ = requests.send(Request::Run(job, pacer, done));
         Worker::Thread(outcome)
     }
 
@@ -79,7 +82,9 @@ fn spawn() -> Option<SyncSender<Request>> {
     let spawned = thread.spawn(move || {
         for request in requests {
             match request {
-                Request::Run(job, done) => _ = done.send(guarded(|| job.run())),
+                Request::Run(job, pacer, done) => {
+                    _ = done.send(pacer.run(|| guarded(|| job.run())));
+                }
                 Request::Discard(memtable) => drop(memtable),
             }
         }
@@ -133,6 +138,7 @@ impl Background {
 
     /// Waits until it writes no more. The next start finds what a crash would have left.
     pub(super) fn abandon(self) {
+        drop(self.patience);
         if let Worker::Thread(outcome) = self.worker {
             let _ = outcome.recv();
         }
@@ -149,12 +155,17 @@ impl Engine {
             active: self.active.clone(),
             metadata: self.metadata.clone(),
         });
+        let (pacer, patience) = Pacer::new();
+        let patience = self.is_load_light().then_some(patience);
         let worker = match may_spawn {
-            true => self.checkpointer.start(job),
+            true => self.checkpointer.start(job, pacer),
             false => Worker::Deferred { job, turns: 0 },
         };
-        let later = BTreeMap::new();
-        self.background = Some(Background { worker, later });
+        self.background = Some(Background {
+            worker,
+            patience,
+            later: BTreeMap::new(),
+        });
         self.wal.freeze();
         // So the writer comes back for it, even if nothing more is written.
         self.backend.set_reclaims(true);
@@ -163,10 +174,11 @@ impl Engine {
 
     /// Waits for the checkpoint that has begun, if there is one, and goes on from it.
     pub(super) fn finish_checkpoint(&mut self) -> Result<(), Error> {
-        let Some(Background { worker, later }) = self.background.take() else {
+        let Some(background) = self.background.take() else {
             return Ok(());
         };
-        let outcome = match worker {
+        drop(background.patience);
+        let outcome = match background.worker {
             Worker::Thread(outcome) => outcome
                 .recv()
                 .unwrap_or_else(|error| Err(Error::damaged(&error))),
@@ -176,7 +188,7 @@ impl Engine {
         match outcome.map_err(Error::into_failed)? {
             Outcome::Written(active, metadata) => {
                 (self.active, self.metadata) = (active, metadata);
-                self.resume_after_checkpoint(later)
+                self.resume_after_checkpoint(background.later)
             }
             Outcome::DamagedVolume(error) => {
                 if let Some(active) = &self.active {

@@ -61,6 +61,11 @@ impl Engine {
             .would_cover(self.pending.checkpoint_bytes())
     }
 
+    /// Whether the frames are mostly padding. A busy writer has fuller ones, and needs its checkpoints at full speed.
+    pub(super) fn is_load_light(&self) -> bool {
+        self.pending.bytes < self.wal.used_bytes() / 2
+    }
+
     /// Bytes of the disk that stay free above the floor after the next checkpoint.
     fn spare_bytes(&self) -> u64 {
         let free_bytes = self.backend.databases.reserve.free_bytes();

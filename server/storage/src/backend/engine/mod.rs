@@ -138,8 +138,11 @@ impl Engine {
 
     /// Makes a checkpoint and seals the active volume, if that is due. The writer calls this after the callbacks.
     pub(crate) fn tidy(&mut self, may_spawn: bool) -> Result<(), Error> {
-        if self.background.as_mut().is_some_and(|it| !it.poll()) && !self.wal.is_nearly_full() {
-            return Ok(());
+        if let Some(background) = &mut self.background {
+            background.patience.take_if(|_| self.wal.is_filling_up());
+            if !background.poll() && !self.wal.is_nearly_full() {
+                return Ok(());
+            }
         }
         self.finish_checkpoint()?;
         let volume_bytes = self.config.volume_bytes;

@@ -203,6 +203,16 @@ impl Wal {
         self.space.used() >= bytes / 2
     }
 
+    /// Bytes of the frames that a start would need.
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.space.used()
+    }
+
+    /// Whether a checkpoint has to hurry, so that no commit will wait for it.
+    pub(super) fn is_filling_up(&self) -> bool {
+        self.space.used() >= self.bytes / 8 * 5
+    }
+
     /// Whether commits have to wait for a checkpoint.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.space.used() >= self.bytes / 8 * 7
