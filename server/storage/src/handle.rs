@@ -28,6 +28,8 @@ pub(super) struct Shared {
     groups: Mutex<RaftGroups>,
     /// Memory of the tails of all groups.
     pub(super) tail_used: Arc<AtomicUsize>,
+    /// Asks the writer to empty the tails and the caches.
+    pub(super) drops_caches: AtomicBool,
     /// The error that ended storage.
     pub(super) failure: OnceLock<Error>,
     /// There is no thread: a simulation writes step by step, and reads run on the task that asks.
@@ -234,6 +236,7 @@ impl Shared {
                 places,
             }),
             tail_used: Arc::default(),
+            drops_caches: AtomicBool::new(false),
             failure: OnceLock::new(),
             stepped,
         });

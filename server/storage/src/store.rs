@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
@@ -153,6 +154,15 @@ impl Storage {
             handle.flush().await?;
         }
         Ok(())
+    }
+
+    /// Frees the memory of recent entries and of cached pages, which the next reads then take from the files. Commits and
+    /// reads wait for a few syncs meanwhile.
+    pub async fn drop_caches(&self) -> Result<(), Error> {
+        for handle in self.handles.iter() {
+            handle.shared.drops_caches.store(true, Ordering::Release);
+        }
+        self.flush().await
     }
 
     /// Writes what waits, ends the writer threads and closes the files. Everything after gives [`Error::Closed`].

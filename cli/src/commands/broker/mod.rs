@@ -3,6 +3,7 @@
 mod dev;
 mod directory;
 mod flags;
+mod memory;
 mod run;
 mod security;
 mod serve;

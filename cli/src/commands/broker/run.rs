@@ -16,7 +16,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::systemd;
+use super::{memory, systemd};
 use crate::{
     allocator,
     failure::{Exit, Failure},
@@ -177,7 +177,7 @@ async fn serve(
             .await;
     }
     systemd::notify(systemd::READY);
-    std::future::pending().await
+    match memory::release_when_idle(nodes).await {}
 }
 
 /// Waits until one of them must not go on.

@@ -198,6 +198,12 @@ impl Node {
         self.peer_server.as_ref()
     }
 
+    /// Frees the memory in which the node caches stored data. It is meant for an idle node, since it delays commits and reads.
+    pub async fn drop_caches(&self) {
+        // A storage that fails ends the node by itself.
+        let _ = self.storage.drop_caches().await;
+    }
+
     /// Waits until the others disown the node. It must be ended then: what it says is not heard, and what it acknowledges
     /// may be lost.
     pub fn disowned(&self) -> impl Future<Output = Disowned> + Send + use<> {

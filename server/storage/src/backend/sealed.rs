@@ -148,7 +148,12 @@ impl Sealed {
         self.indexed.locked().retain(|(id, _)| !meant(*id));
     }
 
-    /// The same for volumes that are being deleted.
+    /// Closes all sound volumes. The index of a damaged one stays, since it takes a read of the whole file.
+    pub(super) fn close_caches(&self) {
+        self.open.locked().clear();
+    }
+
+    /// As [`Sealed::close`] for volumes that are being deleted.
     pub(super) fn forget(&self, volumes: &[VolumeId]) {
         self.close(|id| volumes.contains(&id));
         self.damaged.locked().retain(|id, _| !volumes.contains(id));

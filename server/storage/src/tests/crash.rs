@@ -161,6 +161,9 @@ async fn live(
         if random.chance(10) && storage.flush().await.is_ok() {
             notifications.acknowledge(number);
         }
+        if random.chance(5) && storage.drop_caches().await.is_ok() {
+            notifications.acknowledge(number);
+        }
         if random.chance(3) {
             storage.reclaimed().await;
         }

@@ -1,5 +1,6 @@
 //! Tests of the whole crate. Codecs, keys and layouts have their tests beside the code.
 
+mod caches;
 mod checkpoints;
 mod compaction;
 mod crash;

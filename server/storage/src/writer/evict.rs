@@ -34,14 +34,14 @@ impl Recency {
         }
     }
 
-    /// Makes the tails fit their budget, as far as what they hold is on disk.
-    pub(super) fn evict(&mut self, shared: &Shared) {
+    /// Makes the tails fit a budget, as far as what they hold is on disk.
+    pub(super) fn evict(&mut self, shared: &Shared, budget_bytes: usize) {
         let mut emptied = Vec::new();
         for (time, group) in &self.by_time {
             let over = shared
                 .tail_used
                 .load(Ordering::Relaxed)
-                .saturating_sub(shared.config.tail_bytes);
+                .saturating_sub(budget_bytes);
             if over == 0 {
                 break;
             }

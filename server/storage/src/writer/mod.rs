@@ -11,6 +11,7 @@ mod pace;
 mod retry;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Error;
@@ -140,6 +141,10 @@ impl Writer {
 
     /// Writes the operations of `batch` and calls their callbacks. Then it does the work that no caller waits for.
     pub(super) fn commit(&mut self, batch: &mut Vec<Operation>) -> Result<(), Error> {
+        if self.shared.drops_caches.swap(false, Ordering::AcqRel) {
+            self.recency.evict(&self.shared, 0);
+            retry::write(&self.shared, || self.engine.drop_caches())?;
+        }
         let mut failed = Failed::new();
         if !batch.is_empty() {
             self.notes = self.shared.common.take_notes().or(self.notes.take());
@@ -159,7 +164,7 @@ impl Writer {
                 None => self.finish(operation),
             }
         }
-        self.recency.evict(&self.shared);
+        self.recency.evict(&self.shared, self.shared.config.tail_bytes);
         let may_spawn = !self.shared.stepped;
         retry::write(&self.shared, || self.engine.tidy(may_spawn))?;
         if self.reclaims_in() == Some(Duration::ZERO) {

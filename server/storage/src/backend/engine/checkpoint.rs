@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// Bytes of the disk that stay free above the floor after the next checkpoint.
-    fn spare_bytes(&self) -> u64 {
+    pub(super) fn spare_bytes(&self) -> u64 {
         let free_bytes = self.backend.databases.reserve.free_bytes();
         free_bytes
             .saturating_sub(self.config.free_floor_bytes)

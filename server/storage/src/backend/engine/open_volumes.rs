@@ -16,11 +16,21 @@ use crate::backend::volumes::{Usage, VolumeId};
 use crate::backend::{Transaction, guarded};
 use crate::keys::{Table, WRITTEN_KEY};
 
+/// A cache that is only this part full is not worth the syncs that free it.
+const KEPT_CACHE_PART: usize = 32;
+
 /// The two kinds of volumes that are written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Active,
     Cold,
+}
+
+/// What becomes of a volume that is closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Then {
+    Seal,
+    Reopen,
 }
 
 /// A volume that is written to. Clones share its database.
@@ -124,12 +134,7 @@ impl Engine {
     pub(super) fn begin_volume(&mut self, role: Role) -> Result<(), Error> {
         let databases = self.backend.databases.clone();
         let id = self.add_volume()?;
-        // The metadata database has a quarter of the cache, and the sealed volumes have an eighth.
-        let cache_bytes = match role {
-            Role::Active => self.config.cache_bytes / 2,
-            Role::Cold => self.config.cache_bytes / 8,
-        };
-        let made = databases.open(databases.create(&id.file())?, cache_bytes);
+        let made = databases.open(databases.create(&id.file())?, self.cache_bytes(role));
         let made = made.and_then(|database| {
             database.write_padding(LABEL_AT, &self.metadata.ledger.identity.label(id))?;
             database.write(Commit::OnePhase, |volume| {
@@ -140,6 +145,14 @@ impl Engine {
         *self.open(role) = Some(made.map_err(Error::into_failed)?);
         self.publish();
         self.survey().map(drop)
+    }
+
+    /// The metadata database has a quarter of the cache, and the sealed volumes have an eighth.
+    fn cache_bytes(&self, role: Role) -> usize {
+        match role {
+            Role::Active => self.config.cache_bytes / 2,
+            Role::Cold => self.config.cache_bytes / 8,
+        }
     }
 
     /// Enters a new volume. The row comes before the file, so that no crash leaves a file that nobody knows.
@@ -167,11 +180,30 @@ impl Engine {
 
     /// Closes the volume in a role for good, if there is one.
     pub(super) fn seal(&mut self, role: Role) -> Result<(), Error> {
+        self.close_volume(role, Then::Seal)
+    }
+
+    /// Frees the cached pages of the volumes.
+    pub(crate) fn drop_caches(&mut self) -> Result<(), Error> {
+        self.finish_checkpoint()?;
+        self.view.sealed.close_caches();
+        for role in [Role::Active, Role::Cold] {
+            let cached = self.open(role).as_ref().map(|it| it.database.cached_bytes());
+            // redb frees its cache only when it is closed, which takes syncs and some space.
+            if cached > Some(self.cache_bytes(role) / KEPT_CACHE_PART) && self.spare_bytes() > 0 {
+                self.close_volume(role, Then::Reopen)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A volume that cannot be opened again is sealed.
+    fn close_volume(&mut self, role: Role, then: Then) -> Result<(), Error> {
         let Some(Open {
             id,
             snapshot,
             database,
-            ..
+            written,
         }) = self.open(role).take()
         else {
             return Ok(());
@@ -181,14 +213,23 @@ impl Engine {
         backend.view.locked().take();
         drop((snapshot, self.view.active.take(), self.view.cold.take()));
         // Readers wait meanwhile, so this must not wait for disk space. If it fails, they go by the leaves.
-        let closed = backend
-            .databases
-            .reserve
-            .without_waiting(|| database.close());
+        let (databases, cache_bytes) = (&backend.databases, self.cache_bytes(role));
+        let closed: Result<(), Error> = databases.reserve.without_waiting(|| {
+            database.close()?;
+            // It has the lock of the file.
+            drop(database);
+            let file = (then == Then::Reopen).then(|| databases.directory.open(&id.file()));
+            if let Some(Ok(file)) = file {
+                let database = databases.open(file, cache_bytes)?;
+                *self.open(role) = Some(Open::new(id, database, written)?);
+            }
+            Ok(())
+        });
         self.view.sealed.close(|other| other == id);
         self.publish();
         drop(gate);
         match closed {
+            Ok(()) if self.open(role).is_some() => return Ok(()),
             Err(error) if error.spares_others() || error.is_out_of_space() => {
                 self.view.sealed.note_damage(id, &error);
             }

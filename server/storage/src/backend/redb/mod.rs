@@ -247,6 +247,13 @@ impl Database {
         committed.map_err(|error| self.file.judge(error))
     }
 
+    /// Memory of its cache.
+    pub(super) fn cached_bytes(&self) -> usize {
+        let slot = self.slot.reading();
+        slot.as_ref()
+            .map_or(0, |it| it.readable().cache_stats().used_bytes())
+    }
+
     /// Writes to a place that redb leaves alone. The next commit makes it durable.
     pub(super) fn write_padding(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         self.file.write(offset, bytes).map_err(Error::failed)
