@@ -113,6 +113,12 @@ ONE_NODE = (
         also="CPU",
         options=IDLE,
     ),
+    Case(
+        "memory",
+        "A lone node 30 s after its last call. The load is small records, batches of 64 KiB, and a read of all.",
+        grids=(BY_COLON,),
+        options=(*IDLE, "--entries"),
+    ),
     Case("start", "From the start of the process to the first ack in a new topic."),
 )
 

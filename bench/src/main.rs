@@ -60,6 +60,9 @@ struct Arguments {
     /// How long the idle node is watched
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3600))]
     idle_seconds: u64,
+    /// How many entries `memory` writes to each of its partitions
+    #[arg(long, default_value_t = 3000)]
+    entries: u32,
     /// How much is stored before the restart, in MiB
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1..))]
     restart_mib: u64,
@@ -87,6 +90,8 @@ pub(crate) struct Plan {
     pub(crate) run: Duration,
     /// Length of the idle watch.
     pub(crate) idle: Duration,
+    /// Entries for each partition of `memory`.
+    pub(crate) entries: u32,
     /// Payload to store before the restart.
     pub(crate) restart_bytes: u64,
     /// Payload to back up.
@@ -114,6 +119,7 @@ fn main() -> Result<()> {
         repeat: arguments.repeat,
         run: Duration::from_secs(arguments.seconds),
         idle: Duration::from_secs(arguments.idle_seconds),
+        entries: arguments.entries,
         restart_bytes: arguments.restart_mib << 20,
         backup_bytes: arguments.backup_mib << 20,
         stored_gib: arguments.stored_gib.clone(),

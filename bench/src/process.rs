@@ -17,6 +17,8 @@ use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 pub(crate) struct Memory {
     /// Resident now.
     pub(crate) resident: u64,
+    /// The part of it that no file backs: heap and stacks.
+    pub(crate) anonymous: u64,
     /// Most that was ever resident.
     pub(crate) resident_peak: u64,
 }
@@ -74,6 +76,7 @@ pub(crate) fn memory(pid: u32) -> Result<Memory> {
     let resident_peak = status_bytes(&status, "VmHWM:").context("no VmHWM in /proc")?;
     Ok(Memory {
         resident,
+        anonymous: status_bytes(&status, "RssAnon:").context("no RssAnon in /proc")?,
         resident_peak,
     })
 }

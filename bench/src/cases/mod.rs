@@ -11,6 +11,7 @@ mod groups;
 mod http;
 mod idle;
 mod latency;
+mod memory;
 mod nodes;
 mod overload;
 mod raw;
@@ -66,6 +67,8 @@ pub(crate) enum Case {
     Consume,
     /// Memory and CPU of a node that has nothing to do.
     Idle,
+    /// Anonymous and file-backed memory of an idle node, fresh and after use, also with 1,000 partitions: see --entries.
+    Memory,
     /// From an empty directory to the first ack.
     Start,
     /// From kill -9 with much stored to serving again.
@@ -123,6 +126,7 @@ impl Case {
             Self::Latency => "latency",
             Self::Consume => "consume",
             Self::Idle => "idle",
+            Self::Memory => "memory",
             Self::Start => "start",
             Self::Restart => "restart",
             Self::Space => "space",
@@ -174,6 +178,7 @@ impl Case {
             Self::Latency => latency::measure(plan),
             Self::Consume => consume::measure(plan),
             Self::Idle => idle::measure(plan),
+            Self::Memory => memory::measure(plan),
             Self::Start => start::measure(plan),
             Self::Restart => restart::measure(plan),
             Self::Space => space::measure(plan),
