@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parent.parent
 class Cache(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for folder in (".ci", "tools", "vendor", "target/debug/deps"):
+        for folder in (".ci", "tools", "target/debug/deps"):
             (self.root / folder).mkdir(parents=True)
         for script in (".ci/cache", "tools/copy-dependencies"):
             shutil.copy(ROOT / script, self.root / script)

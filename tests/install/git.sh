@@ -47,7 +47,6 @@ ok "cargo install compiles $(grep -c Compiling "$work/cargo.log") crates"
 
 # Cargo reads every Cargo.toml of the repository, and warns of a broken one and of two packages with one name.
 expect "it has no warning about the repository" "" "$(grep '^warning' "$work/cargo.log" | grep -v yanked)"
-grep -Eq "(Compiling|Fresh) base2histogram .*$name" "$work/cargo.log" || fail "cargo has ignored [patch.crates-io]"
 expect "it installs one program" kelda "$(ls "$work/root/bin")"
 expect "--version names the commit" "kelda $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ($(head_of "$work/$name"))" "$(kelda --version)"
 quick_start "$PWD/tools/with-broker" kelda

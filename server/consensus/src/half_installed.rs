@@ -63,7 +63,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        Command, Groups, Member, Membership, Reply, StoredMembership,
+        Command, Groups, Member, Membership, Reply, StoredMembership, Vote,
         machines::{PartitionMachine, RetentionPoint},
         peers::Peers,
         state_machine::StateMachine,
@@ -98,6 +98,8 @@ mod tests {
                 state: encode::encode_applied(&ahead(groups.node(), machine)),
                 ..Applied::default()
             };
+            let vote = encode::encode_vote(&Vote::new_committed(1, groups.node()), None);
+            storage.group(group).save_vote(vote).await.expect("written");
             let applied = storage.group(group).apply(applied).await;
             applied.expect("written");
         }

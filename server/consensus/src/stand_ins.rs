@@ -99,7 +99,7 @@ impl StandIns {
         if state.members_index <= Some(index) {
             state.members_index = Some(index);
             state.is_sole_voter = members.voter_ids().eq([self.node]);
-            state.has_learners = members.learner_ids().next().is_some();
+            state.has_learners = members.non_write_voter_ids().next().is_some();
         }
     }
 

@@ -209,7 +209,10 @@ impl Node {
             let status = fs::read_to_string(task.path().join("status")).ok()?;
             let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
             field("Name:").filter(|name| name.trim() == thread)?;
-            field("voluntary_ctxt_switches:")?.trim().parse::<u64>().ok()
+            field("voluntary_ctxt_switches:")?
+                .trim()
+                .parse::<u64>()
+                .ok()
         };
         tasks.filter_map(|task| sleeps(task.ok()?)).sum()
     }

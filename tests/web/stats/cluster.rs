@@ -85,18 +85,15 @@ async fn any_node_has_all_figures_wakes_nothing_and_says_what_is_missing() {
             6
         );
     }
-    eventually(
-        "the partitions quiesce while they are polled",
-        async || {
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-            let records = topic_stats(&channel, &["orders", "replicated"])
-                .await
-                .topics[0]
-                .records;
-            let quiet = pages::metric(cluster[0].address(), "kelda_quiesced_partitions").await?;
-            (records == 6 && quiet == 18.0).then_some(())
-        },
-    )
+    eventually("the partitions quiesce while they are polled", async || {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let records = topic_stats(&channel, &["orders", "replicated"])
+            .await
+            .topics[0]
+            .records;
+        let quiet = pages::metric(cluster[0].address(), "kelda_quiesced_partitions").await?;
+        (records == 6 && quiet == 18.0).then_some(())
+    })
     .await;
     let mut watch = eventually("a healthy cluster is only its nodes", async || {
         let request = v1::WatchClusterRequest {

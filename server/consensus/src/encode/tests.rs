@@ -45,7 +45,8 @@ fn a_stored_membership() -> impl Strategy<Value = StoredMembership> {
         .prop_map(|(at, membership)| StoredMembership::new(at, membership))
 }
 
-fn a_payload() -> impl Strategy<Value = EntryPayload<Command, NodeId, Member>> {
+fn a_payload() -> impl Strategy<Value = EntryPayload<Command, openraft::Membership<NodeId, Member>>>
+{
     let command = (any::<Vec<u8>>(), any::<Vec<u8>>()).prop_map(|(header, part)| Command {
         header: header.into(),
         parts: vec![Part {

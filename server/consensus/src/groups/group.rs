@@ -334,7 +334,7 @@ fn config() -> Config {
         notification_channel_size: Some(1024),
         state_machine_channel_size: Some(128),
         log_stage_capacity: Some(8),
-        api_batch_capacity: 256,
+        api_batch_capacity: Some(256),
         // Whoever sees that the log has grown gets the entries, see `network/pipeline.rs`.
         broadcast_submitted_on_append: Some(true),
         max_payload_entries: 300,

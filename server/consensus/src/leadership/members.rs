@@ -466,7 +466,7 @@ impl Group {
 fn members(membership: &Membership) -> Members {
     Members {
         voters: membership.voter_ids().collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         addresses: addresses(membership),
     }
 }

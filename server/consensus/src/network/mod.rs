@@ -26,7 +26,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -46,7 +46,7 @@ use super::{
 };
 use crate::peers::{self, Lane, PeerError, Peers};
 pub(super) use pipeline::InFlight;
-use pipeline::{Answer, Link, Outcome};
+use pipeline::{Answer, Link};
 
 /// How long a follower may take to store the oldest append; a frozen one is given up, and asked again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -202,6 +202,7 @@ impl Way {
             ..wire::append_request(append)
         });
         let (spans, known) = (self.spans(append), Known::of(&append.vote));
+        let bounds = wire::bounds(append);
         let answer = self.send_traced(lane, message, &spans, timeout);
         let answer = answer.map(move |answer| {
             if let Err(error) = &answer {
@@ -210,8 +211,8 @@ impl Way {
                     span.fail(error);
                 }
             }
-            let answer = wire::from_append_response(&answer?, known).map_err(malformed)?;
-            if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            let answer = wire::from_append_response(&answer?, known, bounds).map_err(malformed)?;
+            if matches!(answer, Err(AppendError::HigherVote(_))) {
                 // This node leads no more, and maybe nobody does.
                 self.inbox.stir().stir();
             }
@@ -228,11 +229,9 @@ impl Way {
         });
         Box::pin(async move {
             match answer.await? {
-                AppendEntriesResponse::Success => {
-                    Ok(AppendEntriesResponse::PartialSuccess(Some(withheld)))
-                }
-                higher @ AppendEntriesResponse::HigherVote(_) => Ok(higher),
-                AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
+                Ok(stored) if stored == Some(withheld) => Ok(Ok(stored)),
+                higher @ Err(AppendError::HigherVote(_)) => Ok(higher),
+                Ok(_) | Err(AppendError::Conflict { .. }) => {
                     sleep(WITHHELD_PAUSE).await;
                     // It has to fail: openraft purges nothing while a replication is under way.
                     Err(unreachable(&PeerError::Unreachable {
@@ -295,7 +294,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
         &'s mut self,
         appends: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Outcome>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Answer>, RpcError>>
     where
         S: Stream<Item = Append> + OptionalSend + Unpin + 'static,
     {

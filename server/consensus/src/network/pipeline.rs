@@ -17,19 +17,18 @@ use kelda_types::{NodeId, lock::Locked as _};
 use openraft::{
     EntryPayload,
     errors::{NetworkError, RPCError},
-    raft::{AppendEntriesResponse, StreamAppendResult},
+    raft::AppendError,
 };
 
 use super::{Append, RpcError, lane_of};
-use crate::{LogId, TypeConfig, peers::Lane};
+use crate::{LogId, peers::Lane, wire};
 
 /// Appends of one group to one follower at a time: as many as the group has entries in flight.
 const APPENDS_MAX: usize = 16;
 /// With so many bytes on their way to a node, each group sends one append at a time. It is 800 MB/s at a round trip of 20 ms.
 const NODE_BYTES_MAX: usize = 16 << 20;
 
-pub(super) type Answer = Result<AppendEntriesResponse<TypeConfig>, RpcError>;
-pub(super) type Outcome = Result<StreamAppendResult<TypeConfig>, RpcError>;
+pub(super) type Answer = Result<wire::Appended, RpcError>;
 
 /// What a pipeline needs of the way to a follower.
 pub(super) trait Link: Sync {
@@ -72,7 +71,6 @@ impl From<Restart> for RpcError {
 
 struct Sent<'l> {
     answer: BoxFuture<'l, Answer>,
-    previous: Option<LogId>,
     last: Option<LogId>,
     lane: Lane,
     /// Whether an earlier one had no answer when it was sent.
@@ -98,7 +96,7 @@ struct Pipeline<'l, L, S> {
 pub(super) fn outcomes<'l>(
     link: &'l impl Link,
     appends: impl Stream<Item = Append> + Send + Unpin + 'l,
-) -> impl Stream<Item = Outcome> + Send + 'l {
+) -> impl Stream<Item = Answer> + Send + 'l {
     let pipeline = Pipeline {
         link,
         appends: Some(appends),
@@ -110,7 +108,7 @@ pub(super) fn outcomes<'l>(
 }
 
 impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
-    async fn next(&mut self) -> Option<Outcome> {
+    async fn next(&mut self) -> Option<Answer> {
         loop {
             let (link, has_room) = (self.link, self.has_room());
             let newest = self.sent.back().map(|sent| sent.last);
@@ -152,11 +150,10 @@ impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
     fn send(&mut self, append: &Append) {
         let (bytes, in_flight) = (bytes(append), self.link.in_flight());
         in_flight.fetch_add(bytes, Ordering::Relaxed);
-        let last = append.entries.last().map(|entry| entry.log_id);
+        let (_, last) = wire::bounds(append);
         self.sent.push_back(Sent {
             answer: self.link.send(append),
-            previous: append.prev_log_id,
-            last: last.or(append.prev_log_id),
+            last,
             lane: lane_of(append),
             follows: !self.sent.is_empty(),
             bytes,
@@ -165,14 +162,11 @@ impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
     }
 
     /// Takes the answer to the oldest append.
-    fn take(&mut self, answer: Answer) -> Option<Outcome> {
+    fn take(&mut self, answer: Answer) -> Option<Answer> {
         let sent = self.sent.pop_front()?;
         let outcome = answer.and_then(|answer| match answer {
-            // Nothing conflicts with the start of the log.
-            AppendEntriesResponse::Conflict if sent.follows || sent.previous.is_none() => {
-                Err(Restart::Overtaken.into())
-            }
-            answer => Ok(answer.into_stream_result(sent.previous, sent.last)),
+            Err(AppendError::Conflict { .. }) if sent.follows => Err(Restart::Overtaken.into()),
+            answer => Ok(answer),
         });
         if !matches!(outcome, Ok(Ok(stored)) if stored == sent.last) {
             self.end();

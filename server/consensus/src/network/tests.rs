@@ -18,7 +18,6 @@ use super::{
     *,
 };
 use crate::{Command, RaftEntry};
-use AppendEntriesResponse::{Conflict, PartialSuccess, Success};
 
 #[derive(Default)]
 struct Follower {
@@ -40,7 +39,7 @@ impl Follower {
         self.asked.locked().len()
     }
 
-    fn answer(&self, number: usize, answer: AppendEntriesResponse<TypeConfig>) {
+    fn answer(&self, number: usize, answer: wire::Appended) {
         let asked = self.asked.locked()[number].take().expect("once");
         assert!(asked.send(Ok(answer)).is_ok(), "it is awaited");
     }
@@ -67,6 +66,13 @@ impl Link for Follower {
 fn id(index: u64) -> LogId {
     let (term, node_id) = (1, NodeId(1));
     LogId::new(CommittedLeaderId { term, node_id }, index)
+}
+
+fn conflict(index: u64) -> wire::Appended {
+    Err(AppendError::Conflict {
+        log_id: id(index),
+        hint: None,
+    })
 }
 
 fn heartbeat(previous: u64) -> Append {
@@ -109,9 +115,9 @@ fn sixteen_appends_go_without_an_answer_and_their_outcomes_keep_the_order() {
     let mut outcomes = pin!(outcomes(&follower, appends(20)));
     assert!(ready(&mut outcomes).is_empty());
     assert_eq!(follower.asked(), 16);
-    follower.answer(1, Success);
+    follower.answer(1, Ok(Some(id(2))));
     assert!(ready(&mut outcomes).is_empty(), "the first has no answer");
-    follower.answer(0, Success);
+    follower.answer(0, Ok(Some(id(1))));
     let stored = [1, 2].map(|index| Ok(Ok(Some(id(index)))));
     assert_eq!(ready(&mut outcomes), stored);
     assert_eq!(follower.asked(), 18);
@@ -148,16 +154,16 @@ fn only_an_append_that_went_alone_can_conflict() {
     let follower = Follower::of(3);
     let mut overtaken = pin!(outcomes(&follower, appends(3)));
     ready(&mut overtaken);
-    follower.answer(0, Success);
-    follower.answer(1, Conflict);
-    follower.answer(2, Success);
+    follower.answer(0, Ok(Some(id(1))));
+    follower.answer(1, conflict(1));
+    follower.answer(2, Ok(Some(id(3))));
     let found = ready(&mut overtaken);
     assert!(matches!(found[..], [Ok(Ok(_)), Err(_)]), "{found:?}");
 
     let mut alone = pin!(outcomes(&follower, appends(3)));
     ready(&mut alone);
-    follower.answer(3, Conflict);
-    follower.answer(4, Success);
+    follower.answer(3, conflict(0));
+    follower.answer(4, Ok(Some(id(2))));
     let found = ready(&mut alone);
     assert!(matches!(found[..], [Ok(Err(_))]), "{found:?}");
 }
@@ -167,8 +173,8 @@ fn nothing_counts_after_an_append_that_is_stored_in_part() {
     let follower = Follower::of(2);
     let mut outcomes = pin!(outcomes(&follower, appends(2)));
     ready(&mut outcomes);
-    follower.answer(0, PartialSuccess(Some(id(0))));
-    follower.answer(1, Success);
+    follower.answer(0, Ok(Some(id(0))));
+    follower.answer(1, Ok(Some(id(2))));
     assert_eq!(ready(&mut outcomes), [Ok(Ok(Some(id(0))))]);
 }
 
@@ -179,7 +185,7 @@ fn an_append_without_entries_is_not_taken_before_all_earlier_ones_are_answered()
     let mut waiting = pin!(outcomes(&follower, input()));
     assert!(ready(&mut waiting).is_empty());
     assert_eq!(follower.asked(), 1);
-    follower.answer(0, Success);
+    follower.answer(0, Ok(Some(id(1))));
     assert_eq!(ready(&mut waiting).len(), 1);
     assert_eq!(follower.asked(), 2);
 

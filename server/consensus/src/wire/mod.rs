@@ -16,10 +16,7 @@ use kelda_storage::{Entry, EntryKind, Part};
 use kelda_types::{AHEAD_MAX, NodeId};
 use openraft::{
     alias::SnapshotOf,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
-    },
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
 
 use super::{
@@ -79,7 +76,7 @@ pub(super) fn vote_request(asked: &VoteRequest<TypeConfig>) -> request::VoteRequ
     request::VoteRequest {
         vote: Some(stored_vote(&asked.vote)),
         last: log_id(asked.last_log_id.as_ref()),
-        leadership_transfer: asked.leadership_transfer,
+        leadership_transfer: asked.leadership_transfer_from.is_some(),
     }
 }
 
@@ -87,9 +84,8 @@ pub(super) fn from_vote_request(
     asked: request::VoteRequest,
     known: Known,
 ) -> Result<VoteRequest<TypeConfig>, Malformed> {
-    let mut vote = VoteRequest::new(known.vote(asked.vote)?, known.log_id(asked.last)?);
-    vote.leadership_transfer = asked.leadership_transfer;
-    Ok(vote)
+    let (vote, last) = (known.vote(asked.vote)?, known.log_id(asked.last)?);
+    Ok(VoteRequest::new(vote, last))
 }
 
 pub(super) fn vote_response(answer: &VoteResponse<TypeConfig>) -> response::Message {
@@ -210,34 +206,49 @@ pub(super) fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<Raf
     Ok(decode_entry(entry)?)
 }
 
-pub(super) fn append_response(answer: &AppendEntriesResponse<TypeConfig>) -> response::Message {
-    let (result, last, vote) = match answer {
-        AppendEntriesResponse::Success => (AppendResult::Success, None, None),
-        AppendEntriesResponse::PartialSuccess(last) => (AppendResult::Partial, last.as_ref(), None),
-        AppendEntriesResponse::Conflict => (AppendResult::Conflict, None, None),
-        AppendEntriesResponse::HigherVote(vote) => (AppendResult::HigherVote, None, Some(vote)),
+/// The last entry that the follower has of the append, or its refusal.
+pub(super) type Appended = openraft::raft::AppendResult<TypeConfig>;
+
+/// A follower stores an append whole or not at all.
+pub(super) fn append_response(answer: &Appended) -> response::Message {
+    let (result, vote) = match answer {
+        Ok(_) => (AppendResult::Success, None),
+        Err(AppendError::Conflict { .. }) => (AppendResult::Conflict, None),
+        Err(AppendError::HigherVote(vote)) => (AppendResult::HigherVote, Some(vote)),
     };
     response::Message::Append(response::AppendResponse {
         result: result.into(),
-        last: log_id(last),
+        last: None,
         vote: vote.map(stored_vote),
     })
 }
 
+/// Reads the answer to an append of the entries after `previous`, up to `last`.
 pub(super) fn from_append_response(
     answer: &response::Message,
     known: Known,
-) -> Result<AppendEntriesResponse<TypeConfig>, Malformed> {
+    (previous, last): (Option<LogId>, Option<LogId>),
+) -> Result<Appended, Malformed> {
     let response::Message::Append(answer) = answer else {
         return Err(Malformed("answer to an append"));
     };
     Ok(match answer.result() {
         AppendResult::Unspecified => return Err(Malformed("result of an append")),
-        AppendResult::Success => AppendEntriesResponse::Success,
-        AppendResult::Partial => AppendEntriesResponse::PartialSuccess(known.log_id(answer.last)?),
-        AppendResult::Conflict => AppendEntriesResponse::Conflict,
-        AppendResult::HigherVote => AppendEntriesResponse::HigherVote(known.vote(answer.vote)?),
+        AppendResult::Success => Ok(last),
+        AppendResult::Partial => Ok(known.log_id(answer.last)?),
+        AppendResult::Conflict => Err(AppendError::Conflict {
+            // Nothing conflicts with the start of the log.
+            log_id: previous.ok_or(Malformed("conflict"))?,
+            hint: None,
+        }),
+        AppendResult::HigherVote => Err(AppendError::HigherVote(known.vote(answer.vote)?)),
     })
+}
+
+/// The entry before those of an append, and its last one.
+pub(super) fn bounds(append: &AppendEntriesRequest<TypeConfig>) -> (Option<LogId>, Option<LogId>) {
+    let last = append.entries.last().map(|entry| entry.log_id);
+    (append.prev_log_id, last.or(append.prev_log_id))
 }
 
 pub(super) fn transfer_request(

@@ -60,7 +60,7 @@ fn appended(result: AppendResult, vote: Ballot, last: Id) -> Result<(), Malforme
         last: Some(last),
         vote: Some(vote),
     });
-    from_append_response(&answer, KNOWN).map(drop)
+    from_append_response(&answer, KNOWN, (None, None)).map(drop)
 }
 
 /// Every place of a message where a vote can be.

@@ -18,7 +18,9 @@ thread_local! {
 }
 
 /// The pacing ends when this is dropped, also in the middle of a pause.
-pub(crate) struct Patience(#[expect(dead_code, reason = "only its drop tells")] SyncSender<Infallible>);
+pub(crate) struct Patience(
+    #[expect(dead_code, reason = "only its drop tells")] SyncSender<Infallible>,
+);
 
 pub(crate) struct Pacer {
     patience: Receiver<Infallible>,

@@ -164,7 +164,8 @@ impl Writer {
                 None => self.finish(operation),
             }
         }
-        self.recency.evict(&self.shared, self.shared.config.tail_bytes);
+        self.recency
+            .evict(&self.shared, self.shared.config.tail_bytes);
         let may_spawn = !self.shared.stepped;
         retry::write(&self.shared, || self.engine.tidy(may_spawn))?;
         if self.reclaims_in() == Some(Duration::ZERO) {

@@ -188,7 +188,10 @@ impl Engine {
         self.finish_checkpoint()?;
         self.view.sealed.close_caches();
         for role in [Role::Active, Role::Cold] {
-            let cached = self.open(role).as_ref().map(|it| it.database.cached_bytes());
+            let cached = self
+                .open(role)
+                .as_ref()
+                .map(|it| it.database.cached_bytes());
             // redb frees its cache only when it is closed, which takes syncs and some space.
             if cached > Some(self.cache_bytes(role) / KEPT_CACHE_PART) && self.spare_bytes() > 0 {
                 self.close_volume(role, Then::Reopen)?;

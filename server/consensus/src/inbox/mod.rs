@@ -1,6 +1,8 @@
 //! Messages from the other nodes. What does not come from a member is refused before openraft sees it: it could
 //! raise a group's term and depose its leader.
 
+mod carry_out;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -15,22 +17,16 @@ use kelda_machine::{
     protocol::{self, FIRST, PROTOCOL},
 };
 use kelda_proto::internal::v1::{RaftRequest, raft_request as request, raft_response as response};
-use kelda_types::{AHEAD_MAX, CATALOG_GROUP, NodeId, Offset, RaftGroupId, lock::Shared as _};
-use openraft::{
-    async_runtime::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-};
+use kelda_types::{AHEAD_MAX, CATALOG_GROUP, NodeId, RaftGroupId, lock::Shared as _};
+use openraft::async_runtime::WatchReceiver;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    CatalogView, Groups, Raft, TypeConfig, encode,
-    leadership::{
-        loss::{Loss, Losses},
-        progress::Contact,
-    },
+    CatalogView, Groups, Raft,
+    leadership::loss::{Loss, Losses},
     observer::Traces,
     quiet::{seat::Seat, signs::Signs, stir::Stir},
-    wire::{self, Known},
+    wire,
 };
 
 /// How long a founder waits for a group that is not open yet: it may be quicker than this node.
@@ -267,81 +263,6 @@ impl Inbox {
         timeout(OPENING_PATIENCE, opened).await.ok()
     }
 
-    async fn carry_out(
-        &self,
-        groups: &Groups,
-        from: NodeId,
-        seat: &Seat,
-        message: request::Message,
-        traces: Traces,
-    ) -> Result<response::Message, Refusal> {
-        let raft = &seat.raft;
-        let known = Known::of(&raft.server_metrics().borrow_watched().vote);
-        let failed = |error: &dyn std::fmt::Display| Refusal::Group(error.to_string());
-        match message {
-            request::Message::Vote(vote) => {
-                let vote = wire::from_vote_request(vote, known)?;
-                speaks_for_itself(from, vote.vote.leader_id().node_id)?;
-                let _promising = seat.promise().await;
-                if !vote.leadership_transfer {
-                    self.may_elect(from, seat).await?;
-                }
-                let answer = raft.vote(vote).await.map_err(|error| failed(&error))?;
-                if answer.vote_granted {
-                    seat.note_vote();
-                }
-                Ok(wire::vote_response(&answer))
-            }
-            request::Message::PreVote(vote) => {
-                let vote = wire::from_vote_request(vote, known)?;
-                speaks_for_itself(from, vote.vote.leader_id().node_id)?;
-                self.may_elect(from, seat).await?;
-                let answer = raft.pre_vote(vote).await.map_err(|error| failed(&error))?;
-                Ok(wire::vote_response(&answer))
-            }
-            request::Message::Append(append) => {
-                let log_start = Offset(append.log_start_offset);
-                let mut append = wire::from_append_request(append, known)?;
-                traces.give_to(&mut append.entries);
-                speaks_for_itself(from, append.vote.leader_id().node_id)?;
-                self.losses.check_append(groups, seat, &append).await?;
-                if !groups.takes_entries(seat, &append) {
-                    return follow_without_room(seat, append, log_start).await;
-                }
-                let answer = follow(seat, append).await?;
-                Ok(wire::append_response(&answer))
-            }
-            request::Message::Snapshot(_) if !groups.takes_snapshot(seat) => Ok(NO_ROOM),
-            request::Message::Snapshot(snapshot) => {
-                let (vote, snapshot) = wire::from_snapshot_request(snapshot, known)?;
-                speaks_for_itself(from, vote.leader_id().node_id)?;
-                self.losses
-                    .check(groups, seat, &vote, snapshot.meta.last_log_id)
-                    .await?;
-                let answer = raft.install_full_snapshot(vote, snapshot).await;
-                let answer = answer.map_err(|error| failed(&error))?;
-                Ok(response::Message::Snapshot(encode::stored_vote(
-                    &answer.vote,
-                )))
-            }
-            request::Message::Transfer(transfer) => {
-                let transfer = wire::from_transfer_request(transfer, known)?;
-                speaks_for_itself(from, transfer.from_leader().leader_id().node_id)?;
-                seat.resign(*transfer.from_leader());
-                let answer = raft.handle_transfer_leader(transfer).await;
-                let refusal = match answer.map_err(|error| failed(&error))? {
-                    Ok(()) => String::new(),
-                    Err(refusal) => refusal.to_string(),
-                };
-                Ok(response::Message::Transfer(response::TransferResponse {
-                    refusal,
-                }))
-            }
-            request::Message::Lead(_) => Ok(leads(seat).await),
-            request::Message::Pulse(_) => Ok(response::Message::Pulse(response::Pulse {})),
-        }
-    }
-
     /// Whether another leader may be elected: not while one lives that has not given up, and not by a node that may have
     /// promised a leader its lease before it was started again.
     async fn may_elect(&self, candidate: NodeId, seat: &Seat) -> Result<(), Refusal> {
@@ -406,60 +327,6 @@ impl Inbox {
         catalog
             .replicas_of_group(group)
             .is_some_and(|replicas| replicas.contains(&from))
-    }
-}
-
-/// Takes entries or a heartbeat of a leader.
-async fn follow(
-    seat: &Seat,
-    append: AppendEntriesRequest<TypeConfig>,
-) -> Result<AppendEntriesResponse<TypeConfig>, Refusal> {
-    {
-        // Before the leader can hear of it.
-        let _promising = seat.promise().await;
-        let own = seat.raft.server_metrics().borrow_watched().vote;
-        let is_deposed = append.vote.leader_id().term < own.leader_id().term;
-        if !is_deposed && !seat.has_resigned(&append.vote) {
-            seat.follow(Contact::of(&append));
-        }
-    }
-    let answer = seat.raft.append_entries(append).await;
-    answer.map_err(|error| Refusal::Group(error.to_string()))
-}
-
-/// Takes all of an append but its entries: the leader, what is committed, and where the log starts.
-async fn follow_without_room(
-    seat: &Seat,
-    mut append: AppendEntriesRequest<TypeConfig>,
-    log_start: Offset,
-) -> Result<response::Message, Refusal> {
-    append.entries.clear();
-    let answer = follow(seat, append).await?;
-    // By a conflict, the leader learns that it must send a snapshot.
-    if !matches!(answer, AppendEntriesResponse::Success) {
-        return Ok(wire::append_response(&answer));
-    }
-    if let Some(partition) = &seat.partition {
-        partition.hide_before(log_start);
-    }
-    Ok(NO_ROOM)
-}
-
-/// Says whether this node leads. If it does, all members hear of it, not only the one that asks.
-async fn leads(seat: &Seat) -> response::Message {
-    let leads = seat.is_leader();
-    if leads {
-        seat.tell_members().await;
-    }
-    let damaged = seat.is_damaged();
-    response::Message::Lead(response::LeadResponse { leads, damaged })
-}
-
-fn speaks_for_itself(from: NodeId, claimed: NodeId) -> Result<(), Refusal> {
-    if from == claimed {
-        Ok(())
-    } else {
-        Err(Refusal::Impostor { from, claimed })
     }
 }
 
