@@ -27,8 +27,21 @@ impl Thread {
     /// # Errors
     /// If the process may have no more threads or files.
     pub fn start(name: &str) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread()
-            .enable_all()
+        Self::start_with(name, Builder::new_current_thread().enable_io())
+    }
+
+    /// The same for tasks that open no socket. Only a thread that sleeps takes a system call to wake, whereas with sockets
+    /// Tokio makes one for each task that another thread wakes.
+    ///
+    /// # Errors
+    /// If the process may have no more threads.
+    pub fn start_without_sockets(name: &str) -> io::Result<Self> {
+        Self::start_with(name, &mut Builder::new_current_thread())
+    }
+
+    fn start_with(name: &str, builder: &mut Builder) -> io::Result<Self> {
+        let runtime = builder
+            .enable_time()
             .thread_name(name)
             .max_blocking_threads(BLOCKING_MAX)
             .thread_keep_alive(BLOCKING_KEEP)

@@ -20,9 +20,11 @@ pub(super) struct Threads {
 impl Threads {
     pub(super) fn start(config: &Config) -> Result<Self, StartError> {
         let start = |name| Thread::start(name).map_err(StartError::Thread);
-        let raft = (0..config.worker_count()).map(|_| start("kelda-raft"));
+        // The connections to other nodes run on the node's main runtime, whoever calls.
+        let raft = (0..config.worker_count()).map(|_| Thread::start_without_sockets("kelda-raft"));
+        let raft = raft.collect::<Result<_, _>>().map_err(StartError::Thread)?;
         Ok(Self {
-            raft: raft.collect::<Result<_, _>>()?,
+            raft,
             metadata: start("metadata")?,
             background: start("background")?,
             pulse: start("pulse")?,
