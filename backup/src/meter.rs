@@ -18,7 +18,7 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// Shared by all partitions of a command, and by whoever shows its progress.
 pub struct Meter {
-    bytes_per_second: Option<NonZeroU64>,
+    pub(crate) bytes_per_second: Option<NonZeroU64>,
     state: Mutex<State>,
 }
 

@@ -73,7 +73,8 @@ impl<'a> Uploader<'a> {
         }
         self.bytes = 0;
         let batches = mem::take(&mut self.batches);
-        let (store, folder) = (self.run.store.clone(), self.folder.clone());
+        let store = self.run.store.paced(self.run.meter.bytes_per_second);
+        let folder = self.folder.clone();
         self.writing.push(task::spawn(async move {
             let _permit = permit;
             let (segment, bytes) = task::blocking(move || segment::encode(&batches)).await;

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, DirBuilder, File},
     io,
+    num::NonZeroU64,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, local::LocalFileSystem};
 
-use super::Object;
+use super::{Object, file};
 use crate::{Damage, format::names, task};
 
 pub(super) struct Directory {
@@ -23,14 +24,18 @@ impl Directory {
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         fs::read_dir(root)?;
         let files = LocalFileSystem::new_with_prefix(root).map_err(io::Error::other)?;
-        Ok(Self {
-            root: root.to_owned(),
-            files: files.with_fsync(true),
-        })
+        let root = root.to_owned();
+        Ok(Self { root, files })
     }
 
-    pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
-        self.files.put(&name.into(), bytes.into()).await.map(drop)
+    pub(super) async fn put(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        rate: Option<NonZeroU64>,
+    ) -> io::Result<()> {
+        let path = self.files.path_to_filesystem(&name.into())?;
+        task::blocking(move || file::write(&path, &bytes, rate)).await
     }
 
     pub(super) async fn get(
@@ -81,14 +86,7 @@ impl Directory {
 
 /// Creates it durably. Only its owner may read it, since it will have all records.
 pub(super) fn create(root: &Path) -> io::Result<()> {
-    let root = std::path::absolute(root)?;
-    let missing = root.ancestors().take_while(|it| !it.exists()).count();
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&root)?;
-    let mut parents = root.ancestors().skip(1).take(missing);
-    parents.try_for_each(|parent| File::open(parent)?.sync_all())
+    file::create_directory(&std::path::absolute(root)?, DirBuilder::new().mode(0o700))
 }
 
 /// Removes the empty folders below `folder`, and the files `NAME#1` that killed writes have left and listings hide.

@@ -4,12 +4,13 @@
 //! from the other commands.
 
 mod directory;
+mod file;
 mod location;
 pub(crate) mod lock;
 mod objects;
 mod s3;
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, num::NonZeroU64, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -27,6 +28,8 @@ pub struct Store {
     backend: Arc<Backend>,
     location: Arc<Location>,
     warn: fn(&str),
+    /// Bytes a second at which a directory paces its writes.
+    rate: Option<NonZeroU64>,
 }
 
 enum Backend {
@@ -59,6 +62,7 @@ impl Store {
             backend: Arc::new(backend),
             location: Arc::new(location.clone()),
             warn: |_| {},
+            rate: None,
         })
     }
 
@@ -67,7 +71,15 @@ impl Store {
         Self { warn, ..self }
     }
 
-    /// The same, and creates a missing directory.
+    /// The same store for a command with this limit, which spares the disk its bursts.
+    pub(crate) fn paced(&self, rate: Option<NonZeroU64>) -> Self {
+        Self {
+            rate,
+            ..self.clone()
+        }
+    }
+
+    /// As [`Store::open`], and creates a missing directory.
     pub fn open_or_create(location: &Location, timeout: Duration) -> Result<Self, Error> {
         if let Location::Directory(root) = location {
             directory::create(root)
@@ -87,7 +99,10 @@ impl Store {
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let failed = |error: &dyn std::error::Error| self.failed("write", name, error);
         match &*self.backend {
-            Backend::Directory(it) => it.put(name, bytes).await.map_err(|error| failed(&error)),
+            Backend::Directory(it) => it
+                .put(name, bytes, self.rate)
+                .await
+                .map_err(|error| failed(&error)),
             Backend::Bucket(it) => Box::pin(it.put(name, bytes))
                 .await
                 .map_err(|fault| failed(&fault)),
