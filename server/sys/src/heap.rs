@@ -1,13 +1,16 @@
 //! The free memory of mimalloc.
 
 /// Gives the free pages of the heap back to the system, with those that this thread keeps for itself. mimalloc does that only
-/// in the course of later allocations, and an idle process makes none.
+/// in the course of later allocations, and an idle process makes none. Without the feature `mimalloc`, it does nothing.
 pub fn release_free_pages() {
+    #[cfg(feature = "mimalloc")]
     // SAFETY: any thread may call it at any time, and it frees no block that is in use.
-    unsafe { libmimalloc_sys::mi_collect(true) }
+    unsafe {
+        libmimalloc_sys::mi_collect(true);
+    }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, feature = "mimalloc", target_os = "linux"))]
 mod tests {
     use mimalloc::MiMalloc;
 

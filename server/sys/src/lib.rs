@@ -2,12 +2,10 @@
 //! program can see, and where the system lacks one, it does nothing.
 
 mod code;
-#[cfg(feature = "mimalloc")]
 mod heap;
 mod writeback;
 
 pub use code::unmap_code_pages;
-#[cfg(feature = "mimalloc")]
 pub use heap::release_free_pages;
 pub use writeback::start_writeback;
 

@@ -45,6 +45,6 @@ pub use network::{Counted, Plane, Traffic};
 pub use rpc_metrics::{RpcMetrics, SERVER_FAULTS, Shed};
 pub use scrub_metrics::ScrubMetrics;
 pub use stream_trace::StreamTrace;
-pub use thread::Thread;
+pub use thread::{Thread, on_each_worker};
 pub use topic_metrics::{Direction, TopicMetrics};
 pub use trace::{LINKS_MAX, Span, SpanKind, Trace, Within};

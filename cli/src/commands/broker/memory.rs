@@ -29,7 +29,7 @@ pub(super) async fn release_when_idle(nodes: &[Node]) -> Infallible {
 
 async fn release(nodes: &[Node]) {
     for node in nodes {
-        node.drop_caches().await;
+        node.release_memory().await;
     }
     kelda_sys::release_free_pages();
     // The pages then stay resident, which does no harm.

@@ -126,6 +126,7 @@ pub struct Server {
 
 #[derive(Debug)]
 struct Worker {
+    runtime: runtime::Handle,
     ended: oneshot::Receiver<()>,
 }
 
@@ -269,6 +270,11 @@ impl Server {
         })
     }
 
+    /// The runtimes of its connections.
+    pub fn runtimes(&self) -> impl Iterator<Item = &runtime::Handle> {
+        self.workers.iter().map(|it| &it.runtime)
+    }
+
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.addresses[0]
@@ -340,7 +346,7 @@ impl Worker {
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_keep_alive(BLOCKING_THREAD_KEEP)
             .build()?;
-        let (end, ended) = oneshot::channel();
+        let ((end, ended), handle) = (oneshot::channel(), runtime.handle().clone());
         thread::Builder::new().name(name).spawn(move || {
             runtime.block_on(async {
                 // Both branches may be dropped at any time: connections are tasks of their own, and the runtime
@@ -354,7 +360,10 @@ impl Worker {
             // Nobody listens if the server was dropped.
             let _ = end.send(());
         })?;
-        Ok(Self { ended })
+        Ok(Self {
+            runtime: handle,
+            ended,
+        })
     }
 }
 

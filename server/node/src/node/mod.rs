@@ -198,10 +198,14 @@ impl Node {
         self.peer_server.as_ref()
     }
 
-    /// Frees the memory in which the node caches stored data. It is meant for an idle node, since it delays commits and reads.
-    pub async fn drop_caches(&self) {
+    /// Frees the node's caches of stored data, and the free pages that mimalloc keeps for its threads. It is meant for an idle
+    /// node, since it delays commits and reads.
+    pub async fn release_memory(&self) {
         // A storage that fails ends the node by itself.
         let _ = self.storage.drop_caches().await;
+        let servers = self.peer_server.iter().chain([&self.server]);
+        let runtimes = Vec::from_iter(servers.flat_map(rpc::Server::runtimes));
+        self.threads.release_free_pages(&runtimes).await;
     }
 
     /// Waits until the others disown the node. It must be ended then: what it says is not heard, and what it acknowledges

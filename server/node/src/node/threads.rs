@@ -1,10 +1,13 @@
 //! Starts the threads of a node.
 
+use kelda_sys::release_free_pages;
+use tokio::runtime::Handle;
+
 use super::{StartError, VERSION};
 use crate::{
     config::Config,
     rpc,
-    telemetry::{Thread, otlp::Export},
+    telemetry::{Thread, on_each_worker, otlp::Export},
 };
 
 /// Threads of a node beside those of its connections, its storage and gossip.
@@ -30,6 +33,17 @@ impl Threads {
             pulse: start("pulse")?,
             export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
         })
+    }
+
+    /// Only its own thread can release the pages that the allocator keeps for it. This reaches `others` and the current runtime too.
+    pub(super) async fn release_free_pages(&self, others: &[&Handle]) {
+        for thread in self.raft.iter().chain([&self.metadata, &self.background]) {
+            thread.on_each_thread(release_free_pages).await;
+        }
+        for runtime in others {
+            on_each_worker(runtime, release_free_pages).await;
+        }
+        on_each_worker(&Handle::current(), release_free_pages).await;
     }
 
     /// Names the cluster in the export. Without a gossip key its id admits to the cluster, so it is not for dashboards.

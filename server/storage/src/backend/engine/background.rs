@@ -35,6 +35,7 @@ pub(super) struct Checkpointer(Option<SyncSender<Request>>);
 enum Request {
     Run(Box<Job>, Pacer, SyncSender<Result<Outcome, Error>>),
     Discard(Arc<Memtable>),
+    ReleaseFreePages,
 }
 
 enum Worker {
@@ -57,6 +58,13 @@ enum Outcome {
 }
 
 impl Checkpointer {
+    pub(super) fn release_free_pages(&self) {
+        if let Some(requests) = &self.0 {
+            // A thread that has ended keeps no pages.
+            let _ = requests.send(Request::ReleaseFreePages);
+        }
+    }
+
     fn start(&mut self, job: Box<Job>, pacer: Pacer) -> Worker {
         self.0 = self.0.take().or_else(spawn);
         let Some(requests) = &self.0 else {
@@ -86,6 +94,7 @@ fn spawn() -> Option<SyncSender<Request>> {
                     _ = done.send(pacer.run(|| guarded(|| job.run())));
                 }
                 Request::Discard(memtable) => drop(memtable),
+                Request::ReleaseFreePages => kelda_sys::release_free_pages(),
             }
         }
     });

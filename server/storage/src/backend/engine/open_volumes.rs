@@ -183,7 +183,7 @@ impl Engine {
         self.close_volume(role, Then::Seal)
     }
 
-    /// Frees the cached pages of the volumes.
+    /// Frees the cached pages of the volumes, and the pages that the allocator keeps for the writer's threads.
     pub(crate) fn drop_caches(&mut self) -> Result<(), Error> {
         self.finish_checkpoint()?;
         self.view.sealed.close_caches();
@@ -197,6 +197,8 @@ impl Engine {
                 self.close_volume(role, Then::Reopen)?;
             }
         }
+        self.checkpointer.release_free_pages();
+        kelda_sys::release_free_pages();
         Ok(())
     }
 
