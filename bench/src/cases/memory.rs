@@ -5,7 +5,9 @@ use std::{thread, time::Duration};
 use anyhow::Result;
 use futures::future::try_join_all;
 
-use super::{KIB, UNARY_OPTIONS, batch_options, block_on, cluster_idle::PARTITIONS};
+use super::{
+    KIB, UNARY_OPTIONS, batch_options, block_on, cluster_idle::PARTITIONS, idle::SCRUB_DELAY,
+};
 use crate::{
     Plan,
     broker::Broker,
@@ -33,6 +35,8 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     thread::sleep(REST);
     note(&mut figures, &small, "empty", 24.0)?;
     note(&mut figures, &wide, &format!("{many}, fresh"), 70.0)?;
+    thread::sleep(SCRUB_DELAY);
+    note(&mut figures, &small, "empty, after a scrub", 28.0)?;
     let timers = [CpuTimer::start(small.pid())?, CpuTimer::start(wide.pid())?];
     thread::sleep(plan.idle);
     let ratio = timers[1].elapsed()?.div_duration_f64(timers[0].elapsed()?);
