@@ -53,7 +53,8 @@ COMPARISONS = (
         "peers",
         "One node of Kelda beside NATS JetStream, Kafka, Redis Streams and RabbitMQ's quorum queues, each through its "
         "Go client, and all with an fsync before the ack of a record. Kelda's client has its default options, except "
-        "for the workers that hold 1 and the batches of 1 MiB. Records have 1 KiB unless the row says otherwise. "
+        "for the workers that hold 1, the batches of 1 MiB, and the reader, which reuses its buffers "
+        "(`WithBufferReuse`). Records have 1 KiB unless the row says otherwise. "
         "In 1 and 2, each caller waits for the ack of its record; `kelda bench` makes unary calls there. Rows 3 and 4 "
         "are at 1,000 records/s. In 5 and 6 the workers settle a backlog, on Kafka as a share group. A ratio is that "
         "of Kelda's Go client to the peer in the same round.",

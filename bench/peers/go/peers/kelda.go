@@ -10,7 +10,7 @@ import (
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
-// keldaSystem sets an option only where the case itself differs from the default.
+// keldaSystem sets an option only where the case itself differs from the default, and for the reader, which keeps no record.
 type keldaSystem struct{ client *kelda.Client }
 
 type keldaProducer struct{ *kelda.Producer }
@@ -45,7 +45,7 @@ func (keldaSystem) work(stop context.Context, handle func([]byte)) {
 }
 
 func (k keldaSystem) read(_ int, take func([]byte)) {
-	reader := load.Must(k.client.NewReader(ctx, *topic))
+	reader := load.Must(k.client.NewReader(ctx, *topic, kelda.WithBufferReuse()))
 	defer reader.Close()
 	for record, err := range reader.Records(ctx) {
 		load.OK(err)
