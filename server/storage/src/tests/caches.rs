@@ -1,6 +1,6 @@
 //! An idle node drops its caches. That closes the active volume and opens it again, and a crash may come at any point of it.
 
-use std::sync::Arc;
+use std::{fs, sync::Arc};
 
 use super::disk::{Disk, Fault, Random};
 use super::support::*;
@@ -65,5 +65,32 @@ async fn nothing_is_lost_by_a_fault_at_any_write_of_it_or_of_the_next_commit() {
                 break;
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn a_volume_whose_file_was_deleted_or_replaced_stays_open() {
+    for is_replaced in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let config = Config {
+            volume_bytes: VOLUME_BYTES,
+            data_dir: Some(directory.path().to_owned()),
+            ..config(None)
+        };
+        let storage = Storage::open(config, hooks()).unwrap();
+        let group = storage.group(GROUP);
+        fill(&group, &written(3)).await;
+        storage.reclaimed().await;
+        let files = fs::read_dir(directory.path())
+            .unwrap()
+            .map(|it| it.unwrap().path());
+        let mut volumes = files.filter(|it| it.to_string_lossy().contains("volume"));
+        let volume = volumes.next().unwrap();
+        fs::remove_file(&volume).unwrap();
+        if is_replaced {
+            fs::write(&volume, "").unwrap();
+        }
+        storage.drop_caches().await.unwrap();
+        assert_holds(&group, &written(3)).await;
     }
 }

@@ -13,7 +13,7 @@ use crate::backend::label::LABEL_AT;
 use crate::backend::redb::{Commit, Database, Snapshot};
 use crate::backend::transaction::LogRow;
 use crate::backend::volumes::{Usage, VolumeId};
-use crate::backend::{Transaction, guarded};
+use crate::backend::{Transaction, get, guarded};
 use crate::keys::{Table, WRITTEN_KEY};
 
 /// A cache that is only this part full is not worth the syncs that free it.
@@ -52,6 +52,19 @@ impl Open {
             database: Arc::new(database),
             written,
         })
+    }
+
+    /// The same for a volume that was closed a moment ago. The next write would hide that it has gone back.
+    fn again(id: VolumeId, database: Database, written: u64) -> Result<Self, Error> {
+        let row = get(&*database.snapshot()?, Table::Format, WRITTEN_KEY)?;
+        match row
+            .and_then(|it| it.try_into().ok())
+            .map_or(0, u64::from_be_bytes)
+            >= written
+        {
+            true => Self::new(id, database, written),
+            false => Err(Error::damaged("it has lost its last commit")),
+        }
     }
 
     pub(super) fn snapshot(&self) -> (VolumeId, Arc<Snapshot>) {
@@ -188,12 +201,17 @@ impl Engine {
         self.finish_checkpoint()?;
         self.view.sealed.close_caches();
         for role in [Role::Active, Role::Cold] {
-            let cached = self
-                .open(role)
-                .as_ref()
-                .map(|it| it.database.cached_bytes());
+            let open = self.open(role).as_ref();
+            let Some((id, database)) = open.map(|it| (it.id, it.database.clone())) else {
+                continue;
+            };
+            // If somebody has deleted or replaced the file, this descriptor has the only copy of its rows.
+            let named = self.backend.databases.directory.open_read_only(&id.file());
+            let is_in_place = named.is_ok_and(|file| database.is_in(&file));
+            let is_worth_it = database.cached_bytes() > self.cache_bytes(role) / KEPT_CACHE_PART;
+            drop(database);
             // redb frees its cache only when it is closed, which takes syncs and some space.
-            if cached > Some(self.cache_bytes(role) / KEPT_CACHE_PART) && self.spare_bytes() > 0 {
+            if is_in_place && is_worth_it && self.spare_bytes() > 0 {
                 self.close_volume(role, Then::Reopen)?;
             }
         }
@@ -226,7 +244,7 @@ impl Engine {
             let file = (then == Then::Reopen).then(|| databases.directory.open(&id.file()));
             if let Some(Ok(file)) = file {
                 let database = databases.open(file, cache_bytes)?;
-                *self.open(role) = Some(Open::new(id, database, written)?);
+                *self.open(role) = Some(Open::again(id, database, written)?);
             }
             Ok(())
         });

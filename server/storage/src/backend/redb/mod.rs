@@ -14,7 +14,7 @@ use redb::{
     StorageError, TableDefinition, TableError, TransactionError,
 };
 
-use crate::directory::{Directory, File, Overlay};
+use crate::directory::{Directory, File, Overlay, PAGE_BYTES};
 use crate::keys::Table;
 use crate::reserve::Reserve;
 use crate::{Config, Error};
@@ -245,6 +245,12 @@ impl Database {
             })
         });
         committed.map_err(|error| self.file.judge(error))
+    }
+
+    /// Whether `other` has the header of this database, with its label and its last commit.
+    pub(super) fn is_in(&self, other: &File) -> bool {
+        let [mut own, mut others] = [[0; PAGE_BYTES]; 2];
+        self.file.read(0, &mut own).is_ok() && other.read(0, &mut others).is_ok() && own == others
     }
 
     /// Memory of its cache.
