@@ -90,6 +90,8 @@ struct Pipeline<'l, L, S> {
     /// `None` after the last one.
     appends: Option<S>,
     sent: VecDeque<Sent<'l>>,
+    /// It has asked for the next append. That read holds a lock for which openraft's purges wait, so it must go on.
+    is_reading: bool,
 }
 
 /// Sends `appends`, and gives what becomes of each, in order. It ends after the first that is not stored whole.
@@ -101,6 +103,7 @@ pub(super) fn outcomes<'l>(
         link,
         appends: Some(appends),
         sent: VecDeque::new(),
+        is_reading: false,
     };
     stream::unfold(pipeline, async |mut pipeline| {
         Some((pipeline.next().await?, pipeline))
@@ -110,15 +113,19 @@ pub(super) fn outcomes<'l>(
 impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
     async fn next(&mut self) -> Option<Answer> {
         loop {
-            let (link, has_room) = (self.link, self.has_room());
+            let (link, has_room) = (self.link, self.is_reading || self.has_room());
+            let is_reading = &mut self.is_reading;
             let newest = self.sent.back().map(|sent| sent.last);
             let appends = self.appends.as_mut().filter(|_| has_room);
             let append = OptionFuture::from(appends.map(async |appends| {
                 // Otherwise openraft gives one without entries for each commit.
-                if let Some(sent) = newest {
+                if let Some(sent) = newest.filter(|_| !*is_reading) {
                     link.has_more(sent).await;
                 }
-                appends.next().await
+                *is_reading = true;
+                let append = appends.next().await;
+                *is_reading = false;
+                append
             }));
             let answer = OptionFuture::from(self.sent.front_mut().map(|sent| &mut sent.answer));
             // Both go on from where they are dropped.

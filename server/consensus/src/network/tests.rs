@@ -194,3 +194,17 @@ fn an_append_without_entries_is_not_taken_before_all_earlier_ones_are_answered()
     let found = ready(&mut pin!(outcomes(&follower, input())));
     assert!(matches!(found[..], [Err(_)]), "{found:?}");
 }
+
+#[test]
+fn a_read_that_has_begun_ends_although_the_room_is_gone() {
+    let (follower, (read, reading)) = (Follower::of(3), oneshot::channel());
+    let slow = stream::once(reading.map(|_| append_of(3, 1)));
+    let mut outcomes = pin!(outcomes(&follower, appends(2).chain(slow)));
+    ready(&mut outcomes);
+    follower.in_flight.store(1 << 30, Ordering::Relaxed);
+    follower.answer(0, Ok(Some(id(1))));
+    assert_eq!((ready(&mut outcomes).len(), follower.asked()), (1, 2));
+    read.send(()).expect("it is awaited");
+    ready(&mut outcomes);
+    assert_eq!(follower.asked(), 3);
+}
