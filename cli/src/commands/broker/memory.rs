@@ -8,19 +8,28 @@ use rustix::time::{ClockId, clock_gettime};
 const INTERVAL: Duration = Duration::from_secs(10);
 /// An idle process uses less CPU time in an interval: 1 % of a core.
 const IDLE_CPU: Duration = Duration::from_millis(100);
-/// Growth of the heap that is worth a release. The calls after one are slower, so a trickle must not cause them again and again.
+/// Growth of the heap that is worth a release.
 const GROWTH_BYTES: u64 = 4 << 20;
+/// Intervals between two releases without a load between them. A trickle refills the caches, and the calls after a release are slower.
+const TRICKLE_INTERVALS: u32 = 60;
 
 pub(super) async fn release_when_idle(nodes: &[Node]) -> Infallible {
     // The heap at its smallest since the last release.
     let mut floor_bytes = 0;
+    let mut intervals_to_wait = 0_u32;
     loop {
         let before = cpu_time();
         tokio::time::sleep(INTERVAL).await;
         let is_idle = cpu_time().saturating_sub(before) < IDLE_CPU;
         let bytes = anonymous_bytes().unwrap_or(0);
-        if is_idle && bytes >= floor_bytes + GROWTH_BYTES {
+        intervals_to_wait = if is_idle {
+            intervals_to_wait.saturating_sub(1)
+        } else {
+            0
+        };
+        if is_idle && intervals_to_wait == 0 && bytes >= floor_bytes + GROWTH_BYTES {
             release(nodes).await;
+            intervals_to_wait = TRICKLE_INTERVALS;
             floor_bytes = anonymous_bytes().unwrap_or(bytes);
         }
         floor_bytes = floor_bytes.min(bytes);
