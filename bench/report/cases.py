@@ -28,22 +28,21 @@ BATCHES = r"^(?P<row>batches of \d+ \w+), (?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
-    "1": "each record is a Raft entry. The Raft threads take 46 % of the node's CPU time and storage 38 %, spread "
+    "1": "each record is a Raft entry. The Raft threads take 39 % of the node's CPU time and storage 37 %, spread "
     "over many functions (`perf`).",
     "2": "the CPU, of which the Go client takes nearly as much as the node. The gRPC threads take two thirds of the "
     "node's share, and no function has 3 % (`perf`).",
     "3": "a delivery waits for two syncs in a row, of the record and of its lease ([ADR "
     "0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % "
     "of the CPU time (`perf`).",
-    "4": "a checkpoint begins twice a second, and shares cores and disk with 2 % of the commits or more (`perf`; "
+    "4": "a checkpoint begins twice a second and syncs three files, beside the commits ("
     "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). The p50 has the bound of row 9.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
     "60 % of the node's CPU time, with no hot spot (`perf`).",
     "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
-    "while Kelda verifies each checksum. The Go reader spends a quarter of its time on copies and a fifth on "
-    "garbage collection.",
+    "while Kelda verifies each checksum.",
     "8": "the writer fills the page cache and then syncs, in turn.",
     "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`).",
 }
@@ -119,6 +118,14 @@ ONE_NODE = (
         "A lone node 30 s after its last call. The load is small records, batches of 64 KiB, and a read of all.",
         grids=(BY_COLON,),
         options=(*IDLE, "--entries"),
+    ),
+    Case(
+        "soak",
+        "Three nodes in one process, with TLS, tokens and the export of telemetry, repeat [a round of all features]"
+        "(workload). Each sample is taken 25 s after a round, and a figure is the mean of a quarter of the samples.",
+        grids=(BY_COLON,),
+        also="^rounds",
+        options=("--soak-minutes",),
     ),
     Case("start", "From the start of the process to the first ack in a new topic."),
 )

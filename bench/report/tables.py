@@ -18,7 +18,7 @@ A *bound* says what limits a figure. Where a case names no bound, none is known.
 
 ![Kelda beside NATS, Kafka, Redis and RabbitMQ: nine rows of the case peers](peers.svg)"""
 # kelda-bench records all of its options, also those that a case does not read.
-RARE_OPTIONS = ("--idle-seconds", "--restart-mib", "--backup-mib", "--stored-gib")
+RARE_OPTIONS = ("--idle-seconds", "--entries", "--soak-minutes", "--restart-mib", "--backup-mib", "--stored-gib")
 WIDTH = 140
 
 

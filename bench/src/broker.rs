@@ -39,6 +39,16 @@ impl Broker {
         directory: &Path,
         environment: &[(&str, String)],
     ) -> Result<Self> {
+        Self::start_nodes(workspace, directory, 1, environment)
+    }
+
+    /// The same with so many nodes in the one process.
+    pub(crate) fn start_nodes(
+        workspace: &Workspace,
+        directory: &Path,
+        nodes: usize,
+        environment: &[(&str, String)],
+    ) -> Result<Self> {
         let address = free_address()?;
         let log = directory.join("broker.log");
         let output = File::create(&log).context("cannot write the broker's log")?;
@@ -46,6 +56,7 @@ impl Broker {
         let child = Command::new(workspace.kelda())
             .args(["dev", "--port", &address.port().to_string(), "--data-dir"])
             .arg(directory.join("data"))
+            .args((nodes > 1).then(|| format!("--nodes={nodes}")))
             .envs(environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)

@@ -63,6 +63,9 @@ struct Arguments {
     /// How many entries `memory` writes to each of its partitions
     #[arg(long, default_value_t = 3000)]
     entries: u32,
+    /// How long `soak` runs
+    #[arg(long, default_value_t = 60)]
+    soak_minutes: u32,
     /// How much is stored before the restart, in MiB
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1..))]
     restart_mib: u64,
@@ -92,6 +95,8 @@ pub(crate) struct Plan {
     pub(crate) idle: Duration,
     /// Entries for each partition of `memory`.
     pub(crate) entries: u32,
+    /// Length of `soak`.
+    pub(crate) soak: Duration,
     /// Payload to store before the restart.
     pub(crate) restart_bytes: u64,
     /// Payload to back up.
@@ -120,6 +125,7 @@ fn main() -> Result<()> {
         run: Duration::from_secs(arguments.seconds),
         idle: Duration::from_secs(arguments.idle_seconds),
         entries: arguments.entries,
+        soak: Duration::from_secs(60) * arguments.soak_minutes,
         restart_bytes: arguments.restart_mib << 20,
         backup_bytes: arguments.backup_mib << 20,
         stored_gib: arguments.stored_gib.clone(),
@@ -175,11 +181,13 @@ impl Arguments {
         };
         let sizes: Vec<_> = self.stored_gib.iter().map(u64::to_string).collect();
         format!(
-            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --backup-mib {} --stored-gib {}{}{earlier}",
+            "{} --repeat {} --seconds {} --idle-seconds {} --entries {} --soak-minutes {} --restart-mib {} --backup-mib {} --stored-gib {}{}{earlier}",
             case.name(),
             self.repeat,
             self.seconds,
             self.idle_seconds,
+            self.entries,
+            self.soak_minutes,
             self.restart_mib,
             self.backup_mib,
             sizes.join(","),

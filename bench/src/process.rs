@@ -59,6 +59,12 @@ impl CpuTimer {
     }
 }
 
+/// Entries of a folder of the process `pid`: `fd` has its open files, and `task` its threads.
+pub(crate) fn count(pid: u32, folder: &str) -> Result<usize> {
+    let entries = fs::read_dir(format!("/proc/{pid}/{folder}"));
+    Ok(entries.context("the process has ended")?.count())
+}
+
 /// Open sockets of the process `pid`.
 pub(crate) fn sockets(pid: u32) -> Result<usize> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).context("the process has ended")?;

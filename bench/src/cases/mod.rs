@@ -21,6 +21,7 @@ mod restart;
 mod scaling;
 mod security;
 mod size;
+mod soak;
 mod space;
 mod start;
 mod storm;
@@ -69,6 +70,8 @@ pub(crate) enum Case {
     Idle,
     /// Anonymous and file-backed memory of an idle node, fresh and after use, also with 1,000 partitions: see --entries.
     Memory,
+    /// Memory, files and threads of three nodes that use all features for an hour: see --soak-minutes.
+    Soak,
     /// From an empty directory to the first ack.
     Start,
     /// From kill -9 with much stored to serving again.
@@ -127,6 +130,7 @@ impl Case {
             Self::Consume => "consume",
             Self::Idle => "idle",
             Self::Memory => "memory",
+            Self::Soak => "soak",
             Self::Start => "start",
             Self::Restart => "restart",
             Self::Space => "space",
@@ -179,6 +183,7 @@ impl Case {
             Self::Consume => consume::measure(plan),
             Self::Idle => idle::measure(plan),
             Self::Memory => memory::measure(plan),
+            Self::Soak => soak::measure(plan),
             Self::Start => start::measure(plan),
             Self::Restart => restart::measure(plan),
             Self::Space => space::measure(plan),

@@ -1,0 +1,91 @@
+//! Three nodes with all features in use for a long time. Whatever they leak keeps growing in the second half.
+
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{
+    Plan,
+    broker::{Broker, free_address},
+    collector::Collector,
+    process,
+    report::{Figures, Goal, Measure},
+    workspace::occupied_bytes,
+};
+
+const WORKLOAD: &str = include_str!("../../workload");
+/// After each round, so that the nodes also fall idle and wake again.
+const REST: Duration = Duration::from_secs(25);
+/// The last quarter beside the one before it.
+const LEVEL: Goal = Goal::AtMost(1.05);
+/// The name and the unit of each figure of a sample.
+const SAMPLED: [(&str, &str); 4] = [
+    ("anonymous memory", "MB"),
+    ("open files", "files"),
+    ("threads", "threads"),
+    ("disk space", "MB"),
+];
+
+pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
+    let (workspace, collector) = (&plan.workspace, Collector::start()?);
+    let directory = workspace.directory()?;
+    let secrets = directory.path().join("secrets");
+    let mut init = Command::new(workspace.kelda());
+    succeed(init.args(["init", "--no-context"]).arg(&secrets))?;
+    let settings = [
+        ("KELDA_SECRETS", secrets.display().to_string()),
+        ("KELDA_CLUSTER_PORT", free_address()?.port().to_string()),
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url()),
+    ];
+    let broker = Broker::start_nodes(workspace, directory.path(), 3, &settings)?;
+    let mut round = Command::new("bash");
+    round
+        .args(["-c", WORKLOAD, "workload"])
+        .arg(directory.path());
+    round
+        .env("KELDA", workspace.kelda())
+        .env("KELDA_SERVER", broker.address().to_string())
+        .env("KELDA_TIMEOUT", "60s")
+        .env("KELDA_CA_FILE", secrets.join("ca.crt"))
+        .env("KELDA_TOKEN_FILE", secrets.join("operator/admin.token"));
+    let (started, mut samples) = (Instant::now(), Vec::new());
+    while started.elapsed() < plan.soak || samples.len() < 4 {
+        succeed(&mut round).with_context(|| format!("round {}", samples.len() + 1))?;
+        thread::sleep(REST);
+        samples.push(sample(&broker, directory.path())?);
+    }
+    let mut figures = Figures::default();
+    figures.note("rounds", "rounds", samples.len() as f64);
+    let quarters = Vec::from_iter(samples.rchunks_exact(samples.len() / 4).take(2));
+    for (at, (name, unit)) in SAMPLED.into_iter().enumerate() {
+        let mean = |quarter: &[[f64; 4]]| {
+            quarter.iter().map(|it| it[at]).sum::<f64>() / quarter.len() as f64
+        };
+        let (last, third) = (mean(quarters[0]), mean(quarters[1]));
+        figures.note(&format!("{name}: third quarter"), unit, third);
+        figures.note(&format!("{name}: last quarter"), unit, last);
+        figures.judge(&format!("{name}: growth"), "x", last / third, LEVEL);
+    }
+    Ok(figures.into())
+}
+
+fn sample(broker: &Broker, directory: &Path) -> Result<[f64; 4]> {
+    Ok([
+        broker.memory()?.anonymous as f64 / 1e6,
+        process::count(broker.pid(), "fd")? as f64,
+        process::count(broker.pid(), "task")? as f64,
+        occupied_bytes(&directory.join("data"))? as f64 / 1e6,
+    ])
+}
+
+fn succeed(command: &mut Command) -> Result<()> {
+    let output = command.stdin(Stdio::null()).output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}: {errors}", output.status);
+    Ok(())
+}
