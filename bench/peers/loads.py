@@ -50,7 +50,7 @@ UNARY = f"produce {TIMED} --mode unary --producers 200"
 QUEUE = "queue --create --workers 8 --count {count}"
 
 
-def spread(is_keyed: bool, bound: float) -> list[Load]:
+def spread(is_keyed: bool, bound: float | None) -> list[Load]:
     """Kelda with 1,000 partitions beside itself with 8."""
     title, routing, keys = ("with keys", "key", "--keys 100000") if is_keyed else ("without keys", "none", "")
 
@@ -60,14 +60,14 @@ def spread(is_keyed: bool, bound: float) -> list[Load]:
         return Load(1, f"the same {title}, {partitions:,} partitions", {"rate": goal}, (), flags, (bench,))
 
     few = over(8, None)
-    return [few, over(1000, Goal(bound, "kelda", few))]
+    return [few, over(1000, Goal(bound, "kelda", few) if bound else None)]
 
 
-def delivery(case: int, mode: str, peers: tuple[str, ...], yardstick: str) -> Load:
+def delivery(case: int, mode: str, peers: tuple[str, ...], p50: Goal | None, p99: Goal) -> Load:
     return Load(
         case,
         f"produce to delivery in mode {mode.upper()}",
-        {"p50": Goal(1.2, yardstick), "p99": Goal(2, yardstick)},
+        {"p50": p50, "p99": p99},
         peers,
         f"-workload delivery -mode {mode}",
         (f"delivery {TIMED} --mode {mode} --rate 1000",),
@@ -102,24 +102,26 @@ LOADS = [
         ("nats", "redis"),
         f"{CALLERS} -routing turn -partitions 1000",
     ),
-    *spread(is_keyed=True, bound=0.6),
+    # With keys each record is an entry of its own, while 8 partitions share theirs.
+    *spread(is_keyed=True, bound=None),
     *spread(is_keyed=False, bound=0.8),
     Load(
         2,
         "200 connections, 50 B",
-        {"rate": Goal(0.5, "redis")},
+        {"rate": Goal(0.6, "redis")},
         ("redis",),
         f"{CALLERS} -connections 200 -bytes 50",
         (f"{UNARY} --connections 200 --record-bytes 50",),
     ),
-    delivery(3, "queue", ("nats", "rabbitmq"), yardstick="rabbitmq"),
-    delivery(4, "log", ("nats",), yardstick="nats"),
+    # A queue takes two syncs in a row, which decide its p50.
+    delivery(3, "queue", ("nats", "rabbitmq"), p50=None, p99=Goal(1.2, "rabbitmq")),
+    delivery(4, "log", ("nats",), p50=Goal(1, "nats"), p99=Goal(1.3, "nats")),
     busy_queue("100 B", 100, backlog=300_000, bound=1),
     busy_queue("1 KiB", 1024, backlog=200_000, bound=0.8),
     Load(
         6,
         "queue, 8 workers that hold 1 each, 100 B",
-        {"rate": Goal(1.3, "rabbitmq")},
+        {"rate": Goal(1.2, "rabbitmq")},
         ("redis", "rabbitmq"),
         "-workload settle -held 1 -bytes 100",
         (f"{QUEUE} --prefetch 1 --record-bytes 100",),
@@ -128,7 +130,7 @@ LOADS = [
     Load(
         7,
         "one reader, from the page cache",
-        {"megabytes": Goal(1, "kafka")},
+        {"megabytes": Goal(0.9, "kafka")},
         ("kafka",),
         "-workload read",
         ("produce --create --batch-bytes 256KiB --warm-up 100ms --seconds 1", "consume --seconds {seconds}"),

@@ -27,7 +27,7 @@ OTHER_BROKERS = (
         "records/s. An empty cell was not measured.",
         {
             "Kelda's ack of a single record (p50), relative to NATS": "one record in flight, p50: ratio",
-            "Kelda's rate with keys over 1,000 partitions, relative to 8": "with keys, 1,000 partitions: ratio",
+            "Kelda's rate with keys over 1,000 partitions": r"with keys, 1,000 partitions: Kelda \[",
         },
         {
             "One producer with default batches, MB/s": "default batches",
