@@ -106,6 +106,17 @@ fn small(random: &mut Random) -> Config {
     }
 }
 
+fn noting(notifications: &Arc<Notifications>) -> Hooks {
+    let (fatal, failed) = (notifications.clone(), AtomicBool::new(false));
+    Hooks {
+        on_fatal: Arc::new(move |_| {
+            assert!(!failed.swap(true, Ordering::SeqCst), "told twice");
+            fatal.failed.store(true, Ordering::SeqCst);
+        }),
+        ..Hooks::default()
+    }
+}
+
 /// Opens the disk, works until the fault, and comes back with what must be found.
 async fn live(
     disk: &Disk,
@@ -114,15 +125,7 @@ async fn live(
     serial: &mut u64,
 ) -> Option<Life> {
     let notifications = Arc::new(Notifications::default());
-    let (fatal, failed) = (notifications.clone(), AtomicBool::new(false));
-    let hooks = Hooks {
-        on_fatal: Arc::new(move |_| {
-            assert!(!failed.swap(true, Ordering::SeqCst), "told twice");
-            fatal.failed.store(true, Ordering::SeqCst);
-        }),
-        ..Hooks::default()
-    };
-    let opened = Storage::open_on(disk.clone(), small(random), hooks);
+    let opened = Storage::open_on(disk.clone(), small(random), noting(&notifications));
     let storage = match opened {
         Ok(storage) => storage,
         Err(error) => {
