@@ -20,10 +20,10 @@ class Goals(unittest.TestCase):
         self.assertEqual(ratios({("in turn", "kelda"): [3, 4, 30], ("in turn", "nats"): [1, 4, 10]}), [(3, True)])
 
     def test_a_time_must_stay_below_its_goal(self) -> None:
-        self.assertEqual(ratios({("LOG", "kelda"): [3], ("LOG", "nats"): [2]}), [(1.5, False), (1.5, True)])
+        self.assertEqual(ratios({("LOG", "kelda"): [5], ("LOG", "nats"): [4]}), [(1.25, False), (1.25, True)])
 
     def test_many_partitions_are_compared_with_few(self) -> None:
-        values = {("with keys, 1,000 partitions", "kelda"): [1.0], ("with keys, 8 partitions", "kelda"): [2.0]}
+        values = {("without keys, 1,000 partitions", "kelda"): [1.0], ("without keys, 8 partitions", "kelda"): [2.0]}
         self.assertEqual(ratios(values), [(0.5, False)])
 
     def test_no_goal_is_claimed_without_its_peer(self) -> None:
