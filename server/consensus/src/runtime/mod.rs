@@ -3,6 +3,8 @@
 //! A channel of Tokio holds room for 32 to 96 messages, and those of openraft have up to 256 bytes. That was a third of the
 //! memory of an idle partition. Here the room is for pointers.
 
+mod watch;
+
 use std::time::Duration;
 
 use openraft::{
@@ -27,7 +29,7 @@ impl AsyncRuntime for Lean {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <Tokio as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = Boxed<()>;
-    type Watch = <Tokio as AsyncRuntime>::Watch;
+    type Watch = watch::Unsharded;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
 
