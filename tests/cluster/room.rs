@@ -1,7 +1,8 @@
 //! Disks that fill up: a partition takes records while a majority of its replicas has room, and no node ends for it.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
+use futures::future::join_all;
 use kelda_proto::{
     payload,
     v1::{
@@ -9,6 +10,7 @@ use kelda_proto::{
         produce_service_client::ProduceServiceClient, topic_service_client::TopicServiceClient,
     },
 };
+use tokio::time::interval;
 use tonic::{Code, Status};
 
 use super::ask::{self, TOPIC};
@@ -17,9 +19,10 @@ use support::{
     cluster::{
         Cluster,
         operator::{node_is, nodes, places, settled, transfer},
+        workload::channel,
     },
     connect, pages, record,
-    wait::eventually,
+    wait::{eventually, eventually_after},
 };
 
 const FLOOR: &str = "--free-floor-bytes";
@@ -142,6 +145,41 @@ async fn produce_much(address: SocketAddr) -> Option<i64> {
     let mut service = ProduceServiceClient::new(connect(address).await);
     let answer = service.produce(request).await.ok()?.into_inner();
     answer.partitions[0].base_offset
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_notices_a_lagging_replica_while_it_follows_a_busy_partition() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 3, 3).await;
+    settled(&cluster, 0, 3).await;
+    cluster[2].kill();
+    let addresses = cluster.addresses();
+    let load = |partition| {
+        let mut service = ProduceServiceClient::new(channel(addresses[0]));
+        let request = ProduceRequest {
+            topic: TOPIC.to_owned(),
+            partition: Some(partition),
+            payload: payload::records(vec![record("busy")]),
+            ..Default::default()
+        };
+        async move {
+            let mut pace = interval(Duration::from_millis(50));
+            loop {
+                pace.tick().await;
+                // One partition has to elect another leader first.
+                let _ = service.produce(request.clone()).await;
+            }
+        }
+    };
+    let lag = Duration::from_secs(15);
+    let noticed = eventually_after(lag, "the dead replica lags everywhere", async || {
+        let lagging = |at: usize| pages::metric(addresses[at], "kelda_lagging_replicas");
+        (lagging(0).await? + lagging(1).await? >= 3.0).then_some(())
+    });
+    tokio::select! {
+        () = noticed => {}
+        _ = join_all((0..3).map(load)) => {}
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

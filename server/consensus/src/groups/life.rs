@@ -16,6 +16,7 @@ use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use openraft::{
     RaftMetrics, async_runtime::WatchReceiver, errors::Fatal, raft::TransferLeaderRequest,
 };
+use tokio::sync::Notify;
 
 use crate::{Group, Groups, TypeConfig, home::Home, peers::Lane, quiet::absence::Absences, wire};
 
@@ -31,6 +32,8 @@ pub(crate) struct Life {
     ended: AtomicBool,
     /// Its partition was forced to go on without this replica.
     fenced: AtomicBool,
+    /// Tells that its leader or its members may have changed.
+    pub(crate) changed: Notify,
     /// `None` for the catalog, which is never fenced.
     absences: Option<Arc<Absences>>,
 }
@@ -87,9 +90,17 @@ impl Group {
         let (id, home, life) = (self.id, home.clone(), Arc::clone(&self.life));
         let (mut server, all) = (self.raft.server_metrics(), self.raft.metrics());
         tokio::spawn(async move {
+            let mut told = None;
             // The sender goes with the core of the group, however that ends.
             while server.changed().await.is_ok() {
-                home.changes.send_replace(());
+                // A follower's last contact changes with every entry.
+                let mut now = server.borrow_and_update().clone();
+                now.last_leader_contact = None;
+                if told.as_ref() != Some(&now) {
+                    told = Some(now);
+                    life.changed.notify_waiters();
+                    home.changes.send_replace(());
+                }
             }
             // The boxes keep the task small while it waits.
             let last = Box::new(all.borrow_watched().clone());

@@ -6,11 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{
-    Stream,
-    future::{join_all, pending},
-    stream,
-};
+use futures::{Stream, future::join_all, stream};
 use kelda_types::{LogIndex, NodeId};
 use openraft::{ChangeMembers, Instant as _, ServerState, async_runtime::WatchReceiver};
 use tokio::time::{Instant, sleep, timeout};
@@ -221,18 +217,15 @@ impl Group {
 
     /// Waits until the leader is not, or may not be, the one `before`. A group that has stopped hears of no other.
     pub async fn leader_changed(&self, before: Option<NodeId>) {
-        let mut metrics = self.raft.server_metrics();
         let stir = self.inbox.stir();
         loop {
-            let count = stir.count();
+            let (changed, count) = (self.life.changed.notified(), stir.count());
             if self.leader() != before {
                 return;
             }
             // Both only watch. One that resigns does not change what openraft says.
             tokio::select! {
-                changed = metrics.changed() => if changed.is_err() {
-                    return pending().await;
-                },
+                () = changed => {}
                 () = stir.stirred(count) => {}
             }
         }

@@ -69,6 +69,7 @@ pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
     let mut directory = placement.lookup.watch();
     let mut changes = placement.raft_groups.changes();
     let mut due = Instant::now() + interval;
+    let mut checked = Instant::now();
     loop {
         let pause = directory.borrow_and_update().pause();
         changes.mark_unchanged();
@@ -88,6 +89,7 @@ pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
             false => LAG_CHECK_INTERVAL,
         };
         // All only tell that something may be different, and all of it is checked then.
+        let mut is_check_due = false;
         tokio::select! {
             biased;
             changed = directory.changed() => match changed {
@@ -96,8 +98,13 @@ pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
             () = placement.holds_changed.notified() => sleep(GATHER.max(pause)).await,
-            () = sleep_until(next) => {}
-            () = placement.raft_groups.rest(check_interval, asleep) => reporting.check(&placement).await,
+            () = sleep_until(next) => continue,
+            () = placement.raft_groups.rest(check_interval, asleep) => is_check_due = true,
+        }
+        // Changes that never end must not put the check off.
+        if is_check_due || checked.elapsed() >= check_interval {
+            reporting.check(&placement).await;
+            checked = Instant::now();
         }
     }
 }
