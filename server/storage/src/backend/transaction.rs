@@ -3,7 +3,7 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kelda_types::LogIndex;
 
 use super::extents::{self, Extent};
@@ -15,14 +15,20 @@ use super::{Order, Read, Visit, all, first};
 use crate::keys::{self, Meta, Place, Table};
 use crate::{Error, reader, rows};
 
+/// Short keys and values share buffers of this size. All stay in the memtable until the same checkpoint.
+const ARENA_BYTES: usize = 2 << 10;
+
 /// A row on its way to a volume, with its value in pieces. Only a chunk has several.
 pub(super) type LogRow = (Table, Bytes, Vec<Bytes>);
 
 /// Reads see what it wrote. Dropping it takes everything back.
 pub(crate) struct Transaction {
     pub(super) view: View,
-    /// The rows that it set in the memtable, each once.
-    changed: Vec<(Table, Bytes)>,
+    /// The rows that it set in the memtable, each once, with its first value.
+    changed: Vec<Change>,
+    /// The last values of those that it set again.
+    overwritten: [BTreeMap<Bytes, Value>; Table::COUNT],
+    arena: BytesMut,
     /// New chunks by key, each in pieces. They are not copied to the memtable if they go straight to the volume.
     chunks: BTreeMap<Vec<u8>, Vec<Bytes>>,
     truncates: bool,
@@ -41,6 +47,8 @@ impl Transaction {
         Self {
             view,
             changed: Vec::new(),
+            overwritten: Default::default(),
+            arena: BytesMut::new(),
             chunks: BTreeMap::new(),
             truncates: false,
             cuts_a_log: false,
@@ -49,8 +57,8 @@ impl Transaction {
         }
     }
 
-    /// Puts what it has held back. To be called after the last change.
-    pub(super) fn settle(&mut self) {
+    /// Puts what it has held back, and returns the rows that it changed. To be called after the last change.
+    pub(super) fn settle(&mut self) -> &[Change] {
         for (volume, usage) in std::mem::take(&mut self.usage) {
             if let Some(usage) = usage {
                 self.put(Table::Volumes, &volume.key(), &[&usage.encode(volume)]);
@@ -60,16 +68,19 @@ impl Transaction {
         let View {
             memtable, version, ..
         } = &self.view;
-        self.changed.retain(|(table, key)| {
-            let is_there = |version| memtable.get(version, *table, key).flatten().is_some();
-            let stays = table.place_in_volumes(key).is_none()
-                || is_there(*version)
-                || is_there(version - 1);
+        self.changed.retain_mut(|(table, key, value)| {
+            if let Some(last) = self.overwritten[*table as usize].remove(key) {
+                *value = last;
+            }
+            let stays = value.is_some()
+                || table.place_in_volumes(key).is_none()
+                || memtable.get(version - 1, *table, key).flatten().is_some();
             if !stays {
                 memtable.undo(*version, *table, key);
             }
             stays
         });
+        &self.changed
     }
 
     /// Takes the entries out that go straight to the volume: those with chunks, if they have `large_bytes` together, and the
@@ -141,36 +152,41 @@ impl Transaction {
         Ok(written)
     }
 
-    /// The rows that it changed.
-    pub(super) fn changes(&self) -> Vec<Change> {
-        let View {
-            memtable, version, ..
-        } = &self.view;
-        let changes = self.changed.iter().map(|(table, key)| {
-            let value = memtable.get(*version, *table, key).flatten();
-            (*table, key.clone(), value)
-        });
-        changes.collect()
-    }
-
-    /// Leaves its rows in the memtable.
-    pub(super) fn keep(mut self) {
-        self.changed.clear();
+    /// Leaves its rows in the memtable, and returns them as [`Transaction::settle`] did.
+    pub(super) fn keep(mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changed)
     }
 
     pub(super) fn set(&mut self, table: Table, key: Bytes, value: Value) {
         let View {
             memtable, version, ..
         } = &self.view;
-        if memtable.set(*version, table, &key, value) {
-            self.changed.push((table, key));
+        if memtable.set(*version, table, &key, value.clone()) {
+            self.changed.push((table, key, value));
+        } else {
+            self.overwritten[table as usize].insert(key, value);
         }
+    }
+
+    /// A copy of `pieces`, back to back.
+    fn join(&mut self, pieces: &[&[u8]]) -> Bytes {
+        let bytes: usize = pieces.iter().map(|it| it.len()).sum();
+        if bytes > ARENA_BYTES / 8 {
+            return pieces.concat().into();
+        }
+        if self.arena.capacity() < bytes {
+            self.arena = BytesMut::with_capacity(ARENA_BYTES);
+        }
+        pieces
+            .iter()
+            .for_each(|it| self.arena.extend_from_slice(it));
+        self.arena.split().freeze()
     }
 
     /// Sets the row under `key` to `pieces`, back to back.
     pub(crate) fn put(&mut self, table: Table, key: &[u8], pieces: &[&[u8]]) {
-        let key = Bytes::copy_from_slice(key);
-        self.set(table, key, Some(pieces.concat().into()));
+        let (key, value) = (self.join(&[key]), self.join(pieces));
+        self.set(table, key, Some(value));
     }
 
     /// Sets a row of [`Table::Meta`], with its seal.
@@ -191,7 +207,8 @@ impl Transaction {
 
     /// Deletes the row under `key` of a table that is not of the logs.
     pub(crate) fn delete(&mut self, table: Table, key: &[u8]) {
-        self.set(table, Bytes::copy_from_slice(key), None);
+        let key = self.join(&[key]);
+        self.set(table, key, None);
     }
 
     /// Deletes the entries from `from` on.
@@ -380,7 +397,7 @@ impl Transaction {
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        for (table, key) in &self.changed {
+        for (table, key, _) in &self.changed {
             self.view.memtable.undo(self.view.version, *table, key);
         }
     }

@@ -95,20 +95,19 @@ impl Engine {
     }
 
     fn commit(&mut self, mut transaction: Transaction) -> Result<(), Error> {
-        transaction.settle();
-        let (version, changes) = (transaction.view.version, transaction.changes());
+        let version = transaction.view.version;
         let ledger = self.metadata.ledger;
         let checkpoint = (ledger.identity.storage, ledger.commit_sequence);
-        self.wal.append(checkpoint, version, &changes)?;
+        self.wal.append(checkpoint, version, transaction.settle())?;
         self.view.version = version;
+        if transaction.frees {
+            self.backend.set_reclaims(true);
+        }
+        let changes = transaction.keep();
         self.pending.count(&changes);
         if let Some(background) = &mut self.background {
             background.later.insert(version, changes);
         }
-        if transaction.frees {
-            self.backend.set_reclaims(true);
-        }
-        transaction.keep();
         self.publish();
         Ok(())
     }

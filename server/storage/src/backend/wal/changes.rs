@@ -12,8 +12,13 @@ pub(in crate::backend) type Change = (Table, Bytes, Value);
 /// The same within a body.
 type Row<'b> = (Table, &'b [u8], Option<&'b [u8]>);
 
-pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
-    let mut body = Vec::new();
+/// The table and the two lengths of a row, at most.
+const ROW_OVERHEAD: usize = 11;
+
+pub(super) fn encode<'c>(changes: impl IntoIterator<Item = &'c Change> + Clone) -> Vec<u8> {
+    let bytes =
+        |(_, key, value): &Change| ROW_OVERHEAD + key.len() + value.as_ref().map_or(0, Bytes::len);
+    let mut body = Vec::with_capacity(changes.clone().into_iter().map(bytes).sum());
     for (table, key, value) in changes {
         body.push(*table as u8);
         put_varint(&mut body, key.len() as u64);

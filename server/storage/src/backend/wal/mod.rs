@@ -274,12 +274,12 @@ impl Wal {
 
 fn encode((storage, checkpoint): (u64, u64), commit_sequence: u64, changes: &[Change]) -> Vec<u8> {
     let value = Bytes::copy_from_slice(&checkpoint.to_be_bytes());
-    let mut body = changes::encode(changes);
-    body.extend(changes::encode(&[(
+    let last = (
         Table::Format,
         Bytes::from_static(CHECKPOINT_KEY),
         Some(value),
-    )]));
+    );
+    let body = changes::encode(changes.iter().chain([&last]));
     frame::encode(storage, commit_sequence, &body)
 }
 
