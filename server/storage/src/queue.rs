@@ -221,6 +221,10 @@ impl Queue {
             Writer::Sleeping => true,
             Writer::Lingering => waiting.full(),
         };
+        if wake {
+            // Until the thread runs, each further operation would wake it again, with a system call.
+            waiting.writer = Writer::Busy;
+        }
         drop(waiting);
         if wake {
             self.wake.notify_one();
