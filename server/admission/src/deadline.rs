@@ -234,6 +234,8 @@ impl<B: Body> Body for DeadlineBody<B> {
         }
         // The clock first: a stream that always has something to say would never look at it.
         if let Some(rest) = this.rest
+            // A client cannot read a status in the middle of a message.
+            && this.inner.size_hint().lower() == 0
             && rest.as_mut().poll(cx).is_ready()
         {
             *this.ended = true;
@@ -402,6 +404,19 @@ mod tests {
             (Code::DeadlineExceeded, "DEADLINE_EXCEEDED".to_owned())
         );
         assert!(body.to_bytes().len() >= 90);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_lets_the_rest_of_a_message_pass() {
+        let body = DeadlineBody {
+            inner: http_body_util::Full::new(Bytes::from_static(b"rest")),
+            rest: Some(Box::pin(tokio::time::sleep(Duration::ZERO))),
+            ended: false,
+        };
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let body = body.collect().await.unwrap();
+        assert_eq!(reason(body.trailers().unwrap()).0, Code::DeadlineExceeded);
+        assert_eq!(body.to_bytes(), "rest");
     }
 
     proptest! {
