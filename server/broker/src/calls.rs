@@ -207,6 +207,8 @@ pub struct ReadBatch {
     pub crc32c: u32,
     /// The producer's bytes.
     pub records: Bytes,
+    /// Size of the buffer that `records` is a slice of, where that is known.
+    pub buffer_bytes: Option<usize>,
 }
 
 /// What a fetch found.

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future, sync::Arc, time::Duration};
 
 use futures::{
-    FutureExt as _, TryStreamExt as _,
+    FutureExt as _,
     future::BoxFuture,
     stream::{Empty, empty},
 };
@@ -187,11 +187,9 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
                 unread_timeout,
             )
             .await;
-            let messages = events
-                .map_err(|error| status(&error))?
-                .map_ok(Encoded::framed);
+            let messages = events.map_err(|error| status(&error))?;
             // It has room for the one.
-            let _ = body.try_send(responses(Box::pin(messages)));
+            let _ = body.try_send(responses(messages));
             Ok(Response::new(empty()))
         }
         .boxed()

@@ -26,7 +26,7 @@ pub(super) const FETCHED_RECORDS: u32 = 1;
 /// Field of `ConsumeRecords` and of `GroupRecords` that has the records.
 pub(super) const CONSUMED_RECORDS: u32 = 2;
 /// Field of [`ConsumeResponse`] and of [`SubscribeResponse`] that has those.
-const RECORDS_EVENT: u32 = 2;
+pub(super) const RECORDS_EVENT: u32 = 2;
 
 /// Bytes in front of an event.
 const FRAME_BYTES_MAX: usize = 11;

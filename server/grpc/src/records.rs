@@ -44,6 +44,8 @@ pub(super) struct Outgoing {
     /// Encoded `ConsumedRecord`s, each in the field that was wanted.
     pub(super) records: Bytes,
     pub(super) batches: Vec<v1::StoredBatch>,
+    /// Whether it keeps hardly more memory alive than [`Outgoing::bytes`]. Otherwise only a copy may wait for a client.
+    pub(super) fills_buffers: bool,
     /// Where to go on; may be before the end of what was read, if that did not all fit.
     pub(super) next_offset: Offset,
     /// Its records, and their bytes without offsets and times.
@@ -100,6 +102,7 @@ impl Plain {
         Outgoing {
             // Without what it has grown by in advance.
             records: std::mem::take(&mut self.records).into_boxed_slice().into(),
+            fills_buffers: true,
             amount: std::mem::take(&mut self.amount),
             next_offset: self.next_offset,
             ..Outgoing::default()
@@ -150,6 +153,7 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
     }
     Outgoing {
         records: Bytes::new(),
+        fills_buffers: ReadBatch::fill_buffers(&batches[..fitting.len()]),
         batches: fitting,
         amount,
         next_offset,
@@ -288,6 +292,7 @@ mod tests {
             record_count: records.len() as u32,
             crc32c: packed.crc32c,
             records: packed.records,
+            buffer_bytes: None,
         }
     }
 

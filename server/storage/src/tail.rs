@@ -409,6 +409,7 @@ impl Tail {
         let position = usize::try_from(row.index.0.checked_sub(first.0)?).ok()?;
         let entry = &self.entries.get(position)?.item;
         Some(BatchRead {
+            buffer_bytes: None,
             row,
             header: entry.header.clone(),
             part: entry.parts.get(row.part as usize)?.clone(),

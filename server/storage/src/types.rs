@@ -134,6 +134,8 @@ pub struct BatchRead {
     pub header: Bytes,
     /// Its bytes, checksum verified.
     pub part: Part,
+    /// Size of the buffer that `part` is a slice of; `None` for a recent batch, which is still in that of its request.
+    pub buffer_bytes: Option<usize>,
 }
 
 /// An entry without its bulk: what is needed to apply or to skip it.

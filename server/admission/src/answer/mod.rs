@@ -7,9 +7,10 @@
 
 use std::{
     cell::Cell,
+    collections::VecDeque,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -21,6 +22,7 @@ use futures::task::AtomicWaker;
 use http::{Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use kelda_telemetry::{Budget, Metrics};
+use kelda_types::lock::Locked as _;
 use pin_project_lite::pin_project;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tower::Service;
@@ -60,6 +62,8 @@ pub struct Answer {
     pool: Arc<Pool>,
     /// Of messages that HTTP/2 does not have yet.
     room: Taken,
+    /// See [`Answer::chain`].
+    chained: Mutex<VecDeque<Bytes>>,
     /// Bytes that HTTP/2 has.
     sending: AtomicUsize,
     /// Pieces that it has had.
@@ -127,6 +131,14 @@ impl Answer {
         }
     }
 
+    /// Takes a message of non-empty buffers, and returns the first, which the body must yield at once. The others pass no inner
+    /// layer, so a revocation cannot cut the message, and it has one room.
+    pub fn chain(&self, buffers: Vec<Bytes>) -> Bytes {
+        let mut chained = self.chained.locked();
+        *chained = buffers.into();
+        chained.pop_front().unwrap_or_default()
+    }
+
     /// How many pieces the client has taken: it reads while this grows.
     pub fn pieces_sent(&self) -> usize {
         self.pieces_sent.load(Relaxed)
@@ -167,7 +179,7 @@ impl Answer {
     }
 }
 
-/// A piece of an answer. All pieces of a message are parts of one buffer, so the room is given back with the last.
+/// A piece of an answer. The pieces of a message may be parts of one buffer, so the room is given back with the last.
 struct Piece {
     bytes: Bytes,
     answer: Arc<Answer>,
@@ -225,6 +237,7 @@ impl AnswerLayer {
             room: Taken::new(&self.pool, &client),
             pool: Arc::clone(&self.pool),
             client,
+            chained: Mutex::default(),
             sending: AtomicUsize::new(0),
             pieces_sent: AtomicUsize::new(0),
             sent: AtomicWaker::new(),
@@ -347,8 +360,9 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
             }
             // Not when it is only asked again for the end: the client has taken nothing since.
             UNREAD.set(Some(true));
-            if this.rest.len() > SMALL_BYTES {
-                *this.room = Some(answer.room_of(this.rest.len()));
+            let chained: usize = answer.chained.locked().iter().map(Bytes::len).sum();
+            if this.rest.len() > SMALL_BYTES || chained > 0 {
+                *this.room = Some(answer.room_of(this.rest.len() + chained));
             } else {
                 // It may be one of many for which room was kept together.
                 answer.room.give_back(this.rest.len());
@@ -366,6 +380,9 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
         let Some(room) = this.room else {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
         };
+        if this.rest.is_empty() {
+            *this.rest = answer.chained.locked().pop_front().unwrap_or_default();
+        }
         answer.sending.fetch_add(bytes.len(), Relaxed);
         let piece = Bytes::from_owner(Piece {
             bytes,
@@ -387,7 +404,9 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
         if self.rest.is_empty() {
             self.inner.size_hint()
         } else {
-            SizeHint::new()
+            let mut hint = SizeHint::new();
+            hint.set_lower(self.rest.len() as u64);
+            hint
         }
     }
 }

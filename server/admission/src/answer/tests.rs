@@ -174,3 +174,27 @@ fn a_translation_counts_even_if_it_does_not_fit() {
     drop(room);
     assert_eq!(layer.pool.taken(), 0);
 }
+
+#[tokio::test]
+async fn a_message_of_several_buffers_has_one_room_and_is_whole_before_the_end() {
+    let layer = AnswerLayer::new(Metrics::new("1"), 2 << 20);
+    let lengths = [10, 100 * KIB, 20, 200 * KIB];
+    let bytes = lengths.iter().sum();
+    let service = service_fn(|request: Request<()>| async move {
+        let answer: &Arc<Answer> = request.extensions().get().unwrap();
+        answer.hold(bytes).await;
+        let first = answer.chain(lengths.map(|it| vec![0; it].into()).into());
+        let frames = [Frame::data(first), Frame::trailers(HeaderMap::new())];
+        let frames = stream::iter(frames.map(Ok::<_, Infallible>));
+        Ok::<_, Infallible>(Response::new(StreamBody::new(frames)))
+    });
+    let response = layer.layer(service).oneshot(Request::new(())).await;
+    let mut body = response.unwrap().into_body();
+    for length in lengths {
+        let piece = next(&mut body).await.into_data().unwrap();
+        assert_eq!((piece.len(), layer.pool.taken()), (length, bytes));
+        assert_eq!(body.size_hint().lower() == 0, length == lengths[3]);
+    }
+    assert!(next(&mut body).await.is_trailers());
+    assert_eq!(layer.pool.taken(), 0);
+}

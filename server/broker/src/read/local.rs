@@ -329,6 +329,16 @@ impl ReadBatch {
         Offset(self.base_offset.0 + u64::from(self.record_count))
     }
 
+    /// Whether consecutive batches keep at most a sixteenth more memory alive than they have bytes.
+    pub fn fill_buffers(batches: &[Self]) -> bool {
+        let mut runs = batches.chunk_by(|a, b| a.records.as_ptr_range().end == b.records.as_ptr());
+        runs.all(|run| {
+            let bytes: usize = run.iter().map(|it| it.records.len()).sum();
+            run.iter()
+                .all(|it| it.buffer_bytes.is_some_and(|all| all <= bytes + bytes / 16))
+        })
+    }
+
     /// The batch as the producer packed it.
     pub fn packed(&self) -> v1::RecordBatch {
         v1::RecordBatch {
@@ -361,7 +371,13 @@ fn continuous(from: Offset, batches: &[BatchRead]) -> bool {
 fn decode(reads: Vec<BatchRead>) -> Option<Attempt> {
     let mut entry: Option<(LogIndex, Vec<BatchHeader>)> = None;
     let mut batches = Vec::with_capacity(reads.len());
-    for BatchRead { row, header, part } in reads {
+    for BatchRead {
+        row,
+        header,
+        part,
+        buffer_bytes,
+    } in reads
+    {
         let OffsetRow {
             base_offset,
             record_count,
@@ -389,6 +405,7 @@ fn decode(reads: Vec<BatchRead>) -> Option<Attempt> {
             record_count,
             crc32c: part.crc32c,
             records: part.bytes,
+            buffer_bytes,
         });
         entry = Some((index, headers));
     }
@@ -432,12 +449,31 @@ mod tests {
                 end_bytes: 0,
             },
             header: Bytes::new(),
+            buffer_bytes: None,
             part: Part {
                 bytes: Bytes::new(),
                 crc32c: 0,
             },
         };
         bounds.iter().map(read).collect()
+    }
+
+    #[test]
+    fn a_part_of_an_entry_does_not_fill_its_buffer() {
+        let entry = Bytes::from(vec![0; 2040]);
+        let mut batches = [40..1040, 1040..2040].map(|range| ReadBatch {
+            base_offset: Offset(0),
+            append_time_ms: 0,
+            compression: 0,
+            record_count: 1,
+            crc32c: 0,
+            records: entry.slice(range),
+            buffer_bytes: Some(entry.len()),
+        });
+        assert!(ReadBatch::fill_buffers(&batches));
+        assert!(!ReadBatch::fill_buffers(&batches[1..]));
+        batches[1].buffer_bytes = None;
+        assert!(!ReadBatch::fill_buffers(&batches));
     }
 
     #[test]

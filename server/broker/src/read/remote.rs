@@ -386,6 +386,7 @@ pub(super) fn read_batches(response: ReadResponse) -> Result<Vec<ReadBatch>, Err
 fn read_batch(stored: v1::StoredBatch) -> Option<ReadBatch> {
     let batch = stored.batch?;
     Some(ReadBatch {
+        buffer_bytes: None,
         base_offset: offset(stored.base_offset),
         append_time_ms: stored.append_time_ms,
         compression: batch.compression,

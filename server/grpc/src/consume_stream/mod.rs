@@ -5,6 +5,7 @@
 //! is read or thousands. The channel to the connection holds one message while the next is read; a slow client fills
 //! it, and reading stops.
 
+mod pieces;
 mod plan;
 mod read;
 mod share;
@@ -14,7 +15,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::BoxFuture,
     stream::{BoxStream, FuturesUnordered},
 };
@@ -51,7 +52,7 @@ pub(super) use share::Share;
 /// Partitions whose start is looked for at a time: their leaders may have to be asked.
 const STARTS_AT_ONCE: usize = 64;
 
-type Message = Result<Encoded<ConsumeResponse>, Status>;
+type Message = Result<Vec<Bytes>, Status>;
 type Waiting = BoxFuture<'static, Woken>;
 
 /// What a stream waits for.
@@ -71,7 +72,7 @@ pub(super) async fn events(
     answer: Arc<Answer>,
     share: Share,
     unread_timeout: Duration,
-) -> Result<BoxStream<'static, Message>, Error> {
+) -> Result<BoxStream<'static, Result<Bytes, Status>>, Error> {
     let mut plan = Plan::check(request)?;
     plan.format = plan.format.on_port(is_legacy);
     let named: Vec<_> = plan.partitions.keys().copied().collect();
@@ -87,7 +88,7 @@ pub(super) async fn events(
     let (sender, receiver) = mpsc::channel(1);
     let mut stream = Stream::new(
         plan,
-        (sender, answer),
+        (sender, Arc::clone(&answer)),
         share,
         reader,
         throttle,
@@ -124,7 +125,12 @@ pub(super) async fn events(
         // If the client has gone meanwhile, nobody needs to hear of it.
         let _ = sender.send(Err(end)).await;
     });
-    Ok(ReceiverStream::new(receiver).boxed())
+    // The translation for the legacy port has to see the whole message.
+    let first = move |pieces: Vec<Bytes>| match is_legacy && pieces.len() > 1 {
+        true => pieces.concat().into(),
+        false => answer.chain(pieces),
+    };
+    Ok(ReceiverStream::new(receiver).map_ok(first).boxed())
 }
 
 /// Why a stream ended before its end.
@@ -406,14 +412,17 @@ impl Stream {
         let records = ConsumeRecords {
             partition: partition.reader.partition().0,
             records: Vec::new(),
-            batches: message.batches,
+            batches: Vec::new(),
             schema_version: self.reader.schema_version(&self.plan.topic),
             throttled_ms: self.throttled.take_ms(),
             next_offset: convert::offset(partition.position),
             end_offset: convert::offset(partition.end),
             end_age_ms: convert::milliseconds(partition.reader.age()),
         };
-        self.deliver(Event::Records(records), message.records).await
+        // Only heartbeats tell how far the partitions without matches are.
+        let replaces_heartbeat = self.plan.filter.is_empty();
+        self.deliver(pieces::encode(records, message), replaces_heartbeat)
+            .await
     }
 
     async fn heartbeat(&mut self) -> Result<(), Stopped> {
@@ -438,18 +447,17 @@ impl Stream {
     async fn send(&mut self, event: Event) -> Result<(), Stopped> {
         let message = ConsumeResponse { event: Some(event) };
         self.answer.hold(message.encoded_len()).await;
-        let Some(event) = message.event else {
-            return Ok(());
-        };
-        self.deliver(event, Bytes::new()).await
+        self.deliver(vec![Encoded::from(message).framed()], true)
+            .await
     }
 
     /// Delivers a message to the connection, when that has taken the one before it.
-    async fn deliver(&mut self, event: Event, records: Bytes) -> Result<(), Stopped> {
-        // Only heartbeats tell how far the partitions without matches are.
-        let replaces_heartbeat = self.plan.filter.is_empty() || !matches!(event, Event::Records(_));
-        let message = ConsumeResponse { event: Some(event) };
-        self.slot().await?.send(Ok(Encoded { message, records }));
+    async fn deliver(
+        &mut self,
+        pieces: Vec<Bytes>,
+        replaces_heartbeat: bool,
+    ) -> Result<(), Stopped> {
+        self.slot().await?.send(Ok(pieces));
         if replaces_heartbeat {
             self.heartbeat_due = Instant::now() + self.plan.heartbeat;
         }

@@ -4,12 +4,13 @@ use kelda_admission::{Client, Kind, Pool};
 use kelda_broker::testing::{TOPIC, broker_with_partitions, proof};
 
 use super::*;
-use crate::Options;
+use crate::{Options, framing::PREFIX_BYTES};
 
 /// The partitions that the next message tells of, a heartbeat.
 async fn told(sent: &mut mpsc::Receiver<Message>) -> Vec<i32> {
     let message = sent.recv().await.expect("the stream goes on");
-    let Some(Event::Heartbeat(heartbeat)) = message.unwrap().message.event else {
+    let message = ConsumeResponse::decode(&message.unwrap().concat()[PREFIX_BYTES..]);
+    let Some(Event::Heartbeat(heartbeat)) = message.unwrap().event else {
         panic!("nothing else was sent");
     };
     heartbeat.positions.iter().map(|it| it.partition).collect()

@@ -200,5 +200,6 @@ fn complete(
             return Err(missing(place, index));
         }
     }
-    Ok(Bytes::from(encoded))
+    // Without spare capacity, since a response counts the memory of an entry by its length.
+    Ok(encoded.into_boxed_slice().into())
 }

@@ -113,6 +113,7 @@ pub(crate) fn batches_of(
             row: *row,
             header: head.header.clone(),
             part,
+            buffer_bytes: Some(encoded.len()),
         };
         open = Some((head, encoded));
         Ok(fits.then_some(batch))
