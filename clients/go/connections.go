@@ -8,6 +8,7 @@ import (
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 )
 
@@ -135,6 +136,8 @@ func dial(address string, transport credentials.TransportCredentials) (*grpc.Cli
 		grpc.WithStaticConnWindowSize(16<<20),
 		grpc.WithWriteBufferSize(256<<10),
 		grpc.WithReadBufferSize(256<<10),
+		// The pool of gRPC clears the buffer of each frame before it fills it.
+		experimental.WithBufferPool(&buffers),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 	)
 }
