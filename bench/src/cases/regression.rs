@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Plan,
     broker::Broker,
-    client::Client,
+    client::{Client, Load},
     cluster::Cluster,
     process::CpuTimer,
     report::{Figures, Measure},
@@ -48,10 +48,35 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
 /// No round waits for a cluster, so many rounds fit into a few minutes, and their median shows a small difference.
 pub(super) fn measure_rates(plan: &Plan) -> Result<Vec<Measure>> {
     rounds(plan, |binaries, round| {
-        let runs = both(|at| small_records(plan, binaries[at]))?;
-        let (rates, cpu) = (runs.map(|(rate, _)| rate), runs.map(|(_, cpu)| cpu));
-        round.compare("200 producers of 50 B", "records/s", Better::Higher, rates);
-        round.compare("broker's CPU for such a record", "us", Better::Lower, cpu);
+        let keyed = ["--mode", "unary", "--keys", "100000"];
+        for (name, partitions, options) in [
+            ("200 producers of 50 B", 1, &UNARY_OPTIONS[..]),
+            ("keys over 1,000 partitions", PARTITIONS, &keyed),
+        ] {
+            let runs = both(|at| one_node(plan, binaries[at], partitions, options))?;
+            let rates = runs.each_ref().map(|(load, _)| load.records_per_second);
+            round.compare(name, "records/s", Better::Higher, rates);
+            let name = format!("{name}, broker's CPU for a record");
+            round.compare(&name, "us", Better::Lower, runs.map(|(_, cpu)| cpu));
+        }
+        let batches = |at: usize, in_flight| {
+            let options = ["--batch-bytes", "64KiB", "--in-flight", in_flight];
+            one_node(plan, binaries[at], 1, &options).map(|(load, _)| load)
+        };
+        let p50 = both(|at| Ok(batches(at, "1")?.latency()?.p50))?;
+        round.compare(
+            "one batch of 64 KiB in flight, p50",
+            "ms",
+            Better::Lower,
+            p50,
+        );
+        let rates = both(|at| Ok(batches(at, "8")?.bytes_per_second / 1e6))?;
+        round.compare(
+            "eight such batches in flight",
+            "MB/s",
+            Better::Higher,
+            rates,
+        );
         let rates = both(|at| one_replica(plan, binaries[at]))?;
         round.compare("batches of 64 KiB", "MB/s", Better::Higher, rates);
         Ok(())
@@ -81,16 +106,22 @@ fn rounds(
     Ok(figures.into())
 }
 
-/// Records a second, and the broker's microseconds of CPU time for each.
-fn small_records(plan: &Plan, binary: &Workspace) -> Result<(f64, f64)> {
+/// A load on a new node, and the broker's microseconds of CPU time for each record.
+fn one_node(
+    plan: &Plan,
+    binary: &Workspace,
+    partitions: u32,
+    options: &[&str],
+) -> Result<(Load, f64)> {
     let directory = binary.directory()?;
     let broker = Broker::start(binary, directory.path())?;
     let client = broker.client(&plan.workspace);
-    client.create_topic(TOPIC)?;
+    client.create_placed(TOPIC, partitions, 1)?;
     let before = broker.cpu()?;
-    let load = client.load(TOPIC, plan.run, &UNARY_OPTIONS)?;
+    let load = client.load(TOPIC, plan.run, options)?;
     let cpu_us = (broker.cpu()? - before).as_secs_f64() * 1e6;
-    Ok((load.records_per_second, cpu_us / load.records_total as f64))
+    let each_us = cpu_us / load.records_total as f64;
+    Ok((load, each_us))
 }
 
 fn one_replica(plan: &Plan, binary: &Workspace) -> Result<f64> {
