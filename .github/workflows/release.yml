@@ -30,7 +30,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     # Debian 12, for its old C library. Privileged, since the test installs into namespaces of its own.
     container:
       image: rust:bookworm
@@ -44,7 +44,7 @@ jobs:
       - run: rustup toolchain install
       - run: apt-get update && apt-get install --yes --no-install-recommends adduser lintian systemd
       - run: make package
-      - run: tests/install/packages.sh target/release/kelda
+      - run: tests/install/packages.sh target/pgo/kelda
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ runner.arch }}
