@@ -17,9 +17,8 @@ use super::ask::{self, TOPIC};
 use support::{
     assert_refused,
     cluster::{
-        Cluster,
+        Cluster, channel,
         operator::{node_is, nodes, places, settled, transfer},
-        workload::channel,
     },
     connect, pages, record,
     wait::{eventually, eventually_after},
