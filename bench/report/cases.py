@@ -28,23 +28,27 @@ BATCHES = r"^(?P<row>batches of \d+ \w+), (?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
-    "1": "each record is a Raft entry. The Raft threads take 39 % of the node's CPU time and storage 37 %, spread "
-    "over many functions (`perf`).",
-    "2": "the CPU, of which the Go client takes nearly as much as the node. The gRPC threads take two thirds of the "
-    "node's share, and no function has 3 % (`perf`).",
-    "3": "a delivery waits for two syncs in a row, of the record and of its lease ([ADR "
-    "0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % "
-    "of the CPU time (`perf`).",
+    "1": "each record is a Raft entry, with three turns of openraft's core and six rows. The Raft threads take 38 % of "
+    "the node's CPU time, checkpoints 28 % and the writer 20 % (`perf`). A Raft library that steps many groups in "
+    "one task, and volumes in the order of arrival, would lift it.",
+    "2": "the CPU, of which the Go client takes nearly as much as the node. A record costs each side a read and a "
+    "write, and passes five goroutines. Only a protocol without HTTP/2 would lift it.",
+    "3": "a delivery waits for two syncs in a row, of the record and of its lease. Leases in the log of their records "
+    "would make that one ([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
     "4": "a checkpoint begins twice a second and syncs three files, beside the commits ("
-    "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). The p50 has the bound of row 9.",
+    "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). Records that stay in the file "
+    "that they were first written to would need none. The p50 has the four wake-ups of row 9, and one for the reader.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
-    "60 % of the node's CPU time, with no hot spot (`perf`).",
-    "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
-    "while Kelda verifies each checksum.",
+    "60 % of the node's CPU time, with no hot spot (`perf`). Delivery before the commit of a lease would lift it, "
+    "but could lose the count of attempts.",
+    "7": "the node zeroes each byte once, verifies it once, and copies it at least three times: from the page cache, "
+    "from redb's page, and to the socket. That takes 45 % of its CPU time (`perf`). Kafka uses `sendfile`. Batches in "
+    "plain files would spare the zeroing and one copy.",
     "8": "the writer fills the page cache and then syncs, in turn.",
-    "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`).",
+    "9": "one sync, and four wake-ups: from the connection to the partition to the writer, and back. One thread for "
+    "all three would spare them.",
 }
 
 COMPARISONS = (
@@ -71,6 +75,7 @@ COMPARISONS = (
         "rates",
         "Small records and batches on one node, in turns with an earlier broker under the same client. A gain "
         "above 1 is an improvement.",
+        "eight batches in flight mostly make transactions above 128 KiB, which take two syncs in both builds.",
         grids=(BY_COLON,),
     ),
 )
@@ -108,8 +113,7 @@ ONE_NODE = (
     Case(
         "idle",
         "A node that has nothing to do, and one that scrubs 1 GiB after `kill -9`, which takes 17 minutes a day.",
-        "the allocator keeps freed pages. After a clean start and a pass at 50 MiB/s or more, a node stays at 41 MB, "
-        "and at 29 MB with `MIMALLOC_PURGE_DELAY=0`.",
+        "the allocator keeps freed pages until the node falls idle; see the case `memory`.",
         also="CPU",
         options=IDLE,
     ),

@@ -106,6 +106,14 @@ MANY_PARTITIONS = (
         },
     ),
     Section(
+        "memory",
+        "The resident memory of a lone node, 30 seconds after its last call.",
+        {
+            "With 1,000 new partitions": "fresh: resident",
+            "After {} writes to each": r"after (\d+) entries each: resident",
+        },
+    ),
+    Section(
         "cluster-idle",
         "Three nodes hold 1,000 new, idle partitions with three replicas. The node that uses most counts.",
         {"CPU of a node": "CPU of a node", "Memory of a node": "memory of a node"},
