@@ -1,6 +1,10 @@
 //! Partitions that have nothing to do fall quiet, and go on as soon as they are asked, whoever died meanwhile.
 
-use std::net::SocketAddr;
+use std::{
+    future::ready,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use kelda_proto::v1::{
     CreateTopicRequest, GetTopicRequest, PartitionInfo, TopicConfig,
@@ -77,6 +81,21 @@ async fn a_lone_node_has_quiet_partitions_and_no_pulse() {
         beats.push(cluster[0].sleeps("pulse"));
     }
     assert!(beats[0] > 0 && beats[0] == beats[1], "{beats:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_partitions_are_quiet_skips_reports_of_its_load() {
+    let cluster = Cluster::start_with(&[["--load-report-interval", "200ms"]]).await;
+    cluster.create_topic(TOPIC, PARTITIONS, 1).await;
+    let (mut sleeps, mut since) = (0, Instant::now());
+    eventually("the thread sleeps through five intervals", || {
+        let now = cluster[0].sleeps("metadata");
+        if now != sleeps {
+            (sleeps, since) = (now, Instant::now());
+        }
+        ready((sleeps > 0 && since.elapsed() > Duration::from_secs(1)).then_some(()))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -308,7 +308,7 @@ pub struct Config {
     /// Interval of the balance check, which spreads replicas and leaders evenly over the nodes
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "30s", help_heading = BACKGROUND)]
     pub rebalance_interval: Duration,
-    /// Interval at which this node reports its load for the balance check
+    /// Interval at which this node reports its load for the balance check; ten times as long while it is idle
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "60s", help_heading = BACKGROUND)]
     pub load_report_interval: Duration,
     /// Interval of the membership check, which gives each partition its intended replicas; a change also starts it at once

@@ -29,6 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Without followers nothing can lag, and the check only finds damage. Then it is rarer the more partitions it has to scan.
 const PAUSES_WITHOUT_FOLLOWERS: u32 = 60;
+/// Reports of the load that a node leaves out in a row while all its groups sleep. A purge may still change the stored bytes.
+const SKIPPED_WHILE_ASLEEP: u32 = 9;
 /// How long the catalog's leader may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,26 +65,31 @@ struct Measured {
     per_second: u64,
 }
 
-/// Reports until the broker ends, at least every `interval`.
+/// Reports until the broker ends, at least every `interval` while there is any load.
 pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
     let mut reporting = Reporting::default();
     let mut directory = placement.lookup.watch();
     let mut changes = placement.raft_groups.changes();
     let mut due = Instant::now() + interval;
     let mut checked = Instant::now();
+    let mut measured_in = None;
     loop {
         let pause = directory.borrow_and_update().pause();
         changes.mark_unchanged();
         let measure = Instant::now() >= due;
         if measure {
             due = Instant::now() + interval;
+            measured_in = placement.raft_groups.asleep();
         }
         let taken = reporting.report(&placement, measure).await;
         let asleep = placement.raft_groups.asleep();
-        let next = if taken {
-            due
-        } else {
+        let next = if !taken {
             due.min(Instant::now() + RETRY_INTERVAL)
+        } else if asleep.is_some() && asleep == measured_in && reporting.is_idle() {
+            // A group that wakes ends this wait, by the check that it makes due.
+            due + interval * SKIPPED_WHILE_ASLEEP
+        } else {
+            due
         };
         let check_interval = match reporting.lacks_followers {
             true => LAG_CHECK_INTERVAL.max(pause * PAUSES_WITHOUT_FOLLOWERS),
@@ -110,6 +117,11 @@ pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
 }
 
 impl Reporting {
+    /// Whether the last report had no load.
+    fn is_idle(&self) -> bool {
+        self.measured.values().all(|it| it.per_second == 0)
+    }
+
     /// Checks how far the replicas of the partitions are that this node leads.
     async fn check(&mut self, placement: &Placement) {
         let directory = placement.lookup.directory();
