@@ -119,7 +119,8 @@ ONE_NODE = (
     ),
     Case(
         "memory",
-        "A lone node 30 s after its last call. The load is small records, batches of 64 KiB, and a read of all.",
+        "A lone node 30 s after its last call. The load is small records, batches of 64 KiB, and a read of all. "
+        "The scrub verifies 64 MiB after `kill -9`. Nothing scrapes the metrics, which would map more of the program.",
         grids=(BY_COLON,),
         options=(*IDLE, "--entries"),
     ),

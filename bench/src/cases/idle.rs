@@ -14,7 +14,7 @@ use crate::{
 /// After the last call, until the node counts as idle.
 const SETTLE: Duration = Duration::from_secs(5);
 /// From a start until the scrub begins.
-pub(super) const SCRUB_DELAY: Duration = Duration::from_secs(60);
+const SCRUB_DELAY: Duration = Duration::from_secs(60);
 /// With the defaults, a pass over 1 GiB takes 1,024 s, and the pause after it a day.
 const SCRUB_SHARE: f64 = 1024.0 / (1024.0 + 86_400.0);
 

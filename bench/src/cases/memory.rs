@@ -2,16 +2,15 @@
 
 use std::{thread, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 
-use super::{
-    KIB, UNARY_OPTIONS, batch_options, block_on, cluster_idle::PARTITIONS, idle::SCRUB_DELAY,
-};
+use super::{KIB, UNARY_OPTIONS, batch_options, block_on, cluster_idle::PARTITIONS};
 use crate::{
     Plan,
     broker::Broker,
     grpc::{self, Connection, PRODUCE},
+    page,
     process::CpuTimer,
     report::{Figures, Goal, Measure},
 };
@@ -19,6 +18,10 @@ use crate::{
 const TOPIC: &str = "used";
 /// After the last call, until the memory is read.
 const REST: Duration = Duration::from_secs(30);
+/// Records of 512 KiB that the scrub verifies, which takes a minute at its default rate.
+const SCRUBBED_RECORDS: u32 = 128;
+/// From a start until the scrub, which begins after a minute, has verified them.
+const SCRUB: Duration = Duration::from_secs(130);
 /// Partitions that share a connection, which carries a limited number of calls.
 const CONNECTION_PARTITIONS: usize = 50;
 
@@ -35,8 +38,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     thread::sleep(REST);
     note(&mut figures, &small, "empty", 24.0)?;
     note(&mut figures, &wide, &format!("{many}, fresh"), 70.0)?;
-    thread::sleep(SCRUB_DELAY);
-    note(&mut figures, &small, "empty, after a scrub", 28.0)?;
+    after_scrub(plan, &mut figures)?;
     let timers = [CpuTimer::start(small.pid())?, CpuTimer::start(wide.pid())?];
     thread::sleep(plan.idle);
     let ratio = timers[1].elapsed()?.div_duration_f64(timers[0].elapsed()?);
@@ -57,6 +59,30 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let name = format!("{many}, after {} entries each", plan.entries);
     note(&mut figures, &wide, &name, 110.0)?;
     Ok(figures.into())
+}
+
+/// A node that starts empty waits a day for its first pass, so this one is restarted with records.
+fn after_scrub(plan: &Plan, figures: &mut Figures) -> Result<()> {
+    let directory = plan.workspace.directory()?;
+    let broker = Broker::start(&plan.workspace, directory.path())?;
+    broker.client(&plan.workspace).create_topic(TOPIC)?;
+    block_on(async {
+        let connection = Connection::open(broker.address()).await?;
+        let request = grpc::append(TOPIC, vec![grpc::record(None, 512 * KIB)]);
+        for _ in 0..SCRUBBED_RECORDS {
+            connection.unary::<()>(PRODUCE, &request).await?;
+        }
+        anyhow::Ok(())
+    })?;
+    broker.kill()?;
+    let broker = Broker::start(&plan.workspace, directory.path())?;
+    thread::sleep(SCRUB + REST);
+    note(figures, &broker, "one partition, after a scrub", 28.0)?;
+    // Only now, since a scrape maps megabytes of the program.
+    let page = page::metrics(broker.address())?;
+    let passes = page::sum(&page, "kelda_scrub_passes_total");
+    ensure!(passes >= Some(1.0), "the scrub has made no pass");
+    Ok(())
 }
 
 fn note(figures: &mut Figures, broker: &Broker, name: &str, goal_mb: f64) -> Result<()> {
