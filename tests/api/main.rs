@@ -7,6 +7,7 @@ mod durability;
 mod fetch;
 mod http;
 mod legacy;
+mod memory;
 mod offsets;
 mod produce;
 mod produce_stream;

@@ -26,6 +26,8 @@ use crate::Error;
 
 /// Memory of the cache: two of the largest batches.
 const CACHE_BYTES: usize = 36 << 20;
+/// A new page evicts those of this age, so that a light load does not fill the cache with pages that nobody needs.
+const AGE_MAX: Duration = Duration::from_secs(60);
 /// A page ends with the batch that takes it beyond this.
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 /// Memory of a page beside its records, about.
@@ -78,6 +80,10 @@ impl Page {
 
     pub(super) fn has(&self, offset: i64) -> bool {
         self.records_from(offset).next().is_some()
+    }
+
+    fn read_at(&self) -> Instant {
+        self.log_start.1
     }
 
     fn memory(&self) -> usize {
@@ -144,7 +150,8 @@ impl Pages {
         cache.bytes += page.memory();
         cache.pages.insert((id, page.base_offset), Arc::clone(page));
         cache.order.push_back((id, Arc::clone(page)));
-        while cache.bytes > CACHE_BYTES
+        while let Some((_, oldest)) = cache.order.front()
+            && (cache.bytes > CACHE_BYTES || oldest.read_at() + AGE_MAX <= page.read_at())
             && let Some((id, old)) = cache.order.pop_front()
         {
             cache.bytes -= old.memory();
@@ -161,6 +168,11 @@ impl Pages {
 }
 
 impl Reader {
+    /// Empties the cache of pages.
+    pub fn drop_caches(&self) {
+        *self.path.pages.0.locked() = Cache::default();
+    }
+
     /// A page that has the record at an offset, wherever the partition is led.
     ///
     /// # Errors
@@ -306,6 +318,18 @@ mod tests {
             added.map(|page| Arc::strong_count(&page) > 1),
             [false, false, true, true, true]
         );
+    }
+
+    #[test]
+    fn a_new_page_evicts_old_ones_from_a_cache_with_room() {
+        let (pages, id, start) = (Pages::default(), PartitionId::new(1, 0), Instant::now());
+        for (at, later) in [(0, Duration::ZERO), (1, AGE_MAX / 2), (2, AGE_MAX)] {
+            let mut page = page(at..at + 1, 0);
+            Arc::get_mut(&mut page).unwrap().log_start.1 = start + later;
+            pages.add(id, &page);
+        }
+        let kept = [0, 1, 2].map(|at| pages.get(id, at).is_some());
+        assert_eq!(kept, [false, true, true]);
     }
 
     #[test]

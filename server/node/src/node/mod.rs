@@ -201,6 +201,7 @@ impl Node {
     /// Frees the node's caches of stored data, and the free pages that mimalloc keeps for its threads. It is meant for an idle
     /// node, since it delays commits and reads.
     pub async fn release_memory(&self) {
+        self.broker.reader().drop_caches();
         // A storage that fails ends the node by itself.
         let _ = self.storage.drop_caches().await;
         let servers = self.peer_server.iter().chain([&self.server]);
