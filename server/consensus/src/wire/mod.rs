@@ -179,6 +179,8 @@ pub(super) fn replicated(from: &RaftEntry) -> ReplicatedEntry {
     }
 }
 
+/// The entry gets bytes of its own. A slice would keep the stream's buffer, of megabytes, for as long as the tail keeps the entry,
+/// and no budget would count that.
 pub(super) fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<RaftEntry, Malformed> {
     let kind = match from.kind() {
         entry::Kind::Unspecified => return Err(Malformed("kind of entry")),
@@ -192,7 +194,7 @@ pub(super) fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<Raf
             return Err(Malformed("checksum of records"));
         }
         Ok(Part {
-            bytes: part.bytes,
+            bytes: Bytes::copy_from_slice(&part.bytes),
             crc32c: part.crc32c,
         })
     });
@@ -200,7 +202,7 @@ pub(super) fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<Raf
     let entry = Entry {
         id: encode::entry_id(&id),
         kind,
-        header: from.header,
+        header: Bytes::copy_from_slice(&from.header),
         parts: parts.collect::<Result<Vec<_>, _>>()?,
     };
     Ok(decode_entry(entry)?)

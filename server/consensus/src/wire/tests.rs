@@ -192,3 +192,21 @@ fn members_with_absurd_ids_are_refused() {
         Some(Malformed("membership"))
     );
 }
+
+#[test]
+fn an_entry_does_not_keep_the_buffer_that_it_came_in() {
+    let buffer = Bytes::from(vec![7; 1 << 20]);
+    let sent = ReplicatedEntry {
+        kind: entry::Kind::Command.into(),
+        header: buffer.slice(..10),
+        parts: vec![entry::Part {
+            bytes: buffer.slice(10..20),
+            crc32c: crc32c(&buffer[10..20]),
+        }],
+        ..entry(ID)
+    };
+    let kept = from_replicated(sent.clone(), KNOWN).unwrap();
+    assert_eq!(replicated(&kept), sent);
+    drop(sent);
+    assert!(buffer.is_unique());
+}
