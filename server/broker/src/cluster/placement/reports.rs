@@ -65,7 +65,7 @@ struct Measured {
     per_second: u64,
 }
 
-/// Reports until the broker ends, at least every `interval` while there is any load.
+/// Reports until the broker ends: every `interval`, and more rarely from when all groups sleep until the check after a wake-up.
 pub(crate) async fn run(placement: Arc<Placement>, interval: Duration) {
     let mut reporting = Reporting::default();
     let mut directory = placement.lookup.watch();
