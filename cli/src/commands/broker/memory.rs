@@ -6,7 +6,7 @@ use kelda_server::node::Node;
 use rustix::time::{ClockId, clock_gettime};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// An idle process uses less CPU time in an interval: 1 % of a core.
+/// An idle node uses less CPU time in an interval: 1 % of a core.
 const IDLE_CPU: Duration = Duration::from_millis(100);
 /// Growth of the heap that is worth a release.
 const GROWTH_BYTES: u64 = 4 << 20;
@@ -14,13 +14,14 @@ const GROWTH_BYTES: u64 = 4 << 20;
 const TRICKLE_INTERVALS: u32 = 60;
 
 pub(super) async fn release_when_idle(nodes: &[Node]) -> Infallible {
+    let idle_cpu = IDLE_CPU * u32::try_from(nodes.len()).unwrap_or(u32::MAX);
     // The heap at its smallest since the last release.
     let mut floor_bytes = 0;
     let mut intervals_to_wait = 0_u32;
     loop {
         let before = cpu_time();
         tokio::time::sleep(INTERVAL).await;
-        let is_idle = cpu_time().saturating_sub(before) < IDLE_CPU;
+        let is_idle = cpu_time().saturating_sub(before) < idle_cpu;
         let bytes = anonymous_bytes().unwrap_or(0);
         intervals_to_wait = if is_idle {
             intervals_to_wait.saturating_sub(1)
