@@ -127,7 +127,8 @@ ONE_NODE = (
     Case(
         "soak",
         "Three nodes in one process, with TLS, tokens and the export of telemetry, repeat [a round of all features]"
-        "(workload). Each sample is taken 25 s after a round, and a figure is the mean of a quarter of the samples.",
+        "(workload). They rest for 25 s after each round. Unless its name says otherwise, a figure is the mean of "
+        "the samples at the end of these rests.",
         grids=(BY_COLON,),
         also="^rounds",
         options=("--soak-minutes",),

@@ -23,13 +23,17 @@ const WORKLOAD: &str = include_str!("../../workload");
 const REST: Duration = Duration::from_secs(25);
 /// The last quarter beside the one before it.
 const LEVEL: Goal = Goal::AtMost(1.05);
-/// The name and the unit of each figure of a sample.
-const SAMPLED: [(&str, &str); 4] = [
-    ("anonymous memory", "MB"),
-    ("open files", "files"),
-    ("threads", "threads"),
-    ("disk space", "MB"),
+/// The name and the unit of each figure of a sample, and what stands for a quarter of the samples.
+const SAMPLED: [(&str, &str, Summary); 5] = [
+    ("anonymous memory after a round", "MB", mean),
+    // Retention keeps the nodes busy in some rests, and a mean would only count those.
+    ("lowest anonymous memory at rest", "MB", lowest),
+    ("open files", "files", mean),
+    ("threads", "threads", mean),
+    ("disk space", "MB", mean),
 ];
+
+type Summary = fn(&[f64]) -> f64;
 
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let (workspace, collector) = (&plan.workspace, Collector::start()?);
@@ -56,17 +60,16 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let (started, mut samples) = (Instant::now(), Vec::new());
     while started.elapsed() < plan.soak || samples.len() < 4 {
         succeed(&mut round).with_context(|| format!("round {}", samples.len() + 1))?;
-        thread::sleep(REST);
-        samples.push(sample(&broker, directory.path())?);
+        let sample = rest_and_sample(&broker, directory.path())?;
+        eprintln!("round {}: {sample:.1?}", samples.len() + 1);
+        samples.push(sample);
     }
     let mut figures = Figures::default();
     figures.note("rounds", "rounds", samples.len() as f64);
     let quarters = Vec::from_iter(samples.rchunks_exact(samples.len() / 4).take(2));
-    for (at, (name, unit)) in SAMPLED.into_iter().enumerate() {
-        let mean = |quarter: &[[f64; 4]]| {
-            quarter.iter().map(|it| it[at]).sum::<f64>() / quarter.len() as f64
-        };
-        let (last, third) = (mean(quarters[0]), mean(quarters[1]));
+    for (at, (name, unit, summary)) in SAMPLED.into_iter().enumerate() {
+        let [last, third] = [quarters[0], quarters[1]]
+            .map(|quarter| summary(&Vec::from_iter(quarter.iter().map(|it| it[at]))));
         figures.note(&format!("{name}: third quarter"), unit, third);
         figures.note(&format!("{name}: last quarter"), unit, last);
         figures.judge(&format!("{name}: growth"), "x", last / third, LEVEL);
@@ -74,8 +77,19 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     Ok(figures.into())
 }
 
-fn sample(broker: &Broker, directory: &Path) -> Result<[f64; 4]> {
+fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+fn lowest(values: &[f64]) -> f64 {
+    values.iter().copied().fold(f64::INFINITY, f64::min)
+}
+
+fn rest_and_sample(broker: &Broker, directory: &Path) -> Result<[f64; 5]> {
+    let after_round = broker.memory()?.anonymous as f64 / 1e6;
+    thread::sleep(REST);
     Ok([
+        after_round,
         broker.memory()?.anonymous as f64 / 1e6,
         process::count(broker.pid(), "fd")? as f64,
         process::count(broker.pid(), "task")? as f64,
