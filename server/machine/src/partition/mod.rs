@@ -9,7 +9,9 @@
 //! A snapshot holds the whole state: whoever starts from one and applies the commands behind it ends in the same
 //! state, with the same outcomes, as whoever applied all of them. Retention rests on that.
 
+pub(crate) mod base;
 mod fence;
+mod floor;
 pub mod idempotency;
 mod keys;
 mod outcome;
@@ -21,12 +23,13 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::partition_command::{Append, Command};
 use kelda_proto::internal::v1::partition_state::Fall;
 use kelda_proto::internal::v1::{
-    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionStamp,
-    SessionState,
+    BatchHeader, CarryRow, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend,
+    SessionStamp, SessionState,
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
 pub use self::fence::PROBE_OFFSET;
+pub use self::floor::LogPosition;
 use self::keys::Keys;
 pub use self::outcome::{Outcome, Rejection};
 use super::sessions::Sessions;
@@ -55,6 +58,8 @@ pub struct Effects {
     pub sessions: Vec<(String, Option<SessionState>)>,
     /// Rows of idempotency keys, to be written in this order.
     pub key_rows: Vec<idempotency::Row>,
+    /// Where an accepted carry is.
+    pub carry_row: Option<CarryRow>,
     /// Whether the log's start is another one than before.
     pub log_start_moved: bool,
 }
@@ -96,6 +101,7 @@ impl Partition {
                     .all(|at| (0..=state.next_offset).contains(&at)),
             "falls of a clock are not in order",
         )?;
+        base::check(&state)?;
         let sessions = Sessions::restore(&state, sessions)?;
         Ok(Self {
             state,
@@ -227,6 +233,14 @@ impl Partition {
                 self.state.diverts_claims = true;
                 Effects::default()
             }
+            Some(Command::StartPass(start)) => {
+                self.start_pass(index, start);
+                Effects::default()
+            }
+            Some(Command::Carry(carry)) => Effects {
+                carry_row: self.carry(index, carry, part_bytes),
+                ..Effects::default()
+            },
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Effects::default(),
             None => Effects::default(),
@@ -415,6 +429,7 @@ impl Partition {
     fn trim(&mut self, log_start_offset: i64) -> Effects {
         let before = self.state.log_start_offset;
         self.state.log_start_offset = log_start_offset.clamp(before, self.state.next_offset);
+        self.trim_bases();
         if self.state.log_start_offset == self.state.next_offset {
             // They tell how to take the times of records that are there.
             self.state.falls.clear();

@@ -1,0 +1,60 @@
+//! The one rule for what a replica may purge (ADR 0056). A mistake here deletes acknowledged records on every replica.
+//!
+//! ```text
+//!   | records 0..5 | records 5..9 | StartPass, end 5 | Carry 0..3 | records 9..12 | Carry 3..5 |
+//!                  ^ keep_from.offset                ^ keep_from.index
+//! ```
+
+use kelda_proto::internal::v1::compaction_state::Base;
+use kelda_types::{LogIndex, Offset};
+
+use super::{Partition, offset};
+
+/// A position in a log, in both of its numberings: some entries have records, but take no offsets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The first entry after it.
+    pub index: LogIndex,
+    /// The first appended record after it.
+    pub offset: Offset,
+}
+
+impl LogPosition {
+    /// Whether neither of its numbers exceeds that of `other`.
+    pub fn is_at_most(self, other: Self) -> bool {
+        self.index <= other.index && self.offset <= other.offset
+    }
+}
+
+impl Partition {
+    /// A replica may purge its applied entries up to any position that [is at most](LogPosition::is_at_most) this one. The
+    /// result says nothing about entries that are applied later.
+    ///
+    /// `superseded` is what the replica knows beyond this state, from a snapshot or its leader: committed entries have trimmed
+    /// or replaced all records before that position.
+    pub fn keep_from(&self, superseded: LogPosition) -> LogPosition {
+        let bases = self.base().into_iter().chain(self.pass());
+        let needed = bases.filter(|base| is_current(base, superseded));
+        let base_end = offset(self.base().map_or(0, |base| base.end_offset));
+        LogPosition {
+            index: LogIndex(needed.map(|it| it.first_index).min().unwrap_or(u64::MAX)),
+            offset: self.log_start().max(base_end).max(superseded.offset),
+        }
+    }
+
+    /// The oldest offset that such a replica can serve. It is the log start again once the replica has caught up.
+    pub fn readable_from(&self, superseded: LogPosition) -> Offset {
+        match self.base() {
+            Some(base) if is_current(base, superseded) => self.log_start(),
+            _ => self.keep_from(superseded).offset,
+        }
+    }
+}
+
+/// Whether the replica has all carries of a base, and all appended records after it.
+fn is_current(base: &Base, superseded: LogPosition) -> bool {
+    superseded.is_at_most(LogPosition {
+        index: LogIndex(base.first_index),
+        offset: offset(base.end_offset),
+    })
+}
