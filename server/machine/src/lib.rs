@@ -3,11 +3,13 @@
 //!
 //! Commands come from a committed log: `apply` never fails and never panics, whatever they hold. Their rules are
 //! part of the storage format, because a log written by one version is applied again by the next: a change of a
-//! rule or of a constant here needs a new format version. Only [`placement`] and [`consumer_group`] are free to change:
-//! what they decide goes into commands before they are proposed. Start reading at [`partition`].
+//! rule or of a constant here needs a new format version. Only [`placement`], [`consumer_group`] and the passes of
+//! [`compaction`] are free to change: what they decide goes into commands before they are proposed.
+//! Start reading at [`partition`].
 
 pub mod access;
 pub mod catalog;
+pub mod compaction;
 pub mod consumer_group;
 pub mod partition;
 pub mod placement;
