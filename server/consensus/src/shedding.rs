@@ -63,7 +63,7 @@ impl PartitionGroup {
         now: &Extent,
         shedding: &mut Shedding,
     ) -> Result<bool, io::Error> {
-        let point = self.machine().retention_point().clone();
+        let point = self.point();
         let paused = shedding.paused.take().filter(|it| it.point == point.at);
         let is_stored = self.group().purged() == point.at.map(|id| LogIndex(id.index));
         let is_due = point.key_bytes() > 0

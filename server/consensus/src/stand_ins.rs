@@ -15,7 +15,10 @@ use std::{io, ops::Range, sync::Mutex, time::Duration};
 use bytes::Bytes;
 use kelda_proto::{
     batch::crc32c,
-    internal::v1::{PartitionCommand, partition_command::Command},
+    internal::v1::{
+        PartitionCommand,
+        partition_command::{Append, Command},
+    },
 };
 use kelda_storage::{
     self as storage, Entry, EntryHead, EntryId, EntryKind, Part, RaftGroupState, RaftGroupStore,
@@ -137,7 +140,7 @@ impl StandIns {
         let (blank, is_exact) = self.blank(index, last).await?;
         // Of an applied entry, openraft wants only the id.
         let is_applied = index < self.unapplied.start;
-        // Storage has a second head of each unapplied entry with records, so this one takes no offsets: at worst a trim is lost.
+        // Storage has a second head of each unapplied entry with records, so this one takes no offsets: at worst a trim or a pass is lost.
         // With learners, it may have made them voters. After a read error that passes, a new replica would apply it.
         let is_dispensable = self.has_records
             && damage.damage() != Some(storage::Damage::Unreadable)
@@ -194,9 +197,27 @@ impl StandIns {
     /// The entry with its sound parts, and lost batches of the same lengths for those that fail their checksum again.
     async fn with_lost_batches(&self, mut head: EntryHead) -> Option<Entry> {
         let mut command: PartitionCommand = encode::whole(&head.header, "command").ok()?;
-        let Some(Command::Append(append)) = &mut command.command else {
-            return None;
+        let index = head.id.index;
+        let parts = match command.command.as_mut()? {
+            Command::Append(append) => self.sound_batches(&head, append).await?,
+            Command::Carry(carry) => {
+                let read = self.store.read(index, LogIndex(index.0 + 1), 0).await;
+                if !matches!(read, Err(storage::Error::Corrupt { .. })) {
+                    return read.ok()?.pop();
+                }
+                carry.lost = true;
+                head.part_lengths.iter().copied().map(filler).collect()
+            }
+            _ => return None,
         };
+        self.inbox.check_command(&command).ok()?;
+        tracing::warn!(raft_group = %self.store.id(), %index, "a new replica gets an entry without its damaged batches");
+        head.header = command.encode_to_vec().into();
+        Some(entry(head, parts))
+    }
+
+    /// The parts of an append. It marks the batches as lost whose parts it fills in.
+    async fn sound_batches(&self, head: &EntryHead, append: &mut Append) -> Option<Vec<Part>> {
         let index = head.id.index;
         // Without a row from here on, it may not be applied yet, and its batches would all seem refused.
         self.store
@@ -222,10 +243,7 @@ impl StandIns {
             batch.lost |= sound.is_none();
             parts.push(sound.unwrap_or_else(|| filler(*length)));
         }
-        self.inbox.check_command(&command).ok()?;
-        tracing::warn!(raft_group = %self.store.id(), %index, "a new replica gets an entry without its damaged batches");
-        head.header = command.encode_to_vec().into();
-        Some(entry(head, parts))
+        Some(parts)
     }
 
     /// A blank entry with the id of the one at `index`, and whether that one is blank, too, as the first of every leader is.

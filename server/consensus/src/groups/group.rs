@@ -325,7 +325,7 @@ fn config() -> Config {
         enable_pre_vote: Some(true),
         // A leader that comes back has to be elected anew: only its first entry tells what is committed.
         enable_leader_restore: Some(false),
-        // Snapshots are taken by retention only, see `consensus/purge.rs`.
+        // Snapshots are taken by retention only, see `consensus/purge/mod.rs`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX / 2,
         replication_lag_threshold: u64::MAX / 2,
@@ -402,7 +402,7 @@ impl PartitionGroup {
         self.machine.view()
     }
 
-    /// What readers may see, as it changes.
+    /// What readers may see, as it changes. Call nothing of this group while you borrow it: that may deadlock.
     pub fn watch(&self) -> watch::Receiver<PartitionView> {
         self.machine.watch()
     }
@@ -437,11 +437,16 @@ impl PartitionGroup {
         self.machine.sessions().bytes_max()
     }
 
-    /// Bytes of the batches that are stored, trimmed ones included until the next purge.
+    /// Bytes of the batches and carries that are stored, trimmed ones included until the next purge.
     pub fn stored_bytes(&self) -> u64 {
-        self.view()
-            .end_bytes
-            .saturating_sub(self.machine.start_bytes())
+        let view = self.view();
+        let appended = view.end_bytes.saturating_sub(self.machine.start_bytes());
+        // A snapshot holds the lock of the retention point for a while.
+        if view.carried_bytes == 0 {
+            return appended;
+        }
+        let purged = self.machine.retention_point().carried_bytes;
+        appended.saturating_add(view.carried_bytes.saturating_sub(purged))
     }
 
     pub(crate) fn machine(&self) -> &PartitionMachine {

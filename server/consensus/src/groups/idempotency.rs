@@ -52,7 +52,6 @@ impl PartitionGroup {
         };
         let held = claims.saturating_sub(self.machine.retention_point().claim_count);
         let view = self.view();
-        let bytes = view.end_bytes.saturating_sub(self.machine.start_bytes());
-        view.log_start < view.end && held > CLAIMS_MIN + bytes / BYTES_PER_CLAIM
+        view.log_start < view.end && held > CLAIMS_MIN + self.stored_bytes() / BYTES_PER_CLAIM
     }
 }

@@ -1,5 +1,6 @@
 //! Opening and deleting the groups of this node.
 
+mod base;
 pub(super) mod founding;
 pub(super) mod group;
 pub(super) mod healing;

@@ -3,7 +3,10 @@
 //! The truncation and that append are two transactions. A copy in a state row outlives a crash between them.
 
 use bytes::Bytes;
-use kelda_proto::internal::v1::raft_request::AppendRequest;
+use kelda_proto::internal::v1::{
+    PartitionCommand, PartitionState, partition_command::Command::StartPass,
+    raft_request::AppendRequest,
+};
 use kelda_storage::{Applied, RaftGroupState, RaftGroupStore};
 use kelda_types::LogIndex;
 use openraft::EntryPayload;
@@ -39,7 +42,21 @@ pub(super) async fn take(
         EntryPayload::Normal(command) => Some(command),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     };
-    Ok(entries.into_iter().filter_map(command).collect())
+    let applied = state
+        .applied
+        .as_ref()
+        .map(encode::decode_applied)
+        .transpose()?
+        .unwrap_or_default();
+    let end = encode::whole::<PartitionState>(&applied.machine, "partition state")?.next_offset;
+    let commands = entries.into_iter().filter_map(command);
+    Ok(commands.filter(|it| !compacts_beyond(it, end)).collect())
+}
+
+/// Such a pass would keep the moved records at their old offsets too. Without its start, its carries are ignored.
+fn compacts_beyond(command: &Command, end: i64) -> bool {
+    let decoded = PartitionCommand::decode(&*command.header).map(|it| it.command);
+    matches!(decoded, Ok(Some(StartPass(start))) if start.end_offset > end)
 }
 
 async fn read(store: &RaftGroupStore, from: LogIndex) -> Result<Vec<RaftEntry>, OpenError> {
@@ -82,7 +99,7 @@ mod tests {
     use kelda_machine::{catalog::Partition, recovery::GAP_RECORDS};
     use kelda_proto::{
         batch::crc32c,
-        internal::v1::{BatchHeader, PartitionCommand, PartitionRecovery, partition_command},
+        internal::v1::{BatchHeader, PartitionRecovery, partition_command},
     };
     use kelda_storage::{Config, EntryId, Hooks, Part, Storage};
     use kelda_types::RaftGroupId;
@@ -106,6 +123,15 @@ mod tests {
         Command::partition(&PartitionCommand { command }, vec![part])
     }
 
+    fn their_pass() -> Command {
+        let command = Some(StartPass(partition_command::StartPass {
+            number: 1,
+            end_offset: 7,
+            tombstones_before: 0,
+        }));
+        Command::partition(&PartitionCommand { command }, Vec::new())
+    }
+
     #[tokio::test]
     async fn unapplied_records_follow_the_gap_once_despite_crashes_after_the_truncation() {
         for crashes in 0..3 {
@@ -114,16 +140,22 @@ mod tests {
             let (id, me, index) = (RaftGroupId(1), groups.node(), LogIndex(0));
             let store = storage.group(id);
             store.load().await.unwrap();
-            let entry = encode::encode_entry(&RaftEntry {
-                log_id: encode::log_id(EntryId {
-                    term: 1,
-                    leader: me,
-                    index,
+            let entry = |(index, command)| {
+                encode::encode_entry(&RaftEntry {
+                    log_id: encode::log_id(EntryId {
+                        term: 1,
+                        leader: me,
+                        index: LogIndex(index),
+                    })
+                    .unwrap(),
+                    payload: EntryPayload::Normal(command),
                 })
-                .unwrap(),
-                payload: EntryPayload::Normal(seven_records()),
-            });
-            store.append(vec![entry], Box::new(drop)).await.unwrap();
+            };
+            let entries = (0..).zip([seven_records(), their_pass()]).map(entry);
+            store
+                .append(entries.collect(), Box::new(drop))
+                .await
+                .unwrap();
             for _ in 0..crashes {
                 let state = store.load().await.unwrap();
                 take(&store, &state, index).await.unwrap();
@@ -142,6 +174,7 @@ mod tests {
             }
             let partition = groups.open_partition(id, &[me]).await.unwrap();
             assert_eq!(partition.view().end.0, u64::from(GAP_RECORDS) + 7);
+            assert_eq!(partition.compaction().pass, None);
             assert!(store.load().await.unwrap().state_rows.is_empty());
         }
     }

@@ -6,7 +6,10 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use kelda_machine::partition::{Partition, idempotency::ROW_PREFIX};
+use kelda_machine::{
+    compaction::{self, CarryRows},
+    partition::{LogPosition, Partition, idempotency},
+};
 use kelda_proto::internal::v1 as stored;
 use kelda_storage::{Applied, RaftGroupState};
 use kelda_types::{LogIndex, Offset, lock::Locked as _};
@@ -15,6 +18,7 @@ use tokio::sync::watch;
 
 use super::{
     Home, Machine, RetentionPoint,
+    retention_point::position_after,
     saved_states::{KEY_PREFIX, SavedStates},
 };
 use crate::{
@@ -28,7 +32,7 @@ use crate::{
 /// What readers may see of a partition: `[log_start, end)`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionView {
-    /// Oldest offset.
+    /// Oldest offset. A replica that catches up may lack the base: then it is later than on the leader, and falls afterwards.
     pub log_start: Offset,
     /// Offset behind the newest committed record.
     pub end: Offset,
@@ -36,6 +40,10 @@ pub struct PartitionView {
     pub end_bytes: u64,
     /// Append time of the newest batch.
     pub append_time_ms: i64,
+    /// See [`Partition::keep_from`]. The records before its offset are in the base.
+    pub keep_from: LogPosition,
+    /// See [`Partition::carried_bytes`].
+    pub carried_bytes: u64,
 }
 
 /// All that decides up to where a partition's log is to be deleted. As long as it is the same, so is the answer.
@@ -58,7 +66,11 @@ pub(crate) struct Purged {
 /// A partition's machine, shared between the group's worker, which applies, and readers of its sessions.
 #[derive(Debug)]
 pub(crate) struct PartitionMachine {
+    /// Whoever needs several locks takes this one first.
     partition: Mutex<Partition>,
+    /// See [`Partition::keep_from`]. It changes only while `partition` is locked.
+    superseded: Mutex<LogPosition>,
+    carries: Mutex<CarryRows>,
     retention_point: Mutex<RetentionPoint>,
     saved: Mutex<SavedStates>,
     /// Bytes of all batches before the log start, as of the last purge.
@@ -80,12 +92,15 @@ impl PartitionMachine {
         retention_point: RetentionPoint,
         [sessions, keys]: [SessionShare; 2],
     ) -> Arc<Self> {
-        let (view, _) = watch::channel(view_of(&partition));
+        let opened_with = view_of(&partition, LogPosition::default());
+        let (view, _) = watch::channel(opened_with);
         sessions.set(partition.session_bytes());
         keys.set(partition.idempotency_bytes() + retention_point.key_bytes());
         Arc::new(Self {
-            opened_with: view_of(&partition),
+            opened_with,
             partition: Mutex::new(partition),
+            superseded: Mutex::default(),
+            carries: Mutex::default(),
             saved: Mutex::default(),
             start_bytes: retention_point.end_bytes.into(),
             point_key_bytes: retention_point.key_bytes().into(),
@@ -105,8 +120,26 @@ impl PartitionMachine {
         self.retention_point.locked()
     }
 
+    /// Whether the log may be purged up to a position that is applied.
+    pub(crate) fn may_purge(&self, upto: LogPosition) -> bool {
+        upto.is_at_most(self.partition().keep_from(self.superseded()))
+    }
+
+    fn superseded(&self) -> LogPosition {
+        *self.superseded.locked()
+    }
+
+    /// Moves the retention point if the log may be purged up to there, and returns whether it may.
+    pub(crate) fn advance(&self, to: RetentionPoint) -> bool {
+        let may_purge = self.may_purge(to.position());
+        if may_purge {
+            self.advance_unchecked(to);
+        }
+        may_purge
+    }
+
     /// Moves the retention point, but never back: a snapshot may have been installed meanwhile.
-    pub(crate) fn advance(&self, to: RetentionPoint) {
+    pub(crate) fn advance_unchecked(&self, to: RetentionPoint) {
         let mut point = self.retention_point();
         if to.at > point.at {
             self.set_point(&mut point, to);
@@ -150,13 +183,13 @@ impl PartitionMachine {
     }
 
     /// See [`SavedStates::before`].
-    pub(crate) fn saved_before(&self, offset: Offset) -> Option<RetentionPoint> {
-        self.saved.locked().before(offset)
+    pub(crate) fn saved_before(&self, position: LogPosition) -> Option<RetentionPoint> {
+        self.saved.locked().before(position)
     }
 
     /// See [`SavedStates::after`].
-    pub(crate) fn saved_after(&self, offset: Offset) -> Option<RetentionPoint> {
-        self.saved.locked().after(offset)
+    pub(crate) fn saved_after(&self, position: LogPosition) -> Option<RetentionPoint> {
+        self.saved.locked().after(position)
     }
 
     /// A snapshot of this entry is stored, and the log starts after so many bytes.
@@ -171,17 +204,32 @@ impl PartitionMachine {
 
     /// The end of the retention point, if that includes visible records. A replica that started from it would lack them.
     pub(crate) fn point_ahead(&self) -> Option<Offset> {
-        let end = self.retention_point().end;
-        let applied_start = self.partition().log_start();
-        (end > applied_start.max(self.view().log_start)).then_some(end)
+        let point = self.retention_point().position();
+        (!self.may_purge(point)).then_some(point.offset)
     }
 
-    /// Takes records out of sight for a trim that is committed, but not applied here yet. The replicated state stays as it is.
-    pub(crate) fn hide_before(&self, log_start: Offset) {
-        self.view.send_if_modified(|view| {
-            let start = log_start.min(view.end).max(view.log_start);
-            std::mem::replace(&mut view.log_start, start) != start
-        });
+    /// Takes records out of sight for a trim or a base that is committed, but not applied here yet. The replicated state stays as
+    /// it is.
+    pub(crate) fn hide_before(&self, offset: Offset) {
+        let (partition, mut superseded) = (self.partition(), self.superseded.locked());
+        superseded.offset = superseded.offset.max(offset.min(self.view().end));
+        let new = view_of(&partition, *superseded);
+        // While appends are applied but not saved, this is left to `publish`.
+        if new.end == self.view().end {
+            self.set_view(new);
+        }
+    }
+
+    fn set_view(&self, view: PartitionView) {
+        self.view
+            .send_if_modified(|old| std::mem::replace(old, view) != view);
+    }
+
+    /// The carry from which this replica serves an offset.
+    pub(crate) fn carry_at(&self, offset: Offset) -> Option<stored::CarryRow> {
+        let partition = self.partition();
+        let row = self.carries.locked().find(offset);
+        row.filter(|_| offset >= partition.readable_from(self.superseded()))
     }
 
     pub(crate) fn view(&self) -> PartitionView {
@@ -201,33 +249,48 @@ impl PartitionMachine {
     }
 }
 
-fn view_of(partition: &Partition) -> PartitionView {
+/// Whether a partition needs no entry up to its newest one, by its replicated state alone.
+fn needs_no_entry(partition: &Partition, newest: Option<&LogId>) -> bool {
+    position_after(newest, partition.next_offset())
+        .is_at_most(partition.keep_from(LogPosition::default()))
+}
+
+fn view_of(partition: &Partition, superseded: LogPosition) -> PartitionView {
     PartitionView {
-        log_start: partition.log_start(),
+        log_start: partition.readable_from(superseded),
         end: partition.next_offset(),
         end_bytes: partition.end_bytes(),
         append_time_ms: partition.append_time_ms(),
+        keep_from: partition.keep_from(superseded),
+        carried_bytes: partition.carried_bytes(),
     }
+}
+
+fn saved_rows<M: Message + Default>(
+    state: &RaftGroupState,
+    prefix: &[u8],
+    what: &'static str,
+) -> Result<Vec<M>, Invalid> {
+    let rows = state.state_rows.iter();
+    rows.filter(|(key, _)| key.starts_with(prefix))
+        .map(|(_, row)| whole(row, what))
+        .collect()
 }
 
 fn saved_partition(state: &RaftGroupState, applied: &AppliedState) -> Result<Partition, Invalid> {
     let invalid = || Invalid::new("partition state");
     let partition: stored::PartitionState = whole(&applied.machine, "partition state")?;
+    let prefixes = [KEY_PREFIX, idempotency::ROW_PREFIX, compaction::ROW_PREFIX];
     let sessions = state
         .state_rows
         .iter()
-        .filter(|(key, _)| !key.starts_with(KEY_PREFIX) && !key.starts_with(ROW_PREFIX))
+        .filter(|(key, _)| !prefixes.iter().any(|it| key.starts_with(it)))
         .map(|(id, row)| {
             let id = String::from_utf8(id.to_vec()).map_err(|_| invalid())?;
             Ok((id, whole(row, "session")?))
         })
         .collect::<Result<Vec<_>, Invalid>>()?;
-    let keys = state
-        .state_rows
-        .iter()
-        .filter(|(key, _)| key.starts_with(ROW_PREFIX))
-        .map(|(_, row)| whole(row, "idempotency key"))
-        .collect::<Result<Vec<stored::IdempotencyState>, Invalid>>()?;
+    let keys = saved_rows(state, idempotency::ROW_PREFIX, "idempotency key")?;
     Partition::restore(partition, sessions)
         .and_then(|it| it.with_idempotency_keys(keys))
         .map_err(|_| invalid())
@@ -240,7 +303,8 @@ impl Machine for Arc<PartitionMachine> {
         applied: &AppliedState,
     ) -> Result<Self, Invalid> {
         let partition = saved_partition(state, applied)?;
-        let point = if half_installed::ahead(state, applied).is_some() {
+        let is_half_installed = half_installed::ahead(state, applied).is_some();
+        let point = if is_half_installed {
             // The log will continue after the state.
             RetentionPoint::new(applied.applied, applied.membership.clone(), &partition)
         } else {
@@ -248,13 +312,17 @@ impl Machine for Arc<PartitionMachine> {
             saved.transpose()?.unwrap_or_default()
         };
         let shares = [&home.sessions, &home.keys].map(|it| SessionShare::of(Arc::clone(it)));
-        let (at, end) = (point.at, point.end);
+        let (at, position) = (point.at, point.position());
+        let carries = saved_rows(state, compaction::ROW_PREFIX, "row of a carry")?;
+        let carries = CarryRows::restore(&partition, carries);
         let machine = PartitionMachine::new(partition, point, shares);
+        *machine.carries.locked() = carries;
         let mut saved = SavedStates::restore(&state.state_rows);
         saved.forget(at);
         *machine.saved.locked() = saved;
-        if at.map(|id| id.index) <= state.purged.map(|id| id.index.0) {
-            machine.hide_before(end);
+        if is_half_installed || at.map(|id| id.index) <= state.purged.map(|id| id.index.0) {
+            *machine.superseded.locked() = position;
+            machine.publish();
         }
         Ok(machine)
     }
@@ -268,7 +336,12 @@ impl Machine for Arc<PartitionMachine> {
         let header: stored::PartitionCommand = whole(&command.header, "command")?;
         let part_bytes = command.parts.iter().map(|part| part.bytes.len() as u64);
         let part_bytes: Vec<_> = part_bytes.collect();
-        let effects = self.partition().apply(index, &header, &part_bytes);
+        let mut partition = self.partition();
+        let effects = partition.apply(index, &header, &part_bytes);
+        self.carries
+            .locked()
+            .update(&partition, effects.carry_row, &mut applied.state_rows);
+        drop(partition);
         applied.rows.extend(effects.rows);
         applied.state_rows.extend(effects.key_rows);
         let forgotten = effects.sessions.iter().filter(|(_, state)| state.is_none());
@@ -285,9 +358,9 @@ impl Machine for Arc<PartitionMachine> {
         let partition = self.partition();
         let end = partition.next_offset();
         // A trim has left nothing. The next record may come before the purge.
-        if partition.log_start() == end && self.retention_point().end < end {
+        if needs_no_entry(&partition, Some(&at)) && self.retention_point().end < end {
             let point = RetentionPoint::new(Some(at), membership.clone(), &partition);
-            self.advance(point);
+            self.advance_unchecked(point);
         }
         self.saved
             .locked()
@@ -303,17 +376,11 @@ impl Machine for Arc<PartitionMachine> {
     }
 
     fn publish(&self) {
-        let mut view = {
-            let partition = self.partition();
-            self.sessions.set(partition.session_bytes());
-            self.keys
-                .set(partition.idempotency_bytes() + self.point_key_bytes());
-            view_of(&partition)
-        };
-        self.view.send_if_modified(|old| {
-            view.log_start = view.log_start.max(old.log_start);
-            std::mem::replace(old, view) != view
-        });
+        let partition = self.partition();
+        self.sessions.set(partition.session_bytes());
+        self.keys
+            .set(partition.idempotency_bytes() + self.point_key_bytes());
+        self.set_view(view_of(&partition, self.superseded()));
     }
 
     fn snapshot(
@@ -323,8 +390,7 @@ impl Machine for Arc<PartitionMachine> {
     ) -> (Option<LogId>, StoredMembership, Bytes) {
         let partition = self.partition();
         let mut point = self.retention_point();
-        if partition.log_start() == partition.next_offset() && point.at.as_ref() < applied {
-            // No record is retained, so no reader needs anything up to the newest entry.
+        if needs_no_entry(&partition, applied) && point.at.as_ref() < applied {
             let newest = RetentionPoint::new(applied.copied(), membership.clone(), &partition);
             self.set_point(&mut point, newest);
         }
@@ -354,17 +420,17 @@ impl Machine for Arc<PartitionMachine> {
         let point =
             RetentionPoint::encoded(at.copied(), membership.clone(), &partition, state.clone());
         let state = partition.state().encode_to_vec().into();
-        let old = std::mem::replace(&mut *self.partition(), partition.clone());
+        let mut current = self.partition();
+        let old = std::mem::replace(&mut *current, partition);
         let gone = old.idempotency_rows().map(|(key, _)| (key, None));
         applied
             .state_rows
-            .extend(gone.chain(partition.idempotency_rows()));
-        self.note_purge(at.copied(), partition.end_bytes());
-        // Its sender has applied a trim of all these records.
-        self.view.send_replace(PartitionView {
-            log_start: partition.next_offset(),
-            ..view_of(&partition)
-        });
+            .extend(gone.chain(current.idempotency_rows()));
+        self.carries.locked().clear(&mut applied.state_rows);
+        self.note_purge(at.copied(), current.end_bytes());
+        // Its sender has trimmed or compacted all these records.
+        *self.superseded.locked() = point.position();
+        self.set_view(view_of(&current, point.position()));
         self.set_point(&mut self.retention_point(), point);
         Ok(state)
     }

@@ -1,9 +1,9 @@
 //! The state of a partition up to which its log is purged.
 
 use bytes::Bytes;
-use kelda_machine::partition::Partition;
+use kelda_machine::partition::{LogPosition, Partition};
 use kelda_proto::internal::v1::PartitionSnapshot;
-use kelda_types::Offset;
+use kelda_types::{LogIndex, Offset};
 use prost::Message as _;
 
 use crate::{
@@ -28,6 +28,7 @@ pub(crate) struct RetentionPoint {
     pub(crate) machine: Bytes,
     pub(crate) end: Offset,
     pub(crate) end_bytes: u64,
+    pub(crate) carried_bytes: u64,
     pub(crate) claim_count: u64,
     pub(crate) key_count: u64,
     /// See [`Partition::keys_due_ms`].
@@ -57,6 +58,7 @@ impl RetentionPoint {
             machine,
             end: partition.next_offset(),
             end_bytes: partition.end_bytes(),
+            carried_bytes: partition.carried_bytes(),
             claim_count: partition.claim_count().unwrap_or(0),
             key_count: partition.key_count(),
             keys_due_ms: partition.keys_due_ms(),
@@ -67,6 +69,10 @@ impl RetentionPoint {
         let (meta, machine) = encode::decode_snapshot(snapshot)?;
         let (at, membership) = (meta.last_log_id, meta.last_membership);
         Ok(Self::encoded(at, membership, &decode(&machine)?, machine))
+    }
+
+    pub(crate) fn position(&self) -> LogPosition {
+        position_after(self.at.as_ref(), self.end)
     }
 
     pub(crate) fn partition(&self) -> Result<Partition, Invalid> {
@@ -80,6 +86,12 @@ impl RetentionPoint {
             count => count * KEY_BYTES,
         }
     }
+}
+
+/// The position after an entry, at which the records end at `offset`.
+pub(super) fn position_after(at: Option<&LogId>, offset: Offset) -> LogPosition {
+    let index = LogIndex(at.map_or(0, |id| id.index + 1));
+    LogPosition { index, offset }
 }
 
 fn decode(machine: &Bytes) -> Result<Partition, Invalid> {

@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kelda_machine::partition::Partition;
+use kelda_machine::partition::{LogPosition, Partition};
 use kelda_storage::Applied;
-use kelda_types::Offset;
+use kelda_types::{LogIndex, Offset};
 use prost::Message as _;
 
 use super::RetentionPoint;
@@ -40,6 +40,13 @@ struct Saved {
     end: Offset,
     end_bytes: u64,
     snapshot: Bytes,
+}
+
+impl Saved {
+    fn is_at_most(&self, position: LogPosition) -> bool {
+        let (index, offset) = (LogIndex(self.index + 1), self.end);
+        LogPosition { index, offset }.is_at_most(position)
+    }
 }
 
 impl SavedStates {
@@ -102,15 +109,15 @@ impl SavedStates {
         });
     }
 
-    /// The newest state whose records all lie before an offset.
-    pub(super) fn before(&self, offset: Offset) -> Option<RetentionPoint> {
-        let saved = self.states.iter().rfind(|it| it.end <= offset)?;
+    /// The newest state that does not pass a position.
+    pub(super) fn before(&self, position: LogPosition) -> Option<RetentionPoint> {
+        let saved = self.states.iter().rfind(|it| it.is_at_most(position))?;
         RetentionPoint::decode(&saved.snapshot).ok()
     }
 
-    /// The oldest state that includes the record at an offset.
-    pub(super) fn after(&self, offset: Offset) -> Option<RetentionPoint> {
-        let saved = self.states.iter().find(|it| it.end > offset)?;
+    /// The oldest state that passes it.
+    pub(super) fn after(&self, position: LogPosition) -> Option<RetentionPoint> {
+        let saved = self.states.iter().find(|it| !it.is_at_most(position))?;
         RetentionPoint::decode(&saved.snapshot).ok()
     }
 

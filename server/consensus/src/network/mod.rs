@@ -117,7 +117,7 @@ impl Way {
         self.send_traced(lane, message, &[], timeout).await
     }
 
-    /// Sends a snapshot, unless a purge has passed damage with it: see `purge.rs`.
+    /// Sends a snapshot, unless a purge has passed damage with it: see `purge/mod.rs`.
     async fn send_snapshot(
         &self,
         message: request::Message,

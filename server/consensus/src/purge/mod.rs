@@ -1,4 +1,4 @@
-//! Deleting the front of a group's log once no reader needs it (ADR 0036).
+//! Deleting the front of a group's log once no reader needs it (ADR 0036). [`Partition::keep_from`] says how far it may go.
 //!
 //! Crash order: the trim is committed first, so readers no longer see the records; then the snapshot at the retention
 //! point and the purge go to disk in one transaction; the rows go last. A crash in between is finished by the next run.
@@ -51,11 +51,13 @@ impl PartitionGroup {
         if purged.done_at == Some(now) {
             return Ok(false);
         }
-        let trimmed = self.trimmed(&now).await?;
+        let mut trimmed = self.trimmed(&now).await?;
+        trimmed.last = trimmed.last.min(now.view.keep_from.index.0.checked_sub(1));
         self.move_point(&now, &trimmed).await?;
-        let (at, end, end_bytes) = self.point();
-        let (upto, start_bytes) = if end <= now.view.log_start {
-            (at.map(|id| id.index), trimmed.bytes.max(end_bytes))
+        let point = self.point();
+        let at = point.at;
+        let (upto, start_bytes) = if self.machine().may_purge(point.position()) {
+            (at.map(|id| id.index), trimmed.bytes.max(point.end_bytes))
         } else {
             (trimmed.last, trimmed.bytes)
         };
@@ -90,14 +92,13 @@ impl PartitionGroup {
         }
     }
 
-    /// The entry, the end offset and the bytes of the retention point.
-    fn point(&self) -> (Option<LogId>, Offset, u64) {
-        let point = self.machine().retention_point();
-        (point.at, point.end, point.end_bytes)
+    pub(super) fn point(&self) -> RetentionPoint {
+        self.machine().retention_point().clone()
     }
 
+    /// By the appended records alone.
     async fn trimmed(&self, now: &Extent) -> Result<Trimmed, storage::Error> {
-        let start = now.view.log_start;
+        let start = now.view.keep_from.offset;
         if start == now.view.end {
             let last = now.applied.map(|index| index.0);
             return Ok(Trimmed {
@@ -126,29 +127,34 @@ impl PartitionGroup {
         })
     }
 
-    /// Moves the retention point to the last saved state before the log start, and further if that would free too little.
+    /// Moves the retention point to the last saved state that the log may be purged to, and further if that would free too little.
     async fn move_point(&self, now: &Extent, trimmed: &Trimmed) -> Result<(), io::Error> {
-        let (machine, start) = (self.machine(), now.view.log_start);
-        machine.advance(machine.saved_before(start).unwrap_or_default());
-        let (at, _, end_bytes) = self.point();
+        let (machine, keep_from) = (self.machine(), now.view.keep_from);
+        machine.advance(machine.saved_before(keep_from).unwrap_or_default());
+        let RetentionPoint {
+            at,
+            end_bytes,
+            carried_bytes,
+            ..
+        } = self.point();
         let Some(last) = trimmed
             .last
             .filter(|last| at.map(|id| id.index) < Some(*last))
         else {
             return Ok(());
         };
-        let remainder = trimmed.bytes.saturating_sub(end_bytes);
+        let obsolete = machine.partition().obsolete_carried_bytes();
+        let remainder = trimmed
+            .bytes
+            .saturating_sub(end_bytes)
+            .saturating_add(obsolete.saturating_sub(carried_bytes));
         let keys = machine.partition().key_count();
         let entries = last - at.map_or(0, |id| id.index);
         if !now.is_urgent && entries < keys / KEYS_PER_ENTRY && remainder <= keys * BYTES_PER_KEY {
             return Ok(());
         }
-        if start == now.view.end {
-            let newest = self.newest_state().await?;
-            if newest.end == start {
-                machine.advance(newest);
-                return Ok(());
-            }
+        if now.view.log_start == now.view.end && machine.advance(self.newest_state().await?) {
+            return Ok(());
         }
         let retained = now.view.end_bytes.saturating_sub(trimmed.bytes);
         let may_stay = !now.is_urgent && remainder <= retained / REMAINDER_PART;
@@ -164,7 +170,7 @@ impl PartitionGroup {
             .iter()
             .eq([&self.group().seat.node()])
         {
-            machine.advance(match machine.saved_after(start) {
+            machine.advance_unchecked(match machine.saved_after(keep_from) {
                 Some(saved) => saved,
                 None => self.newest_state().await?,
             });
@@ -185,7 +191,7 @@ impl PartitionGroup {
 
     /// Moves the retention point to an entry, by applying the heads in between again. Returns false if it stops at damage.
     async fn replay(&self, last: u64) -> Result<bool, io::Error> {
-        let point = self.machine().retention_point().clone();
+        let point = self.point();
         let mut partition = point.partition()?;
         let (mut at, mut membership) = (point.at, point.membership);
         let walking = self.walk(point.at, last, |head| {
@@ -301,185 +307,4 @@ impl Group {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::ops::Range;
-
-    use bytes::Bytes;
-    use kelda_machine::{catalog::Catalog, protocol::PROTOCOL};
-    use kelda_proto::internal::v1::{
-        BatchHeader, CatalogState, IdempotencyStamp,
-        partition_command::{Append, Command as Kind, Trim},
-    };
-    use kelda_storage::{Config, Hooks, Part, Storage};
-    use kelda_types::RaftGroupId;
-    use tokio::sync::watch;
-
-    use super::*;
-    use crate::{Groups, peers::Peers, shedding::SLICE_ENTRIES};
-
-    async fn propose(partition: &PartitionGroup, command: Kind, parts: Vec<Part>) {
-        let command = PartitionCommand {
-            command: Some(command),
-        };
-        let proposal = partition.propose(&command, parts).await;
-        proposal.expect("proposed").wait().await.expect("applied");
-    }
-
-    async fn append(partition: &PartitionGroup) {
-        let batch = BatchHeader {
-            record_count: 1,
-            ..BatchHeader::default()
-        };
-        let append = Append {
-            append_time_ms: 1,
-            batches: vec![batch],
-            ..Append::default()
-        };
-        let part = Part {
-            bytes: Bytes::from_static(b"x"),
-            // Nothing here reads the part.
-            crc32c: 0,
-        };
-        propose(partition, Kind::Append(append), vec![part]).await;
-    }
-
-    /// Whether the next call will not look.
-    fn rests(partition: &PartitionGroup) -> bool {
-        partition.is_purge_due() == Some(false)
-    }
-
-    async fn partition() -> (Storage, PartitionGroup) {
-        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
-        let groups = Groups::new(storage.clone(), Peers::alone());
-        let founders = [groups.node()];
-        let opened = groups.open_partition(RaftGroupId(1), &founders).await;
-        (storage, opened.expect("opened"))
-    }
-
-    #[tokio::test]
-    async fn a_partition_without_records_is_purged_only_after_many_entries() {
-        let (_storage, partition) = partition().await;
-        let nothing = || propose(&partition, Kind::Append(Append::default()), Vec::new());
-        nothing().await;
-        assert!(!partition.purge().await.expect("looked"));
-        for _ in 0..2 * FIRST_ENTRIES_KEPT {
-            nothing().await;
-        }
-        assert!(partition.purge().await.expect("purged"));
-    }
-
-    async fn append_keys(partition: &PartitionGroup, append_time_ms: i64, keys: Range<u64>) {
-        let keyed = |key_high| BatchHeader {
-            record_count: 1,
-            idempotency: Some(IdempotencyStamp {
-                key_high,
-                ..IdempotencyStamp::default()
-            }),
-            ..BatchHeader::default()
-        };
-        let part = |_| Part {
-            bytes: Bytes::from_static(b"record"),
-            crc32c: 0,
-        };
-        let append = Append {
-            append_time_ms,
-            batches: keys.clone().map(keyed).collect(),
-            ..Append::default()
-        };
-        propose(partition, Kind::Append(append), keys.map(part).collect()).await;
-    }
-
-    fn groups_of_this_protocol() -> Groups {
-        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
-        let groups = Groups::new(storage, Peers::alone());
-        let speaking = CatalogState {
-            protocol: PROTOCOL,
-            ..Catalog::new().state()
-        };
-        let catalog = Arc::new(Catalog::restore(speaking).expect("it is valid"));
-        groups.home.inbox.set_catalog(watch::channel(catalog).1);
-        groups
-    }
-
-    #[tokio::test]
-    async fn keys_of_a_long_window_are_shed_over_several_purges() {
-        let groups = groups_of_this_protocol();
-        let founders = [groups.node()];
-        let partition = groups.open_partition(RaftGroupId(1), &founders).await;
-        let partition = partition.expect("opened");
-        append_keys(&partition, 1, 0..100).await;
-        append(&partition).await;
-        let log_start_offset = 100;
-        let trim = Kind::Trim(Trim { log_start_offset });
-        propose(&partition, trim, Vec::new()).await;
-        assert!(partition.purge().await.expect("purged"));
-        for _ in 0..2 * SLICE_ENTRIES {
-            append(&partition).await;
-        }
-        for step in 1..=6 {
-            append_keys(&partition, step * 30_000, 0..0).await;
-        }
-        for expected in [100 * 64, 100 * 64, 0] {
-            assert!(!rests(&partition));
-            partition.purge().await.expect("looked");
-            assert_eq!(groups.idempotency_bytes(), expected);
-        }
-        assert!(rests(&partition));
-    }
-
-    #[tokio::test]
-    async fn a_snapshot_gives_up_the_keys_that_have_expired_although_the_log_keeps_its_start() {
-        let groups = groups_of_this_protocol();
-        let founders = [groups.node()];
-        let open = || groups.open_partition(RaftGroupId(1), &founders);
-        let partition = open().await.expect("opened");
-        let stored_bytes = async || {
-            let state = partition.store().load().await.expect("loaded");
-            state.snapshot.expect("a snapshot").len()
-        };
-        append_keys(&partition, 1, 0..1000).await;
-        // One is a repeat.
-        append_keys(&partition, 2, 999..1002).await;
-        let log_start_offset = 1000;
-        let trim = Kind::Trim(Trim { log_start_offset });
-        propose(&partition, trim, Vec::new()).await;
-        assert!(partition.purge().await.expect("purged"));
-        assert!(stored_bytes().await > 10_000);
-        assert_eq!(groups.idempotency_bytes(), 1002 * 128 + 1000 * 64);
-
-        for step in 1..=6 {
-            append_keys(&partition, step * 30_000, 0..0).await;
-            partition.purge().await.expect("looked");
-        }
-        assert!(stored_bytes().await < 200);
-        assert_eq!(groups.idempotency_bytes(), 0);
-        partition.group().stop().await;
-        let view = open().await.expect("opened again").view();
-        assert_eq!((view.log_start.0, view.end.0), (1000, 1002));
-    }
-
-    #[tokio::test]
-    async fn storage_is_asked_again_once_something_was_applied_and_after_a_failure() {
-        let (storage, partition) = partition().await;
-        append(&partition).await;
-        while partition.purge().await.expect("looked") {}
-        assert!(rests(&partition), "a record is kept");
-        append(&partition).await;
-        assert!(!rests(&partition), "a record has come");
-        assert!(!partition.purge().await.expect("looked"));
-        assert!(rests(&partition), "both are kept");
-
-        let log_start_offset = 2;
-        let trim = Kind::Trim(Trim { log_start_offset });
-        propose(&partition, trim, Vec::new()).await;
-        assert!(!rests(&partition), "records are out of sight");
-        assert!(partition.purge().await.expect("purged"));
-        assert!(!partition.purge().await.expect("looked"));
-        assert!(rests(&partition), "nothing is kept");
-
-        append(&partition).await;
-        storage.close().await.expect("closed");
-        partition.purge().await.expect_err("it cannot look");
-        assert!(!rests(&partition), "it did not look");
-    }
-}
+mod tests;
