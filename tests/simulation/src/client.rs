@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kelda_consensus::{PartitionGroup, ProposeError, Reply};
+use kelda_consensus::{PartitionGroup, PartitionView, ProposeError, Reply};
 use kelda_machine::partition::Outcome;
 use kelda_proto::{
     batch::crc32c,
@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     checker::{ClientLog, Value},
+    compaction,
     disk::Random,
     node::Life,
     world::World,
@@ -229,10 +230,10 @@ impl Reader {
         self.next = next;
         let is_damaged = world.is_damaged(life.node, partition.group().id());
         match read(world, &partition, next..end, POLL_BYTES).await {
-            Ok(batches) if life.pulse.beats() => {
+            Ok(batches) if life.pulse.beats() && !is_overtaken(&partition, &view) => {
                 let records = batches.iter().flat_map(records).collect();
                 if let Some(last) = batches.last() {
-                    self.next = last.row.end_offset();
+                    self.next = last.offsets.end;
                 }
                 poll.ok(records);
                 self.next >= end
@@ -255,29 +256,51 @@ impl Reader {
     }
 }
 
+/// A batch that was read.
+pub(crate) struct Stored {
+    pub(crate) offsets: Range<Offset>,
+    /// A line for each value.
+    pub(crate) text: Bytes,
+}
+
+/// Whether a read that began with this view may have lost a race with a purge.
+pub(crate) fn is_overtaken(partition: &PartitionGroup, view: &PartitionView) -> bool {
+    let now = partition.view();
+    (now.log_start, now.keep_from.offset) != (view.log_start, view.keep_from.offset)
+}
+
 /// Reads batches of a replica. They are whole, whatever has become of what is on the disk.
 pub(crate) async fn read(
     world: &World,
     partition: &PartitionGroup,
     offsets: Range<Offset>,
     bytes_max: usize,
-) -> Result<Vec<BatchRead>, Error> {
-    let store = partition.store();
-    let read = store.read_batches(offsets.start, offsets.end, bytes_max);
-    let batches = read.await?;
-    for BatchRead { row, part, .. } in &batches {
+) -> Result<Vec<Stored>, Error> {
+    let mut batches = compaction::read_base(partition, offsets.clone(), bytes_max).await?;
+    if batches.iter().map(|it| it.text.len()).sum::<usize>() >= bytes_max {
+        return Ok(batches);
+    }
+    let from = batches.last().map_or(offsets.start, |it| it.offsets.end);
+    let read = partition.store().read_batches(from, offsets.end, bytes_max);
+    for BatchRead { row, part, .. } in read.await? {
         if crc32c(&part.bytes) != part.crc32c {
             world.violation(format!("damaged records are served at {}", row.base_offset));
         }
+        batches.push(Stored {
+            offsets: row.base_offset..row.end_offset(),
+            text: part.bytes,
+        });
     }
     Ok(batches)
 }
 
 /// The values of a batch with their offsets.
-fn records(batch: &BatchRead) -> Vec<(i64, Value)> {
-    let text = String::from_utf8_lossy(&batch.part.bytes);
-    let lines = text.lines().take(batch.row.record_count as usize);
-    let values = lines.map(|line| line.parse().unwrap_or(Value::FOREIGN));
-    let base = i64::try_from(batch.row.base_offset.0).unwrap_or(i64::MAX);
-    (base..).zip(values).collect()
+fn records(batch: &Stored) -> Vec<(i64, Value)> {
+    let text = String::from_utf8_lossy(&batch.text);
+    let values = text
+        .lines()
+        .map(|line| line.parse().unwrap_or(Value::FOREIGN));
+    (i64::from(batch.offsets.start)..batch.offsets.end.into())
+        .zip(values)
+        .collect()
 }

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use kelda_consensus::{Group, Members};
+use kelda_consensus::{Group, Members, PartitionGroup};
 use kelda_proto::internal::v1::{
     PartitionCommand,
     partition_command::{Command as Kind, Trim},
 };
+use kelda_storage::Part;
 use kelda_types::NodeId;
 use tokio::time::{sleep, timeout};
 
@@ -14,7 +15,7 @@ use crate::{disk::Random, node::Life, world::World};
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a deletion waits for its answer.
+/// How long a command waits for its answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How many of so many nodes vote on the catalog: an odd number, and at most five.
@@ -60,20 +61,16 @@ pub(crate) async fn retain(world: Arc<World>, life: Arc<Life>, number: i32) {
         return;
     };
     let mut random = Random::new(world.seed ^ (life.node.0 << 41) ^ (life.number << 21));
-    while world.retains && life.pulse.beats() {
+    while world.purges() && life.pulse.beats() {
         sleep(Duration::from_millis(200 + random.below(2000))).await;
         let view = partition.view();
         let (node, start, end) = (life.node, view.log_start.0, view.end.0);
-        if partition.group().may_lead() && start < end {
+        if world.retains && partition.group().may_lead() && start < end {
             let log_start = start + random.below(end - start + 1);
-            let trim = PartitionCommand {
-                command: Some(Kind::Trim(Trim {
-                    log_start_offset: i64::try_from(log_start).unwrap_or(i64::MAX),
-                })),
-            };
-            if let Ok(proposal) = partition.propose(&trim, Vec::new()).await {
-                let _ = timeout(PATIENCE, proposal.wait()).await;
-            }
+            let trim = Kind::Trim(Trim {
+                log_start_offset: i64::try_from(log_start).unwrap_or(i64::MAX),
+            });
+            commit(&partition, trim, Vec::new()).await;
         }
         match partition.purge().await {
             Ok(true) => world.count(|counts| counts.purges += 1),
@@ -83,6 +80,23 @@ pub(crate) async fn retain(world: Arc<World>, life: Arc<Life>, number: i32) {
                 .note(format_args!("{node} did not purge: {error}")),
         }
     }
+}
+
+/// `None` if the command may not be applied.
+pub(crate) async fn commit(
+    partition: &PartitionGroup,
+    command: Kind,
+    parts: Vec<Part>,
+) -> Option<()> {
+    let command = PartitionCommand {
+        command: Some(command),
+    };
+    let proposal = partition.propose(&command, parts).await.ok()?;
+    timeout(PATIENCE, proposal.wait())
+        .await
+        .ok()?
+        .ok()
+        .map(drop)
 }
 
 async fn approach(world: &World, life: &Life, group: &Group, wanted: &Members) {

@@ -1,8 +1,8 @@
 //! Runs seeds of the simulation and says what came of them:
 //!
 //! ```text
-//! kelda-simulation SEEDS [--faults mixed|power|sync|busy|far|rows|storm|large] [--from SEED] [--report FILE]
-//! kelda-simulation trace SEED [--faults mixed|power|sync|busy|far|rows|storm|large]
+//! kelda-simulation SEEDS [--faults mixed|compaction|power|sync|busy|far|rows|storm|large] [--from SEED] [--report FILE]
+//! kelda-simulation trace SEED [--faults mixed|compaction|power|sync|busy|far|rows|storm|large]
 //! ```
 //!
 //! Each seed is a run of its own, see `run.rs`; what may go wrong is in `schedule.rs`, what must hold in
@@ -18,6 +18,7 @@
 #[path = "../../support/checker/mod.rs"]
 mod checker;
 mod client;
+mod compaction;
 #[path = "../../../server/storage/src/tests/disk.rs"]
 mod disk;
 mod healing;

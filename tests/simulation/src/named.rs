@@ -93,6 +93,17 @@ fn a_node_comes_back_that_lost_its_power_while_it_installed_a_snapshot() {
     assert!((48..200).any(|seed| holds(seed, Faults::Mixed).installs_cut > 0));
 }
 
+#[test]
+fn compaction_loses_no_record_to_a_purge_or_a_snapshot() {
+    let outcomes = Vec::from_iter((1..=10).map(|seed| holds(seed, Faults::Compaction)));
+    assert!(
+        outcomes
+            .iter()
+            .all(|it| it.counts.passes > 0 && it.counts.purges > 0)
+    );
+    assert!(outcomes.iter().any(|it| it.installs_cut > 0));
+}
+
 /// Seeds within which a planted mistake must be found.
 const SEEDS: u64 = 40;
 

@@ -19,6 +19,7 @@ use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use tokio::{task::AbortHandle, time::sleep};
 
 use crate::{
+    compaction,
     disk::{Disk, Fault, Random},
     healing, keeper, watching,
     world::{World, locked},
@@ -254,6 +255,18 @@ async fn live(world: Arc<World>, life: Arc<Life>) {
         tokio::spawn(retain);
         let keep = keeper::keep_partition(Arc::clone(&world), Arc::clone(&life), placed.number);
         tokio::spawn(keep);
+        if let Some(open) = life.partition(placed.number).filter(|_| world.compacts()) {
+            tokio::spawn(compaction::verify(
+                Arc::clone(&world),
+                Arc::clone(&life),
+                open.clone(),
+            ));
+            tokio::spawn(compaction::compact(
+                Arc::clone(&world),
+                Arc::clone(&life),
+                open,
+            ));
+        }
     }
     healing::replace_damaged(&world, &life, &partitions).await;
 }

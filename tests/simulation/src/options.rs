@@ -38,6 +38,7 @@ impl Options {
             let value = arguments.next().unwrap_or_default();
             match (name.as_str(), value.as_str()) {
                 ("--faults", "mixed") => faults = Faults::Mixed,
+                ("--faults", "compaction") => faults = Faults::Compaction,
                 ("--faults", "power") => faults = Faults::Power,
                 ("--faults", "sync") => faults = Faults::Sync,
                 ("--faults", "busy") => faults = Faults::Busy,

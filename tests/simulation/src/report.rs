@@ -94,6 +94,7 @@ impl Report {
             ("hand_overs", self.sum(|it| it.counts.hand_overs)),
             ("member_changes", self.sum(|it| it.counts.member_changes)),
             ("purges", self.sum(|it| it.counts.purges)),
+            ("passes", self.sum(|it| it.counts.passes)),
             ("installs_cut", self.sum(|it| it.installs_cut)),
             ("damaged_rows", self.sum(|it| it.counts.damaged_rows)),
             ("ruined_replicas", self.sum(|it| it.counts.ruined_replicas)),
@@ -121,6 +122,7 @@ impl Report {
     fn name(&self) -> &'static str {
         match self.faults {
             Faults::Mixed => "mixed",
+            Faults::Compaction => "compaction",
             Faults::Power => "power",
             Faults::Sync => "sync",
             Faults::Busy => "busy",

@@ -8,10 +8,11 @@ use std::{
     time::Duration,
 };
 
-use kelda_consensus::{Group, seeded};
+use kelda_consensus::{Group, PartitionView, seeded};
+use kelda_machine::protocol::PROTOCOL;
 use kelda_proto::internal::v1::{
     CatalogCommand, ReplicaSet,
-    catalog_command::{Command, CreateTopic, RegisterNode},
+    catalog_command::{Command, CreateTopic, RaiseProtocol, RegisterNode},
 };
 use kelda_storage::Error;
 use kelda_types::{NodeId, Offset};
@@ -123,7 +124,7 @@ async fn life_of_a_cluster(world: &Arc<World>) {
         | Faults::Rows
         | Faults::Storm => (3, 3),
         Faults::Large => (large::NODES, 3),
-        Faults::Mixed => [
+        Faults::Mixed | Faults::Compaction => [
             (1, 1),
             (3, 3),
             (3, 3),
@@ -184,13 +185,19 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
     if !eventually(async || world.life(first).is_some_and(|life| leads(&life))).await {
         return false;
     }
+    // Other runs stay at the first version, with which their named seeds were found.
+    let protocol = if world.compacts() { PROTOCOL } else { 0 };
     for node in &all {
         let register = RegisterNode {
             name: format!("node{node}"),
             address: format!("node{node}:1"),
+            protocol,
             ..RegisterNode::default()
         };
         change(world, Command::RegisterNode(register)).await;
+    }
+    if world.compacts() {
+        change(world, Command::RaiseProtocol(RaiseProtocol { protocol })).await;
     }
     for node in &all[1..] {
         world.start(*node, None);
@@ -331,6 +338,9 @@ async fn compare(world: &Arc<World>, partition: i32) {
         world.violation(divergence.to_string());
     }
     let ends: BTreeSet<i64> = dumps.iter().map(|dump| dump.commit).collect();
+    if !world.retains && dumps.iter().any(|dump| dump.start > 0) {
+        world.violation(format!("a replica of partition {partition} hides records"));
+    }
     if ends.len() != 1 {
         world.violation(format!("replicas of partition {partition} end at {ends:?}"));
     }
@@ -346,13 +356,18 @@ async fn dump(world: &World, life: &Life, partition: i32) -> Result<Dump, Error>
         entries: BTreeMap::new(),
     };
     if let Some(partition) = life.partition(partition) {
-        let end = partition.view().end;
-        dump.start = number(partition.view().log_start);
-        let batches = client::read(world, &partition, Offset(0)..end, usize::MAX).await?;
+        let PartitionView { log_start, end, .. } = partition.view();
+        dump.start = number(log_start);
+        let from = if world.compacts() {
+            log_start
+        } else {
+            Offset(0)
+        };
+        let batches = client::read(world, &partition, from..end, usize::MAX).await?;
         let entries = batches.iter();
         dump.commit = number(end);
         dump.entries = entries
-            .map(|batch| (number(batch.row.base_offset), batch.part.bytes.to_vec()))
+            .map(|batch| (number(batch.offsets.start), batch.text.to_vec()))
             .collect();
     }
     Ok(dump)

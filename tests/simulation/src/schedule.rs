@@ -20,6 +20,8 @@ use crate::{
 pub(crate) enum Faults {
     /// All kinds.
     Mixed,
+    /// The same, while the leaders compact their logs.
+    Compaction,
     /// Power cuts of all nodes at once.
     Power,
     /// Syncs that fail, each with a restart on the same page cache, and a power cut soon after.
@@ -40,7 +42,7 @@ impl Faults {
     /// Partitions that a run with them has.
     pub(crate) fn partitions(self) -> i32 {
         match self {
-            Self::Mixed | Self::Power | Self::Sync | Self::Busy | Self::Far => 1,
+            Self::Mixed | Self::Compaction | Self::Power | Self::Sync | Self::Busy | Self::Far => 1,
             // Damage in one must not touch the other.
             Self::Rows => 2,
             // For each survivor several times as many as it may elect leaders for at a time.
@@ -100,13 +102,13 @@ impl Schedule {
                     return storm::strike(&self.world).await;
                 }
                 Faults::Large => return large::strike(&self.world).await,
-                Faults::Mixed => self.something().await,
+                Faults::Mixed | Faults::Compaction => self.something().await,
             }
         }
     }
 
     async fn something(&mut self) {
-        if self.world.retains && self.random.chance(40) {
+        if self.world.purges() && self.random.chance(40) {
             return self.cut_power_while_catching_up().await;
         }
         match self.random.below(110) {

@@ -46,6 +46,8 @@ pub(crate) struct Counts {
     pub(crate) hand_overs: u64,
     /// Times that the front of a log was purged behind a snapshot.
     pub(crate) purges: u64,
+    /// Passes of compaction that were finished.
+    pub(crate) passes: u64,
     /// Rows that were damaged.
     pub(crate) damaged_rows: u64,
     /// Replicas whose volumes were ruined.
@@ -133,7 +135,8 @@ impl World {
         Arc::new(Self {
             seed,
             plan,
-            retains: plan.faults == Faults::Mixed && random(1 << 55).chance(20),
+            retains: matches!(plan.faults, Faults::Mixed | Faults::Compaction)
+                && random(1 << 55).chance(20),
             network: Network::new(trace.clone(), random(1 << 50), turns.clone()),
             turns,
             trace,
@@ -147,6 +150,15 @@ impl World {
             is_over: AtomicBool::new(false),
             luck: Mutex::new(random(1 << 51)),
         })
+    }
+
+    pub(crate) fn compacts(&self) -> bool {
+        self.plan.faults == Faults::Compaction
+    }
+
+    /// Whether logs lose their front, so that a late replica needs a snapshot.
+    pub(crate) fn purges(&self) -> bool {
+        self.retains || self.compacts()
     }
 
     pub(crate) fn invariants(&self) -> MutexGuard<'_, Invariants> {
