@@ -161,8 +161,9 @@ STORAGE = (
         "`kelda backup` of one partition, beside `consume` and `produce` of the same batches of 1 MiB. It writes "
         "to the node's own disk, and then about 2 GiB to tmpfs, which stands for storage that does not limit it. "
         "The acks are those of unary calls with one record of 1 KiB.",
-        "the backup shares the node's two cores, and in the first run its disk. A rate limit and other storage both "
-        "help, but a lone record still waits for milliseconds.",
+        "the backup shares the node's two cores, and in the first run its disk. An ack waits for one sync, which "
+        "queues behind a slice of the backup, and for four wake-ups on cores that copy and verify its batches. "
+        "A backup from another machine that read from a follower would lift both.",
         also=".",
         options=("--backup-mib",),
     ),
