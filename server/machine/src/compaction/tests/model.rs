@@ -278,11 +278,12 @@ impl World {
     }
 }
 
-fn run(mistake: Mistake, config: ProptestConfig) -> Result<(), TestError<Vec<Step>>> {
+fn run(mistake: Mistake) -> Result<(), TestError<Vec<Step>>> {
     let config = ProptestConfig {
         failure_persistence: None,
         rng_seed: RngSeed::Fixed(1),
-        ..config
+        max_shrink_iters: if mistake == Mistake::None { 4096 } else { 0 },
+        ..ProptestConfig::default()
     };
     TestRunner::new(config).run(&vec(step(), 0..150), |steps| {
         let mut world = World {
@@ -296,7 +297,7 @@ fn run(mistake: Mistake, config: ProptestConfig) -> Result<(), TestError<Vec<Ste
 
 #[test]
 fn every_replica_serves_the_table_of_the_uncompacted_log() {
-    run(Mistake::None, ProptestConfig::default()).unwrap();
+    run(Mistake::None).unwrap();
 }
 
 #[test]
@@ -308,11 +309,7 @@ fn the_same_runs_find_each_planted_mistake() {
         (Mistake::SilentDeletion, "a slow reader"),
         (Mistake::EarlyDeletion, "dropped early"),
     ] {
-        let config = ProptestConfig {
-            max_shrink_iters: 0,
-            ..ProptestConfig::default()
-        };
-        let Err(TestError::Fail(found, _)) = run(mistake, config) else {
+        let Err(TestError::Fail(found, _)) = run(mistake) else {
             panic!("{mistake:?} is not found");
         };
         assert!(found.message().contains(symptom), "{mistake:?}: {found}");
