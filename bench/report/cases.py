@@ -129,6 +129,8 @@ ONE_NODE = (
         "Three nodes in one process, with TLS, tokens and the export of telemetry, repeat [a round of all features]"
         "(workload). They rest for 25 s after each round. Unless its name says otherwise, a figure is the mean of "
         "the samples at the end of these rests.",
+        "each round leaves about 100 producer sessions on each node, with copies in the snapshots. They stay for 24 "
+        "hours, or until they fill `--session-bytes`. Producers that ended their sessions would lift it.",
         grids=(BY_COLON,),
         also="^rounds",
         options=("--soak-minutes",),
