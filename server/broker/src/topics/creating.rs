@@ -159,7 +159,11 @@ impl TopicAdmin {
         let mut deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             let (before, begun) = (waiting.len(), Instant::now());
-            waiting.retain(|(_, it)| it.raft_group.leader_in_touch().is_none());
+            // A replica hears of its leader before it gets the members, and without them it could not succeed that leader.
+            waiting.retain(|(_, it)| {
+                let raft_group = &it.raft_group;
+                raft_group.leader_in_touch().is_none() || raft_group.members().voters.is_empty()
+            });
             let Some((first, partition)) = waiting.first() else {
                 return Ok(());
             };
