@@ -13,7 +13,7 @@ use std::{
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-const FILES: [&str; 29] = [
+const FILES: [&str; 31] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -43,6 +43,8 @@ const FILES: [&str; 29] = [
     "kelda/internal/v1/stats.proto",
     "kelda/v1/schema.proto",
     "kelda/v1/schema_service.proto",
+    "kelda/v1/table_service.proto",
+    "kelda/internal/v1/table.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -93,7 +95,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".kelda.v1.Topic.stale_nodes",
             r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
         )
-        // Only streams have it.
+        // Only streams have them.
+        .field_attribute(".kelda.v1.Limits.requires_keys", "#[serde(skip)]")
         .field_attribute(".kelda.v1.Limits.validates_records", "#[serde(skip)]")
         // It has a secret: see proto/v1.rs.
         .skip_debug([".kelda.v1.CreateTokenResponse"])
@@ -219,7 +222,8 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec/mod.rs`.
-const GUARDED: [&str; 25] = [
+const GUARDED: [&str; 26] = [
+    "v1.PutKeyRequest",
     "v1.DecodeValuesRequest",
     "v1.GetTopicStatsRequest",
     "v1.GetGroupStatsRequest",

@@ -23,9 +23,9 @@ use crate::{
         ConsumeRequest, CreateGroupRequest, CreateTokenRequest, DecodeValuesRequest,
         DeleteRecordsRequest, FinishRestoreRequest, GetGroupStatsRequest, GetTopicStatsRequest,
         ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
-        ProduceStreamRequest, ReceiveRequest, RemoveGrantsRequest, ResetOffsetsRequest,
-        RestoreRecordsRequest, SettleRequest, SubscribeRequest, UpdateGroupRequest,
-        UpdateTopicRequest,
+        ProduceStreamRequest, PutKeyRequest, ReceiveRequest, RemoveGrantsRequest,
+        ResetOffsetsRequest, RestoreRecordsRequest, SettleRequest, SubscribeRequest,
+        UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -90,6 +90,12 @@ impl Guard for ProduceStreamRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         // The same of an append.
         check_records(encoded, &[2, 3, 1, 3])
+    }
+}
+
+impl Guard for PutKeyRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_records(encoded, &[4])
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod reason;
 mod reply;
+mod table;
 mod violation;
 
 use std::ops::Range;
@@ -12,6 +13,7 @@ use kelda_machine::consumer_group::Refusal;
 use kelda_proto::{rpc, v1::ErrorReason};
 use kelda_storage::Damage;
 use kelda_types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId};
+pub use table::TableError;
 pub use violation::Violation;
 
 use super::{
@@ -142,6 +144,8 @@ pub enum Error {
     OtherPartitionCount { partition_count: u32 },
     #[error("the partition has just diverted the claims of its idempotency keys: try again")]
     ClaimsDiverted,
+    #[error(transparent)]
+    Table(#[from] TableError),
     #[error("{}", out_of_order(session, *sequence, *expected_sequence))]
     SequenceOutOfOrder {
         session: String,

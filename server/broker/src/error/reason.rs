@@ -73,6 +73,7 @@ impl Error {
             Self::ReplicaBehind { .. } => ErrorReason::ReplicaBehind,
             Self::Group { refusal, .. } => of_refusal(refusal),
             Self::Schema(error) => of_schema(error),
+            Self::Table(error) => error.reason(),
             Self::InvalidRecords(_) => ErrorReason::InvalidRecord,
             Self::InvalidFilter { .. } => ErrorReason::InvalidFilter,
             Self::FilterFailed { .. } => ErrorReason::FilterFailed,

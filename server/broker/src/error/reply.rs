@@ -28,6 +28,7 @@ impl Error {
             Self::InvalidFields(violations) => violations.iter().fold(say(), |reply, violation| {
                 reply.with_violation(&*violation.field, &*violation.message)
             }),
+            Self::Table(error) => error.reply(),
             Self::InvalidTopicName { topic } => say().with("topic", topic),
             Self::UnknownTopic { topic, .. } => say().with("topic", topic),
             Self::TopicReplaced {

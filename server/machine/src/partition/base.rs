@@ -82,6 +82,10 @@ impl Partition {
             start_offset: carry.start_offset.cast_unsigned(),
             end_offset: carry.end_offset.cast_unsigned(),
             records_before: pass.record_count,
+            record_count: carry.record_count,
+            bytes_before: pass.bytes,
+            append_time_ms: carry.append_time_ms,
+            max_timestamp_ms: carry.max_timestamp_ms,
         };
         pass.next_offset = carry.end_offset;
         pass.record_count += u64::from(carry.record_count);

@@ -1,0 +1,137 @@
+//! The errors of compacted and indexed topics. None shows a key, since keys are users' data and errors are logged.
+
+use kelda_admission::reply::Reply;
+use kelda_proto::v1::ErrorReason;
+use kelda_types::{Offset, PartitionNumber};
+
+/// A refusal by a table.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum TableError {
+    #[error(
+        "record {record_index} has no key, but topic {topic} is compacted or has a key index: give each record a key"
+    )]
+    KeyRequired { topic: String, record_index: usize },
+    #[error(
+        "the key of record {record_index} belongs to partition {expected} of topic {topic}, not {partition}: name that partition, or send plain records without one"
+    )]
+    WrongPartition {
+        topic: String,
+        record_index: usize,
+        partition: PartitionNumber,
+        expected: PartitionNumber,
+    },
+    #[error(
+        "topic {topic} has a key index, and more partitions would separate keys from their values: copy it to a new topic"
+    )]
+    PartitionsFixed { topic: String },
+    #[error(
+        "the key indexes on the leader of partition {partition} of topic {topic} have reached {limit_bytes} bytes: delete keys or old records, or raise --key-index-bytes"
+    )]
+    IndexFull {
+        topic: String,
+        partition: PartitionNumber,
+        limit_bytes: u64,
+    },
+    #[error("the key index of partition {partition} of topic {topic} is loading: try again")]
+    IndexLoading {
+        topic: String,
+        partition: PartitionNumber,
+    },
+    #[error("topic {topic} has no key index: run `kelda topic alter {topic} --key-index`")]
+    IndexDisabled { topic: String },
+    #[error("topic {topic} is not compacted: run `kelda topic alter {topic} --compact`")]
+    CompactionDisabled { topic: String },
+    #[error("topic {topic} has no such key")]
+    KeyNotFound { topic: String },
+    #[error("the condition does not hold, since the key {}: read it again, then decide", state(*.revision))]
+    RevisionMismatch { revision: Option<Offset> },
+    #[error(
+        "partition {partition} of topic {topic} no longer has all deletions before offset {horizon}, and this reader is at {offset}: discard what was read, and start again"
+    )]
+    DeletionsMissed {
+        topic: String,
+        partition: PartitionNumber,
+        offset: Offset,
+        horizon: Offset,
+    },
+    #[error(
+        "compaction has removed offset {offset} of partition {partition} of topic {topic}: its key was written again or deleted"
+    )]
+    RecordCompacted {
+        topic: String,
+        partition: PartitionNumber,
+        offset: Offset,
+    },
+}
+
+fn state(revision: Option<Offset>) -> String {
+    revision.map_or_else(|| "is absent".to_owned(), |it| format!("has revision {it}"))
+}
+
+impl TableError {
+    pub(super) fn reason(&self) -> ErrorReason {
+        match self {
+            Self::KeyRequired { .. } => ErrorReason::KeyRequired,
+            Self::WrongPartition { .. } => ErrorReason::WrongPartition,
+            Self::PartitionsFixed { .. } => ErrorReason::PartitionsFixed,
+            Self::IndexFull { .. } => ErrorReason::KeyIndexFull,
+            Self::IndexLoading { .. } => ErrorReason::KeyIndexLoading,
+            Self::IndexDisabled { .. } => ErrorReason::KeyIndexDisabled,
+            Self::CompactionDisabled { .. } => ErrorReason::CompactionDisabled,
+            Self::KeyNotFound { .. } => ErrorReason::KeyNotFound,
+            Self::RevisionMismatch { .. } => ErrorReason::RevisionMismatch,
+            Self::DeletionsMissed { .. } => ErrorReason::DeletionsMissed,
+            Self::RecordCompacted { .. } => ErrorReason::RecordCompacted,
+        }
+    }
+
+    pub(super) fn reply(&self) -> Reply {
+        let say = || Reply::new(self.reason(), self.to_string());
+        let at = |topic: &String, partition: &PartitionNumber| {
+            say().with("topic", topic).with("partition", partition)
+        };
+        match self {
+            Self::KeyRequired {
+                topic,
+                record_index,
+            } => say()
+                .with("topic", topic)
+                .with("record_index", record_index),
+            Self::WrongPartition {
+                topic,
+                record_index,
+                partition,
+                expected,
+            } => at(topic, partition)
+                .with("record_index", record_index)
+                .with("expected_partition", expected),
+            Self::IndexFull {
+                topic,
+                partition,
+                limit_bytes,
+            } => at(topic, partition).with("limit_bytes", limit_bytes),
+            Self::IndexLoading { topic, partition } => at(topic, partition),
+            Self::PartitionsFixed { topic }
+            | Self::IndexDisabled { topic }
+            | Self::CompactionDisabled { topic }
+            | Self::KeyNotFound { topic } => say().with("topic", topic),
+            Self::RevisionMismatch { revision } => revision
+                .iter()
+                .fold(say(), |reply, it| reply.with("revision", it)),
+            Self::DeletionsMissed {
+                topic,
+                partition,
+                offset,
+                horizon,
+            } => at(topic, partition)
+                .with("offset", offset)
+                .with("tombstone_horizon", horizon),
+            Self::RecordCompacted {
+                topic,
+                partition,
+                offset,
+            } => at(topic, partition).with("offset", offset),
+        }
+    }
+}
