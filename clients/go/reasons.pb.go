@@ -174,6 +174,29 @@ const (
 	ErrGroupExists Reason = "GROUP_EXISTS"
 	// The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe.
 	ErrSchemaInUse Reason = "SCHEMA_IN_USE"
+	// A record has no key, and the topic is compacted or has a key index. The call wrote nothing.
+	ErrKeyRequired Reason = "KEY_REQUIRED"
+	// The topic has a key index, and the key of a record belongs to another partition. The call wrote nothing.
+	ErrWrongPartition Reason = "WRONG_PARTITION"
+	// A topic with a key index cannot get more partitions.
+	ErrPartitionsFixed Reason = "PARTITIONS_FIXED"
+	// The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
+	// new values of present keys.
+	ErrKeyIndexFull Reason = "KEY_INDEX_FULL"
+	// The partition's leader is still reading its log into the key index.
+	ErrKeyIndexLoading Reason = "KEY_INDEX_LOADING"
+	// The topic has no key index.
+	ErrKeyIndexDisabled Reason = "KEY_INDEX_DISABLED"
+	// The topic is not compacted.
+	ErrCompactionDisabled Reason = "COMPACTION_DISABLED"
+	// The key is absent.
+	ErrKeyNotFound Reason = "KEY_NOT_FOUND"
+	// The condition of a write does not hold. `revision` is that of the key, and is left out if the key is absent.
+	ErrRevisionMismatch Reason = "REVISION_MISMATCH"
+	// Tombstones are gone that the reader has not seen, so it may hold keys that are deleted.
+	ErrDeletionsMissed Reason = "DELETIONS_MISSED"
+	// Compaction has removed the record at this offset.
+	ErrRecordCompacted Reason = "RECORD_COMPACTED"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

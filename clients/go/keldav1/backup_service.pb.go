@@ -256,9 +256,11 @@ type RestoreRecordsRequest struct {
 	// Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log.
 	Batches []*RestoredBatch `protobuf:"bytes,5,rep,name=batches,proto3" json:"batches,omitempty"`
 	// The partition has no records to restore, and its next record is to get log_start_offset. Only without batches.
-	NoRecords     bool `protobuf:"varint,6,opt,name=no_records,json=noRecords,proto3" json:"no_records,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NoRecords bool `protobuf:"varint,6,opt,name=no_records,json=noRecords,proto3" json:"no_records,omitempty"`
+	// With sparse batches, which MUST precede all other stored ones of the partition: its PartitionPosition.tombstone_horizon.
+	TombstoneHorizon int64 `protobuf:"varint,7,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3" json:"tombstone_horizon,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreRecordsRequest) Reset() {
@@ -331,6 +333,13 @@ func (x *RestoreRecordsRequest) GetNoRecords() bool {
 		return x.NoRecords
 	}
 	return false
+}
+
+func (x *RestoreRecordsRequest) GetTombstoneHorizon() int64 {
+	if x != nil {
+		return x.TombstoneHorizon
+	}
+	return 0
 }
 
 // Consecutive offsets of a log.
@@ -804,7 +813,7 @@ const file_kelda_v1_backup_service_proto_rawDesc = "" +
 	"restore_id\x18\x04 \x01(\x06R\trestoreId\x12@\n" +
 	"\x0fschema_versions\x18\x05 \x03(\v2\x17.kelda.v1.SchemaVersionR\x0eschemaVersions\"=\n" +
 	"\x14BeginRestoreResponse\x12%\n" +
-	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\"\xe2\x01\n" +
+	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\"\x8f\x02\n" +
 	"\x15RestoreRecordsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -812,7 +821,8 @@ const file_kelda_v1_backup_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x04 \x01(\x03R\x0elogStartOffset\x121\n" +
 	"\abatches\x18\x05 \x03(\v2\x17.kelda.v1.RestoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
-	"no_records\x18\x06 \x01(\bR\tnoRecords\"x\n" +
+	"no_records\x18\x06 \x01(\bR\tnoRecords\x12+\n" +
+	"\x11tombstone_horizon\x18\a \x01(\x03R\x10tombstoneHorizon\"x\n" +
 	"\rRestoredBatch\x12/\n" +
 	"\x06stored\x18\x01 \x01(\v2\x15.kelda.v1.StoredBatchH\x00R\x06stored\x12+\n" +
 	"\x04lost\x18\x02 \x01(\v2\x15.kelda.v1.OffsetRangeH\x00R\x04lostB\t\n" +

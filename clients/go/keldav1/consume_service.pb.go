@@ -109,9 +109,14 @@ type FetchRequest struct {
 	// RECORD_FORMAT_BATCHES, consecutive matches are packed anew, uncompressed. All scanned bytes count for quotas.
 	//
 	// If the filter fails on a record, the matches before it are returned first, and the next call fails with FILTER_FAILED.
-	Filter        string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Filter string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
+	// With RECORD_FORMAT_BATCHES: the reader knows StoredBatch.holes. Otherwise the consecutive records between holes are packed anew.
+	SparseBatches bool `protobuf:"varint,11,opt,name=sparse_batches,json=sparseBatches,proto3" json:"sparse_batches,omitempty"`
+	// With an offset as `start`: FetchResponse.tombstone_horizon of the call before. The call fails with DELETIONS_MISSED if the
+	// horizon is now beyond both. Absent: no check.
+	TombstoneHorizon *int64 `protobuf:"varint,12,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3,oneof" json:"tombstone_horizon,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FetchRequest) Reset() {
@@ -214,6 +219,20 @@ func (x *FetchRequest) GetFilter() string {
 	return ""
 }
 
+func (x *FetchRequest) GetSparseBatches() bool {
+	if x != nil {
+		return x.SparseBatches
+	}
+	return false
+}
+
+func (x *FetchRequest) GetTombstoneHorizon() int64 {
+	if x != nil && x.TombstoneHorizon != nil {
+		return *x.TombstoneHorizon
+	}
+	return 0
+}
+
 // Records of one partition.
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -235,8 +254,10 @@ type FetchResponse struct {
 	Filtered bool `protobuf:"varint,8,opt,name=filtered,proto3" json:"filtered,omitempty"`
 	// Newest version of the topic's schema. 0: it has none.
 	SchemaVersion int32 `protobuf:"varint,9,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in PartitionPosition.
+	TombstoneHorizon int64 `protobuf:"varint,10,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3" json:"tombstone_horizon,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FetchResponse) Reset() {
@@ -328,6 +349,13 @@ func (x *FetchResponse) GetFiltered() bool {
 func (x *FetchResponse) GetSchemaVersion() int32 {
 	if x != nil {
 		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *FetchResponse) GetTombstoneHorizon() int64 {
+	if x != nil {
+		return x.TombstoneHorizon
 	}
 	return 0
 }
@@ -478,9 +506,12 @@ type PartitionStart struct {
 	Start *StartPosition `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
 	// Stop before this offset, if the log is longer. Not with ConsumeRequest.follow. A packed batch comes whole, so skip its
 	// records from this offset on.
-	EndOffset     *int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndOffset *int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// With ConsumeRequest.check_deletions and an offset as `start`: the horizon that was saved with that offset, or 0.
+	// Absent: the reader has read nothing before, so it has missed nothing.
+	TombstoneHorizon *int64 `protobuf:"varint,4,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3,oneof" json:"tombstone_horizon,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PartitionStart) Reset() {
@@ -534,6 +565,13 @@ func (x *PartitionStart) GetEndOffset() int64 {
 	return 0
 }
 
+func (x *PartitionStart) GetTombstoneHorizon() int64 {
+	if x != nil && x.TombstoneHorizon != nil {
+		return *x.TombstoneHorizon
+	}
+	return 0
+}
+
 // Asks for a stream of records.
 type ConsumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -564,9 +602,14 @@ type ConsumeRequest struct {
 	SkipDamaged bool `protobuf:"varint,11,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
 	// As FetchRequest.filter. Heartbeats then also come while records flow, and their positions move past the records that do not
 	// match. If the filter fails on a record, the stream ends with FILTER_FAILED after that partition's earlier matches.
-	Filter        string `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Filter string `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`
+	// As FetchRequest.sparse_batches. Without it and without a filter, a ConsumeGap may announce each hole between batches.
+	SparseBatches bool `protobuf:"varint,13,opt,name=sparse_batches,json=sparseBatches,proto3" json:"sparse_batches,omitempty"`
+	// End with DELETIONS_MISSED if compaction drops a tombstone that the reader has not reached: the partition's tombstone horizon rises
+	// beyond the reader's horizon and position. If on_out_of_range allows gaps, a ConsumeGap says so instead, and the stream goes on.
+	CheckDeletions bool `protobuf:"varint,14,opt,name=check_deletions,json=checkDeletions,proto3" json:"check_deletions,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConsumeRequest) Reset() {
@@ -681,6 +724,20 @@ func (x *ConsumeRequest) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *ConsumeRequest) GetSparseBatches() bool {
+	if x != nil {
+		return x.SparseBatches
+	}
+	return false
+}
+
+func (x *ConsumeRequest) GetCheckDeletions() bool {
+	if x != nil {
+		return x.CheckDeletions
+	}
+	return false
 }
 
 // A message to a consumer.
@@ -939,8 +996,12 @@ type ConsumeRecords struct {
 	ThrottledMs int64 `protobuf:"varint,7,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"`
 	// As FetchResponse.schema_version.
 	SchemaVersion int32 `protobuf:"varint,8,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in PartitionPosition.
+	TombstoneHorizon int64 `protobuf:"varint,9,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3" json:"tombstone_horizon,omitempty"`
+	// As in PartitionPosition.
+	LogStartOffset int64 `protobuf:"varint,10,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConsumeRecords) Reset() {
@@ -1029,6 +1090,20 @@ func (x *ConsumeRecords) GetSchemaVersion() int32 {
 	return 0
 }
 
+func (x *ConsumeRecords) GetTombstoneHorizon() int64 {
+	if x != nil {
+		return x.TombstoneHorizon
+	}
+	return 0
+}
+
+func (x *ConsumeRecords) GetLogStartOffset() int64 {
+	if x != nil {
+		return x.LogStartOffset
+	}
+	return 0
+}
+
 // Heartbeat of a consume stream.
 type ConsumeHeartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1094,9 +1169,13 @@ type ConsumeGap struct {
 	// Where it goes on.
 	ToOffset int64 `protobuf:"varint,3,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
 	// Whether the records are damaged, not deleted.
-	Damaged       bool `protobuf:"varint,4,opt,name=damaged,proto3" json:"damaged,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Damaged bool `protobuf:"varint,4,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// It is only a hole: compaction has removed these records.
+	Compacted bool `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	// Only with ConsumeRequest.check_deletions: the reader has missed deletions, and this is its horizon from now on. Such a gap is empty.
+	TombstoneHorizon *int64 `protobuf:"varint,6,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3,oneof" json:"tombstone_horizon,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeGap) Reset() {
@@ -1155,6 +1234,20 @@ func (x *ConsumeGap) GetDamaged() bool {
 		return x.Damaged
 	}
 	return false
+}
+
+func (x *ConsumeGap) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
+}
+
+func (x *ConsumeGap) GetTombstoneHorizon() int64 {
+	if x != nil && x.TombstoneHorizon != nil {
+		return *x.TombstoneHorizon
+	}
+	return 0
 }
 
 // Last message of a stream that does not follow.
@@ -1254,7 +1347,7 @@ var File_kelda_v1_consume_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xe3\x02\n" +
+	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xd2\x03\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12-\n" +
@@ -1266,8 +1359,11 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\btopic_id\x18\b \x01(\x04H\x00R\atopicId\x88\x01\x01\x12!\n" +
 	"\fskip_damaged\x18\t \x01(\bR\vskipDamaged\x12\x16\n" +
 	"\x06filter\x18\n" +
-	" \x01(\tR\x06filterB\v\n" +
-	"\t_topic_id\"\xe4\x02\n" +
+	" \x01(\tR\x06filter\x12%\n" +
+	"\x0esparse_batches\x18\v \x01(\bR\rsparseBatches\x120\n" +
+	"\x11tombstone_horizon\x18\f \x01(\x03H\x01R\x10tombstoneHorizon\x88\x01\x01B\v\n" +
+	"\t_topic_idB\x14\n" +
+	"\x12_tombstone_horizon\"\x91\x03\n" +
 	"\rFetchResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
 	"\abatches\x18\x02 \x03(\v2\x15.kelda.v1.StoredBatchR\abatches\x12\x1f\n" +
@@ -1279,7 +1375,9 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12&\n" +
 	"\x03gap\x18\a \x01(\v2\x14.kelda.v1.ConsumeGapR\x03gap\x12\x1a\n" +
 	"\bfiltered\x18\b \x01(\bR\bfiltered\x12%\n" +
-	"\x0eschema_version\x18\t \x01(\x05R\rschemaVersion\"\x8b\x01\n" +
+	"\x0eschema_version\x18\t \x01(\x05R\rschemaVersion\x12+\n" +
+	"\x11tombstone_horizon\x18\n" +
+	" \x01(\x03R\x10tombstoneHorizon\"\x8b\x01\n" +
 	"\x10GetRecordRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -1289,13 +1387,15 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x11GetRecordResponse\x120\n" +
 	"\x06record\x18\x01 \x01(\v2\x18.kelda.v1.ConsumedRecordR\x06record\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12%\n" +
-	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"\x90\x01\n" +
+	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"\xd8\x01\n" +
 	"\x0ePartitionStart\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12-\n" +
 	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\x12\"\n" +
 	"\n" +
-	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
-	"\v_end_offset\"\x89\x04\n" +
+	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x120\n" +
+	"\x11tombstone_horizon\x18\x04 \x01(\x03H\x01R\x10tombstoneHorizon\x88\x01\x01B\r\n" +
+	"\v_end_offsetB\x14\n" +
+	"\x12_tombstone_horizon\"\xd9\x04\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x128\n" +
 	"\n" +
@@ -1311,7 +1411,9 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x0eall_partitions\x18\n" +
 	" \x01(\bR\rallPartitions\x12!\n" +
 	"\fskip_damaged\x18\v \x01(\bR\vskipDamaged\x12\x16\n" +
-	"\x06filter\x18\f \x01(\tR\x06filterB\v\n" +
+	"\x06filter\x18\f \x01(\tR\x06filter\x12%\n" +
+	"\x0esparse_batches\x18\r \x01(\bR\rsparseBatches\x12'\n" +
+	"\x0fcheck_deletions\x18\x0e \x01(\bR\x0echeckDeletionsB\v\n" +
 	"\t_topic_id\"\xe5\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\astarted\x18\x01 \x01(\v2\x18.kelda.v1.ConsumeStartedH\x00R\astarted\x124\n" +
@@ -1326,7 +1428,7 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x15heartbeat_interval_ms\x18\x02 \x01(\x05R\x13heartbeatIntervalMs\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1a\n" +
 	"\bfiltered\x18\x04 \x01(\bR\bfiltered\x12%\n" +
-	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"\xbb\x02\n" +
+	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"\x92\x03\n" +
 	"\x0eConsumeRecords\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x122\n" +
 	"\arecords\x18\x02 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
@@ -1338,17 +1440,23 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\n" +
 	"end_age_ms\x18\x06 \x01(\x03R\bendAgeMs\x12!\n" +
 	"\fthrottled_ms\x18\a \x01(\x03R\vthrottledMs\x12%\n" +
-	"\x0eschema_version\x18\b \x01(\x05R\rschemaVersion\"p\n" +
+	"\x0eschema_version\x18\b \x01(\x05R\rschemaVersion\x12+\n" +
+	"\x11tombstone_horizon\x18\t \x01(\x03R\x10tombstoneHorizon\x12(\n" +
+	"\x10log_start_offset\x18\n" +
+	" \x01(\x03R\x0elogStartOffset\"p\n" +
 	"\x10ConsumeHeartbeat\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\x12!\n" +
-	"\fthrottled_ms\x18\x02 \x01(\x03R\vthrottledMs\"\x82\x01\n" +
+	"\fthrottled_ms\x18\x02 \x01(\x03R\vthrottledMs\"\xe8\x01\n" +
 	"\n" +
 	"ConsumeGap\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vfrom_offset\x18\x02 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x03 \x01(\x03R\btoOffset\x12\x18\n" +
-	"\adamaged\x18\x04 \x01(\bR\adamaged\"G\n" +
+	"\adamaged\x18\x04 \x01(\bR\adamaged\x12\x1c\n" +
+	"\tcompacted\x18\x05 \x01(\bR\tcompacted\x120\n" +
+	"\x11tombstone_horizon\x18\x06 \x01(\x03H\x00R\x10tombstoneHorizon\x88\x01\x01B\x14\n" +
+	"\x12_tombstone_horizon\"G\n" +
 	"\n" +
 	"ConsumeEnd\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\"S\n" +
@@ -1462,6 +1570,7 @@ func file_kelda_v1_consume_service_proto_init() {
 		(*ConsumeResponse_End)(nil),
 		(*ConsumeResponse_PartitionsAdded)(nil),
 	}
+	file_kelda_v1_consume_service_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -37,7 +37,7 @@ type ConsumeServiceClient interface {
 	// The answer may have no records. Continue at FetchResponse.next_offset.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-	// any more, or not yet.
+	// any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
 	GetRecord(ctx context.Context, in *GetRecordRequest, opts ...grpc.CallOption) (*GetRecordResponse, error)
 	// Streams records of one or more partitions.
 	//
@@ -154,7 +154,7 @@ type ConsumeServiceServer interface {
 	// The answer may have no records. Continue at FetchResponse.next_offset.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-	// any more, or not yet.
+	// any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
 	GetRecord(context.Context, *GetRecordRequest) (*GetRecordResponse, error)
 	// Streams records of one or more partitions.
 	//

@@ -206,6 +206,29 @@ const (
 	ErrorReason_ERROR_REASON_GROUP_EXISTS ErrorReason = 78
 	// The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe.
 	ErrorReason_ERROR_REASON_SCHEMA_IN_USE ErrorReason = 79
+	// A record has no key, and the topic is compacted or has a key index. The call wrote nothing.
+	ErrorReason_ERROR_REASON_KEY_REQUIRED ErrorReason = 80
+	// The topic has a key index, and the key of a record belongs to another partition. The call wrote nothing.
+	ErrorReason_ERROR_REASON_WRONG_PARTITION ErrorReason = 81
+	// A topic with a key index cannot get more partitions.
+	ErrorReason_ERROR_REASON_PARTITIONS_FIXED ErrorReason = 82
+	// The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
+	// new values of present keys.
+	ErrorReason_ERROR_REASON_KEY_INDEX_FULL ErrorReason = 83
+	// The partition's leader is still reading its log into the key index.
+	ErrorReason_ERROR_REASON_KEY_INDEX_LOADING ErrorReason = 84
+	// The topic has no key index.
+	ErrorReason_ERROR_REASON_KEY_INDEX_DISABLED ErrorReason = 85
+	// The topic is not compacted.
+	ErrorReason_ERROR_REASON_COMPACTION_DISABLED ErrorReason = 86
+	// The key is absent.
+	ErrorReason_ERROR_REASON_KEY_NOT_FOUND ErrorReason = 87
+	// The condition of a write does not hold. `revision` is that of the key, and is left out if the key is absent.
+	ErrorReason_ERROR_REASON_REVISION_MISMATCH ErrorReason = 88
+	// Tombstones are gone that the reader has not seen, so it may hold keys that are deleted.
+	ErrorReason_ERROR_REASON_DELETIONS_MISSED ErrorReason = 89
+	// Compaction has removed the record at this offset.
+	ErrorReason_ERROR_REASON_RECORD_COMPACTED ErrorReason = 90
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -292,6 +315,17 @@ var (
 		77: "ERROR_REASON_FILTER_FAILED",
 		78: "ERROR_REASON_GROUP_EXISTS",
 		79: "ERROR_REASON_SCHEMA_IN_USE",
+		80: "ERROR_REASON_KEY_REQUIRED",
+		81: "ERROR_REASON_WRONG_PARTITION",
+		82: "ERROR_REASON_PARTITIONS_FIXED",
+		83: "ERROR_REASON_KEY_INDEX_FULL",
+		84: "ERROR_REASON_KEY_INDEX_LOADING",
+		85: "ERROR_REASON_KEY_INDEX_DISABLED",
+		86: "ERROR_REASON_COMPACTION_DISABLED",
+		87: "ERROR_REASON_KEY_NOT_FOUND",
+		88: "ERROR_REASON_REVISION_MISMATCH",
+		89: "ERROR_REASON_DELETIONS_MISSED",
+		90: "ERROR_REASON_RECORD_COMPACTED",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -374,6 +408,17 @@ var (
 		"ERROR_REASON_FILTER_FAILED":             77,
 		"ERROR_REASON_GROUP_EXISTS":              78,
 		"ERROR_REASON_SCHEMA_IN_USE":             79,
+		"ERROR_REASON_KEY_REQUIRED":              80,
+		"ERROR_REASON_WRONG_PARTITION":           81,
+		"ERROR_REASON_PARTITIONS_FIXED":          82,
+		"ERROR_REASON_KEY_INDEX_FULL":            83,
+		"ERROR_REASON_KEY_INDEX_LOADING":         84,
+		"ERROR_REASON_KEY_INDEX_DISABLED":        85,
+		"ERROR_REASON_COMPACTION_DISABLED":       86,
+		"ERROR_REASON_KEY_NOT_FOUND":             87,
+		"ERROR_REASON_REVISION_MISMATCH":         88,
+		"ERROR_REASON_DELETIONS_MISSED":          89,
+		"ERROR_REASON_RECORD_COMPACTED":          90,
 		"ERROR_REASON_INTERNAL":                  42,
 	}
 )
@@ -507,7 +552,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xaaI\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\x9cS\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -674,7 +719,29 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x19ERROR_REASON_GROUP_EXISTS\x10N\x1aF\xa2\xbb\x18B\n" +
 	"\x0eALREADY_EXISTS\x1a)use it, change it, or choose another name\"\x05group\x12\x80\x01\n" +
 	"\x1aERROR_REASON_SCHEMA_IN_USE\x10O\x1a`\xa2\xbb\x18\\\n" +
-	"\x13FAILED_PRECONDITION\x1a/change their filters first, or force the change\"\x05topic\"\x05count\"\x06groups\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a/change their filters first, or force the change\"\x05topic\"\x05count\"\x06groups\x12b\n" +
+	"\x19ERROR_REASON_KEY_REQUIRED\x10P\x1aC\xa2\xbb\x18?\n" +
+	"\x10INVALID_ARGUMENT\x1a\x16give each record a key\"\x05topic\"\frecord_index\x12\x9a\x01\n" +
+	"\x1cERROR_REASON_WRONG_PARTITION\x10Q\x1ax\xa2\xbb\x18t\n" +
+	"\x10INVALID_ARGUMENT\x1a,send each record to the partition of its key\"\x05topic\"\tpartition\"\frecord_index\"\x12expected_partition\x12o\n" +
+	"\x1dERROR_REASON_PARTITIONS_FIXED\x10R\x1aL\xa2\xbb\x18H\n" +
+	"\x13FAILED_PRECONDITION\x1a*copy the topic to one with more partitions\"\x05topic\x12\x91\x01\n" +
+	"\x1bERROR_REASON_KEY_INDEX_FULL\x10S\x1ap\xa2\xbb\x18l\n" +
+	"\x13FAILED_PRECONDITION\x1a6delete keys or old records, or raise --key-index-bytes\"\x05topic\"\tpartition\"\vlimit_bytes\x12P\n" +
+	"\x1eERROR_REASON_KEY_INDEX_LOADING\x10T\x1a,\xa2\xbb\x18(\n" +
+	"\vUNAVAILABLE\x10\x01\x1a\x05retry\"\x05topic\"\tpartition\x12f\n" +
+	"\x1fERROR_REASON_KEY_INDEX_DISABLED\x10U\x1aA\xa2\xbb\x18=\n" +
+	"\x13FAILED_PRECONDITION\x1a\x1fturn on key_index for the topic\"\x05topic\x12e\n" +
+	" ERROR_REASON_COMPACTION_DISABLED\x10V\x1a?\xa2\xbb\x18;\n" +
+	"\x13FAILED_PRECONDITION\x1a\x1dturn on compact for the topic\"\x05topic\x12Z\n" +
+	"\x1aERROR_REASON_KEY_NOT_FOUND\x10W\x1a:\xa2\xbb\x186\n" +
+	"\tNOT_FOUND\x1a\"put the key, or check its spelling\"\x05topic\x12\\\n" +
+	"\x1eERROR_REASON_REVISION_MISMATCH\x10X\x1a8\xa2\xbb\x184\n" +
+	"\aABORTED\x1a\x1fread the key again, then decide\"\brevision\x12\x9d\x01\n" +
+	"\x1dERROR_REASON_DELETIONS_MISSED\x10Y\x1az\xa2\xbb\x18v\n" +
+	"\fOUT_OF_RANGE\x1a9discard what was read, and start again from the beginning\"\x05topic\"\tpartition\"\x06offset\"\x11tombstone_horizon\x12o\n" +
+	"\x1dERROR_REASON_RECORD_COMPACTED\x10Z\x1aL\xa2\xbb\x18H\n" +
+	"\tNOT_FOUND\x1a!read the newest record of its key\"\x05topic\"\tpartition\"\x06offset\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

@@ -44,8 +44,10 @@ type Limits struct {
 	ZstdWindowBytesMax int32 `protobuf:"varint,9,opt,name=zstd_window_bytes_max,json=zstdWindowBytesMax,proto3" json:"zstd_window_bytes_max,omitempty"`
 	// Only in a produce stream: whether the topic refuses records that do not fit its schema.
 	ValidatesRecords bool `protobuf:"varint,10,opt,name=validates_records,json=validatesRecords,proto3" json:"validates_records,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Only in a produce stream: whether the topic refuses a whole append with KEY_REQUIRED if a record has no key.
+	RequiresKeys  bool `protobuf:"varint,11,opt,name=requires_keys,json=requiresKeys,proto3" json:"requires_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -148,11 +150,18 @@ func (x *Limits) GetValidatesRecords() bool {
 	return false
 }
 
+func (x *Limits) GetRequiresKeys() bool {
+	if x != nil {
+		return x.RequiresKeys
+	}
+	return false
+}
+
 var File_kelda_v1_limits_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_limits_proto_rawDesc = "" +
 	"\n" +
-	"\x15kelda/v1/limits.proto\x12\bkelda.v1\"\xd8\x03\n" +
+	"\x15kelda/v1/limits.proto\x12\bkelda.v1\"\xfd\x03\n" +
 	"\x06Limits\x12(\n" +
 	"\x10record_bytes_max\x18\x01 \x01(\x05R\x0erecordBytesMax\x12&\n" +
 	"\x0fbatch_bytes_max\x18\x02 \x01(\x05R\rbatchBytesMax\x12*\n" +
@@ -164,7 +173,8 @@ const file_kelda_v1_limits_proto_rawDesc = "" +
 	"\x11session_bytes_max\x18\b \x01(\x03R\x0fsessionBytesMax\x121\n" +
 	"\x15zstd_window_bytes_max\x18\t \x01(\x05R\x12zstdWindowBytesMax\x12+\n" +
 	"\x11validates_records\x18\n" +
-	" \x01(\bR\x10validatesRecordsBd\n" +
+	" \x01(\bR\x10validatesRecords\x12#\n" +
+	"\rrequires_keys\x18\v \x01(\bR\frequiresKeysBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (

@@ -189,9 +189,14 @@ type PartitionPosition struct {
 	EndOffset int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// Age of end_offset, at most: the time since the answering node last heard from the partition's leader. From 1,000
 	// on, the node has lost contact with the leader, and there may be more records than end_offset says.
-	EndAgeMs      int64 `protobuf:"varint,4,opt,name=end_age_ms,json=endAgeMs,proto3" json:"end_age_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndAgeMs int64 `protobuf:"varint,4,opt,name=end_age_ms,json=endAgeMs,proto3" json:"end_age_ms,omitempty"`
+	// Compaction had dropped tombstones up to this offset, and none from it on, when the reader came here. Save it with
+	// next_offset: see ConsumeRequest.check_deletions. It does not matter once next_offset has reached it.
+	TombstoneHorizon int64 `protobuf:"varint,5,opt,name=tombstone_horizon,json=tombstoneHorizon,proto3" json:"tombstone_horizon,omitempty"`
+	// Oldest offset that is still there. An older node leaves it out.
+	LogStartOffset int64 `protobuf:"varint,6,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PartitionPosition) Reset() {
@@ -252,6 +257,20 @@ func (x *PartitionPosition) GetEndAgeMs() int64 {
 	return 0
 }
 
+func (x *PartitionPosition) GetTombstoneHorizon() int64 {
+	if x != nil {
+		return x.TombstoneHorizon
+	}
+	return 0
+}
+
+func (x *PartitionPosition) GetLogStartOffset() int64 {
+	if x != nil {
+		return x.LogStartOffset
+	}
+	return 0
+}
+
 var File_kelda_v1_position_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_position_proto_rawDesc = "" +
@@ -262,7 +281,7 @@ const file_kelda_v1_position_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x03H\x00R\x06offset\x12#\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03H\x00R\vtimestampMsB\n" +
 	"\n" +
-	"\bposition\"\x8f\x01\n" +
+	"\bposition\"\xe6\x01\n" +
 	"\x11PartitionPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
@@ -270,7 +289,9 @@ const file_kelda_v1_position_proto_rawDesc = "" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12\x1c\n" +
 	"\n" +
-	"end_age_ms\x18\x04 \x01(\x03R\bendAgeMs*P\n" +
+	"end_age_ms\x18\x04 \x01(\x03R\bendAgeMs\x12+\n" +
+	"\x11tombstone_horizon\x18\x05 \x01(\x03R\x10tombstoneHorizon\x12(\n" +
+	"\x10log_start_offset\x18\x06 \x01(\x03R\x0elogStartOffset*P\n" +
 	"\bBoundary\x12\x18\n" +
 	"\x14BOUNDARY_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11BOUNDARY_EARLIEST\x10\x01\x12\x13\n" +

@@ -13,7 +13,7 @@
 //     milliseconds since the Unix epoch, `_time_ms` or `timestamp_ms`, where records are written and read.
 //   - Units and qualifiers come last: `record_bytes_max`. Ids end in `_id`.
 //   - What is not known, or does not exist, is absent. In requests, 0 stands for the default where a field says so.
-//   - Partitions are numbered from 0. Offsets are numbered from 0 within their partition, without gaps.
+//   - Partitions are numbered from 0. Offsets are numbered from 0 within their partition. Only compaction leaves holes.
 //   - Every error is a gRPC status with a google.rpc.ErrorInfo: see ErrorReason.
 
 package keldav1
@@ -286,6 +286,7 @@ type LogRecord struct {
 	DeliverAtMs *int64 `protobuf:"varint,5,opt,name=deliver_at_ms,json=deliverAtMs,proto3,oneof" json:"deliver_at_ms,omitempty"`
 	// Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
 	// or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
+	// With TopicConfig.key_index, the key is also deleted then, unless it has a newer record.
 	TtlMs         *int64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -492,16 +493,23 @@ func (x *RecordBatch) GetRecords() []byte {
 // Its records have the offsets [base_offset, base_offset + batch.record_count). A read that starts in the middle of a
 // batch gets the whole batch: the reader MUST skip records below the offset it asked for, and those below the
 // partition's log_start_offset.
+//
+// A sparse batch has `holes`. Only a reader that sets `sparse_batches` gets one. It covers the offsets from base_offset up to its
+// last record, and the next batch begins there. The broker has packed it, with COMPRESSION_LZ4.
 type StoredBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Offset of the first record.
+	// Offset of the first record, or of the hole before it.
 	BaseOffset int64 `protobuf:"varint,1,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
 	// When the broker appended the batch. Records without a timestamp_ms have this time.
 	AppendTimeMs int64 `protobuf:"varint,2,opt,name=append_time_ms,json=appendTimeMs,proto3" json:"append_time_ms,omitempty"`
 	// The batch.
-	Batch         *RecordBatch `protobuf:"bytes,3,opt,name=batch,proto3" json:"batch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Batch *RecordBatch `protobuf:"bytes,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	// None, or one for each record: the number of compacted offsets right before it.
+	Holes []uint64 `protobuf:"varint,4,rep,packed,name=holes,proto3" json:"holes,omitempty"`
+	// As many as `holes`: a record's append time minus that of the record before it. The first is relative to append_time_ms.
+	AppendTimeDeltasMs []int64 `protobuf:"zigzag64,5,rep,packed,name=append_time_deltas_ms,json=appendTimeDeltasMs,proto3" json:"append_time_deltas_ms,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StoredBatch) Reset() {
@@ -551,6 +559,20 @@ func (x *StoredBatch) GetAppendTimeMs() int64 {
 func (x *StoredBatch) GetBatch() *RecordBatch {
 	if x != nil {
 		return x.Batch
+	}
+	return nil
+}
+
+func (x *StoredBatch) GetHoles() []uint64 {
+	if x != nil {
+		return x.Holes
+	}
+	return nil
+}
+
+func (x *StoredBatch) GetAppendTimeDeltasMs() []int64 {
+	if x != nil {
+		return x.AppendTimeDeltasMs
 	}
 	return nil
 }
@@ -727,12 +749,14 @@ const file_kelda_v1_record_proto_rawDesc = "" +
 	"\vcompression\x18\x01 \x01(\x0e2\x15.kelda.v1.CompressionR\vcompression\x12!\n" +
 	"\frecord_count\x18\x02 \x01(\x05R\vrecordCount\x12\x16\n" +
 	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\x12\x18\n" +
-	"\arecords\x18\x04 \x01(\fR\arecords\"\x81\x01\n" +
+	"\arecords\x18\x04 \x01(\fR\arecords\"\xca\x01\n" +
 	"\vStoredBatch\x12\x1f\n" +
 	"\vbase_offset\x18\x01 \x01(\x03R\n" +
 	"baseOffset\x12$\n" +
 	"\x0eappend_time_ms\x18\x02 \x01(\x03R\fappendTimeMs\x12+\n" +
-	"\x05batch\x18\x03 \x01(\v2\x15.kelda.v1.RecordBatchR\x05batch\"\xb6\x01\n" +
+	"\x05batch\x18\x03 \x01(\v2\x15.kelda.v1.RecordBatchR\x05batch\x12\x14\n" +
+	"\x05holes\x18\x04 \x03(\x04R\x05holes\x121\n" +
+	"\x15append_time_deltas_ms\x18\x05 \x03(\x12R\x12appendTimeDeltasMs\"\xb6\x01\n" +
 	"\x0eConsumedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12+\n" +
 	"\x06record\x18\x02 \x01(\v2\x13.kelda.v1.LogRecordR\x06record\x12%\n" +

@@ -405,7 +405,8 @@ func (x *TopicRestore) GetStartTimeMs() int64 {
 // Configuration of a topic. An absent field stands for its default.
 type TopicConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Records older than this may be deleted. Default 604,800,000 (7 days); -1: never.
+	// Records older than this may be deleted. Default 604,800,000 (7 days); -1: never. With `compact` or key_index the default
+	// is -1, and an update that turns both off keeps that value.
 	RetentionMs *int64 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
 	// The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit.
 	RetentionBytes *int64 `protobuf:"varint,2,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
@@ -423,8 +424,25 @@ type TopicConfig struct {
 	// the default out. A partition remembers 300,000 keys, each for 5/4 of the window, so a longer window allows fewer keys a second.
 	// A longer window applies to keys that are first used after the change.
 	IdempotencyWindowMs *int32 `protobuf:"varint,6,opt,name=idempotency_window_ms,json=idempotencyWindowMs,proto3,oneof" json:"idempotency_window_ms,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Delete records that a later one with the same key in the same partition replaces. The others keep their offsets, so the log
+	// gets holes. New records need a key; earlier ones without a key stay. Not with keep_until_settled. Default false.
+	//
+	// Responses leave this field and the following ones out at their defaults. They are refused until all nodes know them.
+	Compact *bool `protobuf:"varint,7,opt,name=compact,proto3,oneof" json:"compact,omitempty"`
+	// Serve the calls of TableService about keys. New records need a key, and must go to that key's partition. The topic cannot get
+	// more partitions. A record's ttl_ms ends in a tombstone. Not with keep_until_settled. Default false.
+	KeyIndex *bool `protobuf:"varint,8,opt,name=key_index,json=keyIndex,proto3,oneof" json:"key_index,omitempty"`
+	// With `compact`: how long a tombstone stays after the first pass over it, for readers that are behind. At least 0.
+	// Default 86,400,000 (24 hours).
+	TombstoneRetentionMs *int64 `protobuf:"varint,9,opt,name=tombstone_retention_ms,json=tombstoneRetentionMs,proto3,oneof" json:"tombstone_retention_ms,omitempty"`
+	// With `compact`: a pass leaves out the records that are younger than this. At least 0, the default.
+	CompactAfterMs *int64 `protobuf:"varint,10,opt,name=compact_after_ms,json=compactAfterMs,proto3,oneof" json:"compact_after_ms,omitempty"`
+	// With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
+	// when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+	// Default 604,800,000 (7 days).
+	CompactWithinMs *int64 `protobuf:"varint,11,opt,name=compact_within_ms,json=compactWithinMs,proto3,oneof" json:"compact_within_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TopicConfig) Reset() {
@@ -495,6 +513,41 @@ func (x *TopicConfig) GetKeepUntilSettled() bool {
 func (x *TopicConfig) GetIdempotencyWindowMs() int32 {
 	if x != nil && x.IdempotencyWindowMs != nil {
 		return *x.IdempotencyWindowMs
+	}
+	return 0
+}
+
+func (x *TopicConfig) GetCompact() bool {
+	if x != nil && x.Compact != nil {
+		return *x.Compact
+	}
+	return false
+}
+
+func (x *TopicConfig) GetKeyIndex() bool {
+	if x != nil && x.KeyIndex != nil {
+		return *x.KeyIndex
+	}
+	return false
+}
+
+func (x *TopicConfig) GetTombstoneRetentionMs() int64 {
+	if x != nil && x.TombstoneRetentionMs != nil {
+		return *x.TombstoneRetentionMs
+	}
+	return 0
+}
+
+func (x *TopicConfig) GetCompactAfterMs() int64 {
+	if x != nil && x.CompactAfterMs != nil {
+		return *x.CompactAfterMs
+	}
+	return 0
+}
+
+func (x *TopicConfig) GetCompactWithinMs() int64 {
+	if x != nil && x.CompactWithinMs != nil {
+		return *x.CompactWithinMs
 	}
 	return 0
 }
@@ -886,20 +939,34 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x02 \x01(\x06R\trestoreId\x12&\n" +
 	"\x0fsource_topic_id\x18\x03 \x01(\x04R\rsourceTopicId\x12\"\n" +
-	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xaa\x03\n" +
+	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xe6\x05\n" +
 	"\vTopicConfig\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12-\n" +
 	"\x10record_bytes_max\x18\x03 \x01(\x05H\x02R\x0erecordBytesMax\x88\x01\x01\x12+\n" +
 	"\x0fbatch_bytes_max\x18\x04 \x01(\x05H\x03R\rbatchBytesMax\x88\x01\x01\x121\n" +
 	"\x12keep_until_settled\x18\x05 \x01(\bH\x04R\x10keepUntilSettled\x88\x01\x01\x127\n" +
-	"\x15idempotency_window_ms\x18\x06 \x01(\x05H\x05R\x13idempotencyWindowMs\x88\x01\x01B\x0f\n" +
+	"\x15idempotency_window_ms\x18\x06 \x01(\x05H\x05R\x13idempotencyWindowMs\x88\x01\x01\x12\x1d\n" +
+	"\acompact\x18\a \x01(\bH\x06R\acompact\x88\x01\x01\x12 \n" +
+	"\tkey_index\x18\b \x01(\bH\aR\bkeyIndex\x88\x01\x01\x129\n" +
+	"\x16tombstone_retention_ms\x18\t \x01(\x03H\bR\x14tombstoneRetentionMs\x88\x01\x01\x12-\n" +
+	"\x10compact_after_ms\x18\n" +
+	" \x01(\x03H\tR\x0ecompactAfterMs\x88\x01\x01\x12/\n" +
+	"\x11compact_within_ms\x18\v \x01(\x03H\n" +
+	"R\x0fcompactWithinMs\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x13\n" +
 	"\x11_record_bytes_maxB\x12\n" +
 	"\x10_batch_bytes_maxB\x15\n" +
 	"\x13_keep_until_settledB\x18\n" +
-	"\x16_idempotency_window_ms\"\xb6\x02\n" +
+	"\x16_idempotency_window_msB\n" +
+	"\n" +
+	"\b_compactB\f\n" +
+	"\n" +
+	"_key_indexB\x19\n" +
+	"\x17_tombstone_retention_msB\x13\n" +
+	"\x11_compact_after_msB\x14\n" +
+	"\x12_compact_within_ms\"\xb6\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12 \n" +
 	"\tleader_id\x18\x02 \x01(\x04H\x00R\bleaderId\x88\x01\x01\x12-\n" +

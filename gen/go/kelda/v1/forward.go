@@ -652,6 +652,28 @@ const ErrorReason_ERROR_REASON_GROUP_EXISTS = stubs.ErrorReason_ERROR_REASON_GRO
 
 const ErrorReason_ERROR_REASON_SCHEMA_IN_USE = stubs.ErrorReason_ERROR_REASON_SCHEMA_IN_USE
 
+const ErrorReason_ERROR_REASON_KEY_REQUIRED = stubs.ErrorReason_ERROR_REASON_KEY_REQUIRED
+
+const ErrorReason_ERROR_REASON_WRONG_PARTITION = stubs.ErrorReason_ERROR_REASON_WRONG_PARTITION
+
+const ErrorReason_ERROR_REASON_PARTITIONS_FIXED = stubs.ErrorReason_ERROR_REASON_PARTITIONS_FIXED
+
+const ErrorReason_ERROR_REASON_KEY_INDEX_FULL = stubs.ErrorReason_ERROR_REASON_KEY_INDEX_FULL
+
+const ErrorReason_ERROR_REASON_KEY_INDEX_LOADING = stubs.ErrorReason_ERROR_REASON_KEY_INDEX_LOADING
+
+const ErrorReason_ERROR_REASON_KEY_INDEX_DISABLED = stubs.ErrorReason_ERROR_REASON_KEY_INDEX_DISABLED
+
+const ErrorReason_ERROR_REASON_COMPACTION_DISABLED = stubs.ErrorReason_ERROR_REASON_COMPACTION_DISABLED
+
+const ErrorReason_ERROR_REASON_KEY_NOT_FOUND = stubs.ErrorReason_ERROR_REASON_KEY_NOT_FOUND
+
+const ErrorReason_ERROR_REASON_REVISION_MISMATCH = stubs.ErrorReason_ERROR_REASON_REVISION_MISMATCH
+
+const ErrorReason_ERROR_REASON_DELETIONS_MISSED = stubs.ErrorReason_ERROR_REASON_DELETIONS_MISSED
+
+const ErrorReason_ERROR_REASON_RECORD_COMPACTED = stubs.ErrorReason_ERROR_REASON_RECORD_COMPACTED
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -1425,6 +1447,112 @@ type GroupPosition = stubs.GroupPosition
 type SubscribeDrain = stubs.SubscribeDrain
 
 var File_kelda_v1_subscribe_proto = stubs.File_kelda_v1_subscribe_proto
+
+type CompactionHold = stubs.CompactionHold
+
+const CompactionHold_COMPACTION_HOLD_UNSPECIFIED = stubs.CompactionHold_COMPACTION_HOLD_UNSPECIFIED
+
+const CompactionHold_COMPACTION_HOLD_CONSUMER_GROUP = stubs.CompactionHold_COMPACTION_HOLD_CONSUMER_GROUP
+
+const CompactionHold_COMPACTION_HOLD_AGE = stubs.CompactionHold_COMPACTION_HOLD_AGE
+
+const CompactionHold_COMPACTION_HOLD_DISK = stubs.CompactionHold_COMPACTION_HOLD_DISK
+
+const CompactionHold_COMPACTION_HOLD_RESTORE = stubs.CompactionHold_COMPACTION_HOLD_RESTORE
+
+const CompactionHold_COMPACTION_HOLD_FAILURE = stubs.CompactionHold_COMPACTION_HOLD_FAILURE
+
+var CompactionHold_name = stubs.CompactionHold_name
+
+var CompactionHold_value = stubs.CompactionHold_value
+
+type KeyEntry = stubs.KeyEntry
+
+type KeyWriter = stubs.KeyWriter
+
+type GetKeyRequest = stubs.GetKeyRequest
+
+type GetKeyResponse = stubs.GetKeyResponse
+
+type PutKeyRequest = stubs.PutKeyRequest
+
+type PutKeyRequest_IfRevision = stubs.PutKeyRequest_IfRevision
+
+type PutKeyRequest_IfAbsent = stubs.PutKeyRequest_IfAbsent
+
+type PutKeyRequest_IfPresent = stubs.PutKeyRequest_IfPresent
+
+type PutKeyResponse = stubs.PutKeyResponse
+
+type DeleteKeyRequest = stubs.DeleteKeyRequest
+
+type DeleteKeyRequest_IfRevision = stubs.DeleteKeyRequest_IfRevision
+
+type DeleteKeyRequest_IfPresent = stubs.DeleteKeyRequest_IfPresent
+
+type DeleteKeyResponse = stubs.DeleteKeyResponse
+
+type ListKeysRequest = stubs.ListKeysRequest
+
+type ListKeysResponse = stubs.ListKeysResponse
+
+type ListKeyRevisionsRequest = stubs.ListKeyRevisionsRequest
+
+type ListKeyRevisionsResponse = stubs.ListKeyRevisionsResponse
+
+type WatchKeysRequest = stubs.WatchKeysRequest
+
+type WatchKeysRequest_Key = stubs.WatchKeysRequest_Key
+
+type WatchKeysRequest_Prefix = stubs.WatchKeysRequest_Prefix
+
+type WatchKeysResponse = stubs.WatchKeysResponse
+
+type CompactTopicRequest = stubs.CompactTopicRequest
+
+type CompactTopicResponse = stubs.CompactTopicResponse
+
+type DescribeTableRequest = stubs.DescribeTableRequest
+
+type DescribeTableResponse = stubs.DescribeTableResponse
+
+type TablePartition = stubs.TablePartition
+
+var File_kelda_v1_table_service_proto = stubs.File_kelda_v1_table_service_proto
+
+const TableService_GetKey_FullMethodName = stubs.TableService_GetKey_FullMethodName
+
+const TableService_PutKey_FullMethodName = stubs.TableService_PutKey_FullMethodName
+
+const TableService_DeleteKey_FullMethodName = stubs.TableService_DeleteKey_FullMethodName
+
+const TableService_ListKeys_FullMethodName = stubs.TableService_ListKeys_FullMethodName
+
+const TableService_ListKeyRevisions_FullMethodName = stubs.TableService_ListKeyRevisions_FullMethodName
+
+const TableService_WatchKeys_FullMethodName = stubs.TableService_WatchKeys_FullMethodName
+
+const TableService_CompactTopic_FullMethodName = stubs.TableService_CompactTopic_FullMethodName
+
+const TableService_DescribeTable_FullMethodName = stubs.TableService_DescribeTable_FullMethodName
+
+type TableServiceClient = stubs.TableServiceClient
+
+var NewTableServiceClient = stubs.NewTableServiceClient
+
+type TableService_WatchKeysClient = stubs.TableService_WatchKeysClient
+
+type TableServiceServer = stubs.TableServiceServer
+
+type UnimplementedTableServiceServer = stubs.UnimplementedTableServiceServer
+
+type UnsafeTableServiceServer = stubs.UnsafeTableServiceServer
+
+var RegisterTableServiceServer = stubs.RegisterTableServiceServer
+
+type TableService_WatchKeysServer = stubs.TableService_WatchKeysServer
+
+var TableService_ServiceDesc = stubs.TableService_ServiceDesc
 
 type RestoreState = stubs.RestoreState
 

@@ -2,7 +2,7 @@
 
 from grpc import StatusCode
 
-from kelda.errors._base import KeldaError, ViolationError
+from kelda.errors._base import KeldaError, RevisionError, ViolationError
 
 __all__ = [
     "AccessLimitReachedError",
@@ -12,6 +12,7 @@ __all__ = [
     "BatchTooLargeError",
     "ChangeUnknownError",
     "ChecksumMismatchError",
+    "CompactionDisabledError",
     "CorruptDataError",
     "CredentialsExpiredError",
     "CredentialsInvalidError",
@@ -19,6 +20,7 @@ __all__ = [
     "CredentialsRevokedError",
     "DeadlineExceededError",
     "DecompressedTooLargeError",
+    "DeletionsMissedError",
     "DiskFullError",
     "ExpectedOffsetMismatchError",
     "FilterFailedError",
@@ -33,6 +35,11 @@ __all__ = [
     "InvalidRecordError",
     "InvalidSchemaError",
     "InvalidTopicNameError",
+    "KeyIndexDisabledError",
+    "KeyIndexFullError",
+    "KeyIndexLoadingError",
+    "KeyNotFoundError",
+    "KeyRequiredError",
     "LastNodeError",
     "LeaseLostError",
     "LimitReachedError",
@@ -53,15 +60,18 @@ __all__ = [
     "OffsetOutOfRangeError",
     "OriginNotAllowedError",
     "OverloadedError",
+    "PartitionsFixedError",
     "PermissionDeniedError",
     "ProducerFencedError",
     "QuorumLostError",
     "QuotaExceededError",
+    "RecordCompactedError",
     "RecordCountMismatchError",
     "RecordTooLargeError",
     "RecoveryOutdatedError",
     "ReplicaBehindError",
     "ReplicasFullError",
+    "RevisionMismatchError",
     "SchemaInUseError",
     "SchemaNotFoundError",
     "SequenceOutOfOrderError",
@@ -84,6 +94,7 @@ __all__ = [
     "UnknownTokenError",
     "UnknownTopicError",
     "WindowTooLargeError",
+    "WrongPartitionError",
 ]
 
 
@@ -1245,6 +1256,174 @@ class SchemaInUseError(KeldaError):
 
     reason = "SCHEMA_IN_USE"
     code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class KeyRequiredError(KeldaError):
+    """KEY_REQUIRED.
+
+    A record has no key, and the topic is compacted or has a key index. The call wrote nothing.
+
+    Advice: give each record a key.
+
+    Metadata: `topic`, `record_index`.
+    """
+
+    reason = "KEY_REQUIRED"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class WrongPartitionError(KeldaError):
+    """WRONG_PARTITION.
+
+    The topic has a key index, and the key of a record belongs to another partition. The call wrote
+    nothing.
+
+    Advice: send each record to the partition of its key.
+
+    Metadata: `topic`, `partition`, `record_index`, `expected_partition`.
+    """
+
+    reason = "WRONG_PARTITION"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class PartitionsFixedError(KeldaError):
+    """PARTITIONS_FIXED.
+
+    A topic with a key index cannot get more partitions.
+
+    Advice: copy the topic to one with more partitions.
+
+    Metadata: `topic`.
+    """
+
+    reason = "PARTITIONS_FIXED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class KeyIndexFullError(KeldaError):
+    """KEY_INDEX_FULL.
+
+    The key indexes of the partition's leader have used up their memory. The partition takes deletions,
+    and if it is compacted, new values of present keys.
+
+    Advice: delete keys or old records, or raise --key-index-bytes.
+
+    Metadata: `topic`, `partition`, `limit_bytes`.
+    """
+
+    reason = "KEY_INDEX_FULL"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class KeyIndexLoadingError(KeldaError):
+    """KEY_INDEX_LOADING.
+
+    The partition's leader is still reading its log into the key index.
+
+    Advice: retry.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "KEY_INDEX_LOADING"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class KeyIndexDisabledError(KeldaError):
+    """KEY_INDEX_DISABLED.
+
+    The topic has no key index.
+
+    Advice: turn on key_index for the topic.
+
+    Metadata: `topic`.
+    """
+
+    reason = "KEY_INDEX_DISABLED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class CompactionDisabledError(KeldaError):
+    """COMPACTION_DISABLED.
+
+    The topic is not compacted.
+
+    Advice: turn on compact for the topic.
+
+    Metadata: `topic`.
+    """
+
+    reason = "COMPACTION_DISABLED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class KeyNotFoundError(KeldaError):
+    """KEY_NOT_FOUND.
+
+    The key is absent.
+
+    Advice: put the key, or check its spelling.
+
+    Metadata: `topic`.
+    """
+
+    reason = "KEY_NOT_FOUND"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class RevisionMismatchError(RevisionError):
+    """REVISION_MISMATCH.
+
+    The condition of a write does not hold. `revision` is that of the key, and is left out if the key is
+    absent.
+
+    Advice: read the key again, then decide.
+
+    Metadata: `revision`.
+    """
+
+    reason = "REVISION_MISMATCH"
+    code = StatusCode.ABORTED
+    retryable = False
+
+
+class DeletionsMissedError(KeldaError):
+    """DELETIONS_MISSED.
+
+    Tombstones are gone that the reader has not seen, so it may hold keys that are deleted.
+
+    Advice: discard what was read, and start again from the beginning.
+
+    Metadata: `topic`, `partition`, `offset`, `tombstone_horizon`.
+    """
+
+    reason = "DELETIONS_MISSED"
+    code = StatusCode.OUT_OF_RANGE
+    retryable = False
+
+
+class RecordCompactedError(KeldaError):
+    """RECORD_COMPACTED.
+
+    Compaction has removed the record at this offset.
+
+    Advice: read the newest record of its key.
+
+    Metadata: `topic`, `partition`, `offset`.
+    """
+
+    reason = "RECORD_COMPACTED"
+    code = StatusCode.NOT_FOUND
     retryable = False
 
 

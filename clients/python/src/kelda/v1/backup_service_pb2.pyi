@@ -149,6 +149,7 @@ class RestoreRecordsRequest(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     NO_RECORDS_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     topic_id: _builtins.int
@@ -159,6 +160,8 @@ class RestoreRecordsRequest(_message.Message):
     """Oldest offset that readers are to see, the same in all requests of a partition. It may lie inside the first batch."""
     no_records: _builtins.bool
     """The partition has no records to restore, and its next record is to get log_start_offset. Only without batches."""
+    tombstone_horizon: _builtins.int
+    """With sparse batches, which MUST precede all other stored ones of the partition: its PartitionPosition.tombstone_horizon."""
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredBatch]:
         """Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log."""
@@ -172,10 +175,11 @@ class RestoreRecordsRequest(_message.Message):
         log_start_offset: _builtins.int = ...,
         batches: _abc.Iterable[Global___RestoredBatch] | None = ...,
         no_records: _builtins.bool = ...,
+        tombstone_horizon: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "log_start_offset", b"log_start_offset", "no_records", b"no_records", "partition", b"partition", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "log_start_offset", b"log_start_offset", "no_records", b"no_records", "partition", b"partition", "tombstone_horizon", b"tombstone_horizon", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,7 +27,7 @@ from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 from kelda.v1 import subscribe_pb2 as kelda_dot_v1_dot_subscribe__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ekelda/v1/consume_service.proto\x12\x08kelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\x85\x02\n\x0c\x46\x65tchRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12&\n\x05start\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x13\n\x0bwait_ms_max\x18\x04 \x01(\x05\x12\x11\n\tbytes_min\x18\x05 \x01(\x05\x12\x11\n\tbytes_max\x18\x06 \x01(\x05\x12&\n\x06\x66ormat\x18\x07 \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x15\n\x08topic_id\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\x14\n\x0cskip_damaged\x18\t \x01(\x08\x12\x0e\n\x06\x66ilter\x18\n \x01(\tB\x0b\n\t_topic_id\"\x84\x02\n\rFetchResponse\x12)\n\x07records\x18\x01 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x02 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x13\n\x0bnext_offset\x18\x03 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x04 \x01(\x03\x12\x12\n\nend_offset\x18\x05 \x01(\x03\x12\x10\n\x08topic_id\x18\x06 \x01(\x04\x12!\n\x03gap\x18\x07 \x01(\x0b\x32\x14.kelda.v1.ConsumeGap\x12\x10\n\x08\x66iltered\x18\x08 \x01(\x08\x12\x16\n\x0eschema_version\x18\t \x01(\x05\"h\n\x10GetRecordRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x15\n\x08topic_id\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"g\n\x11GetRecordResponse\x12(\n\x06record\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x16\n\x0eschema_version\x18\x03 \x01(\x05\"s\n\x0ePartitionStart\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12&\n\x05start\x18\x02 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x17\n\nend_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\r\n\x0b_end_offset\"\xfe\x02\n\x0e\x43onsumeRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12,\n\npartitions\x18\x02 \x03(\x0b\x32\x18.kelda.v1.PartitionStart\x12&\n\x05start\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x0e\n\x06\x66ollow\x18\x04 \x01(\x08\x12&\n\x06\x66ormat\x18\x05 \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x33\n\x0fon_out_of_range\x18\x06 \x01(\x0e\x32\x1a.kelda.v1.OutOfRangePolicy\x12\x1d\n\x15heartbeat_interval_ms\x18\x07 \x01(\x05\x12\x19\n\x11message_bytes_max\x18\x08 \x01(\x05\x12\x15\n\x08topic_id\x18\t \x01(\x04H\x00\x88\x01\x01\x12\x16\n\x0e\x61ll_partitions\x18\n \x01(\x08\x12\x14\n\x0cskip_damaged\x18\x0b \x01(\x08\x12\x0e\n\x06\x66ilter\x18\x0c \x01(\tB\x0b\n\t_topic_id\"\xad\x02\n\x0f\x43onsumeResponse\x12+\n\x07started\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ConsumeStartedH\x00\x12+\n\x07records\x18\x02 \x01(\x0b\x32\x18.kelda.v1.ConsumeRecordsH\x00\x12/\n\theartbeat\x18\x03 \x01(\x0b\x32\x1a.kelda.v1.ConsumeHeartbeatH\x00\x12#\n\x03gap\x18\x04 \x01(\x0b\x32\x14.kelda.v1.ConsumeGapH\x00\x12#\n\x03\x65nd\x18\x05 \x01(\x0b\x32\x14.kelda.v1.ConsumeEndH\x00\x12<\n\x10partitions_added\x18\x06 \x01(\x0b\x32 .kelda.v1.ConsumePartitionsAddedH\x00\x42\x07\n\x05\x65vent\"\x9b\x01\n\x0e\x43onsumeStarted\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\x12\x1d\n\x15heartbeat_interval_ms\x18\x02 \x01(\x05\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12\x10\n\x08\x66iltered\x18\x04 \x01(\x08\x12\x16\n\x0eschema_version\x18\x05 \x01(\x05\"\xe1\x01\n\x0e\x43onsumeRecords\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12)\n\x07records\x18\x02 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x03 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x13\n\x0bnext_offset\x18\x04 \x01(\x03\x12\x12\n\nend_offset\x18\x05 \x01(\x03\x12\x12\n\nend_age_ms\x18\x06 \x01(\x03\x12\x14\n\x0cthrottled_ms\x18\x07 \x01(\x03\x12\x16\n\x0eschema_version\x18\x08 \x01(\x05\"X\n\x10\x43onsumeHeartbeat\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\x12\x14\n\x0cthrottled_ms\x18\x02 \x01(\x03\"X\n\nConsumeGap\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x02 \x01(\x03\x12\x11\n\tto_offset\x18\x03 \x01(\x03\x12\x0f\n\x07\x64\x61maged\x18\x04 \x01(\x08\"<\n\nConsumeEnd\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\"H\n\x16\x43onsumePartitionsAdded\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition*\x97\x01\n\x10OutOfRangePolicy\x12#\n\x1fOUT_OF_RANGE_POLICY_UNSPECIFIED\x10\x00\x12\x1c\n\x18OUT_OF_RANGE_POLICY_FAIL\x10\x01\x12 \n\x1cOUT_OF_RANGE_POLICY_EARLIEST\x10\x02\x12\x1e\n\x1aOUT_OF_RANGE_POLICY_LATEST\x10\x03\x32\x9c\x02\n\x0e\x43onsumeService\x12\x38\n\x05\x46\x65tch\x12\x16.kelda.v1.FetchRequest\x1a\x17.kelda.v1.FetchResponse\x12\x44\n\tGetRecord\x12\x1a.kelda.v1.GetRecordRequest\x1a\x1b.kelda.v1.GetRecordResponse\x12@\n\x07\x43onsume\x12\x18.kelda.v1.ConsumeRequest\x1a\x19.kelda.v1.ConsumeResponse0\x01\x12H\n\tSubscribe\x12\x1a.kelda.v1.SubscribeRequest\x1a\x1b.kelda.v1.SubscribeResponse(\x01\x30\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ekelda/v1/consume_service.proto\x12\x08kelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xd3\x02\n\x0c\x46\x65tchRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12&\n\x05start\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x13\n\x0bwait_ms_max\x18\x04 \x01(\x05\x12\x11\n\tbytes_min\x18\x05 \x01(\x05\x12\x11\n\tbytes_max\x18\x06 \x01(\x05\x12&\n\x06\x66ormat\x18\x07 \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x15\n\x08topic_id\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\x14\n\x0cskip_damaged\x18\t \x01(\x08\x12\x0e\n\x06\x66ilter\x18\n \x01(\t\x12\x16\n\x0esparse_batches\x18\x0b \x01(\x08\x12\x1e\n\x11tombstone_horizon\x18\x0c \x01(\x03H\x01\x88\x01\x01\x42\x0b\n\t_topic_idB\x14\n\x12_tombstone_horizon\"\x9f\x02\n\rFetchResponse\x12)\n\x07records\x18\x01 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x02 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x13\n\x0bnext_offset\x18\x03 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x04 \x01(\x03\x12\x12\n\nend_offset\x18\x05 \x01(\x03\x12\x10\n\x08topic_id\x18\x06 \x01(\x04\x12!\n\x03gap\x18\x07 \x01(\x0b\x32\x14.kelda.v1.ConsumeGap\x12\x10\n\x08\x66iltered\x18\x08 \x01(\x08\x12\x16\n\x0eschema_version\x18\t \x01(\x05\x12\x19\n\x11tombstone_horizon\x18\n \x01(\x03\"h\n\x10GetRecordRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\x15\n\x08topic_id\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"g\n\x11GetRecordResponse\x12(\n\x06record\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x16\n\x0eschema_version\x18\x03 \x01(\x05\"\xa9\x01\n\x0ePartitionStart\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12&\n\x05start\x18\x02 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x17\n\nend_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x1e\n\x11tombstone_horizon\x18\x04 \x01(\x03H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x14\n\x12_tombstone_horizon\"\xaf\x03\n\x0e\x43onsumeRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12,\n\npartitions\x18\x02 \x03(\x0b\x32\x18.kelda.v1.PartitionStart\x12&\n\x05start\x18\x03 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12\x0e\n\x06\x66ollow\x18\x04 \x01(\x08\x12&\n\x06\x66ormat\x18\x05 \x01(\x0e\x32\x16.kelda.v1.RecordFormat\x12\x33\n\x0fon_out_of_range\x18\x06 \x01(\x0e\x32\x1a.kelda.v1.OutOfRangePolicy\x12\x1d\n\x15heartbeat_interval_ms\x18\x07 \x01(\x05\x12\x19\n\x11message_bytes_max\x18\x08 \x01(\x05\x12\x15\n\x08topic_id\x18\t \x01(\x04H\x00\x88\x01\x01\x12\x16\n\x0e\x61ll_partitions\x18\n \x01(\x08\x12\x14\n\x0cskip_damaged\x18\x0b \x01(\x08\x12\x0e\n\x06\x66ilter\x18\x0c \x01(\t\x12\x16\n\x0esparse_batches\x18\r \x01(\x08\x12\x17\n\x0f\x63heck_deletions\x18\x0e \x01(\x08\x42\x0b\n\t_topic_id\"\xad\x02\n\x0f\x43onsumeResponse\x12+\n\x07started\x18\x01 \x01(\x0b\x32\x18.kelda.v1.ConsumeStartedH\x00\x12+\n\x07records\x18\x02 \x01(\x0b\x32\x18.kelda.v1.ConsumeRecordsH\x00\x12/\n\theartbeat\x18\x03 \x01(\x0b\x32\x1a.kelda.v1.ConsumeHeartbeatH\x00\x12#\n\x03gap\x18\x04 \x01(\x0b\x32\x14.kelda.v1.ConsumeGapH\x00\x12#\n\x03\x65nd\x18\x05 \x01(\x0b\x32\x14.kelda.v1.ConsumeEndH\x00\x12<\n\x10partitions_added\x18\x06 \x01(\x0b\x32 .kelda.v1.ConsumePartitionsAddedH\x00\x42\x07\n\x05\x65vent\"\x9b\x01\n\x0e\x43onsumeStarted\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\x12\x1d\n\x15heartbeat_interval_ms\x18\x02 \x01(\x05\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x12\x10\n\x08\x66iltered\x18\x04 \x01(\x08\x12\x16\n\x0eschema_version\x18\x05 \x01(\x05\"\x96\x02\n\x0e\x43onsumeRecords\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12)\n\x07records\x18\x02 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x03 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x13\n\x0bnext_offset\x18\x04 \x01(\x03\x12\x12\n\nend_offset\x18\x05 \x01(\x03\x12\x12\n\nend_age_ms\x18\x06 \x01(\x03\x12\x14\n\x0cthrottled_ms\x18\x07 \x01(\x03\x12\x16\n\x0eschema_version\x18\x08 \x01(\x05\x12\x19\n\x11tombstone_horizon\x18\t \x01(\x03\x12\x18\n\x10log_start_offset\x18\n \x01(\x03\"X\n\x10\x43onsumeHeartbeat\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\x12\x14\n\x0cthrottled_ms\x18\x02 \x01(\x03\"\xa1\x01\n\nConsumeGap\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x02 \x01(\x03\x12\x11\n\tto_offset\x18\x03 \x01(\x03\x12\x0f\n\x07\x64\x61maged\x18\x04 \x01(\x08\x12\x11\n\tcompacted\x18\x05 \x01(\x08\x12\x1e\n\x11tombstone_horizon\x18\x06 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_tombstone_horizon\"<\n\nConsumeEnd\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition\"H\n\x16\x43onsumePartitionsAdded\x12.\n\tpositions\x18\x01 \x03(\x0b\x32\x1b.kelda.v1.PartitionPosition*\x97\x01\n\x10OutOfRangePolicy\x12#\n\x1fOUT_OF_RANGE_POLICY_UNSPECIFIED\x10\x00\x12\x1c\n\x18OUT_OF_RANGE_POLICY_FAIL\x10\x01\x12 \n\x1cOUT_OF_RANGE_POLICY_EARLIEST\x10\x02\x12\x1e\n\x1aOUT_OF_RANGE_POLICY_LATEST\x10\x03\x32\x9c\x02\n\x0e\x43onsumeService\x12\x38\n\x05\x46\x65tch\x12\x16.kelda.v1.FetchRequest\x1a\x17.kelda.v1.FetchResponse\x12\x44\n\tGetRecord\x12\x1a.kelda.v1.GetRecordRequest\x1a\x1b.kelda.v1.GetRecordResponse\x12@\n\x07\x43onsume\x12\x18.kelda.v1.ConsumeRequest\x1a\x19.kelda.v1.ConsumeResponse0\x01\x12H\n\tSubscribe\x12\x1a.kelda.v1.SubscribeRequest\x1a\x1b.kelda.v1.SubscribeResponse(\x01\x30\x01\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,34 +35,34 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.consume_service_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_OUTOFRANGEPOLICY']._serialized_start=2365
-  _globals['_OUTOFRANGEPOLICY']._serialized_end=2516
+  _globals['_OUTOFRANGEPOLICY']._serialized_start=2701
+  _globals['_OUTOFRANGEPOLICY']._serialized_end=2852
   _globals['_FETCHREQUEST']._serialized_start=119
-  _globals['_FETCHREQUEST']._serialized_end=380
-  _globals['_FETCHRESPONSE']._serialized_start=383
-  _globals['_FETCHRESPONSE']._serialized_end=643
-  _globals['_GETRECORDREQUEST']._serialized_start=645
-  _globals['_GETRECORDREQUEST']._serialized_end=749
-  _globals['_GETRECORDRESPONSE']._serialized_start=751
-  _globals['_GETRECORDRESPONSE']._serialized_end=854
-  _globals['_PARTITIONSTART']._serialized_start=856
-  _globals['_PARTITIONSTART']._serialized_end=971
-  _globals['_CONSUMEREQUEST']._serialized_start=974
-  _globals['_CONSUMEREQUEST']._serialized_end=1356
-  _globals['_CONSUMERESPONSE']._serialized_start=1359
-  _globals['_CONSUMERESPONSE']._serialized_end=1660
-  _globals['_CONSUMESTARTED']._serialized_start=1663
-  _globals['_CONSUMESTARTED']._serialized_end=1818
-  _globals['_CONSUMERECORDS']._serialized_start=1821
-  _globals['_CONSUMERECORDS']._serialized_end=2046
-  _globals['_CONSUMEHEARTBEAT']._serialized_start=2048
-  _globals['_CONSUMEHEARTBEAT']._serialized_end=2136
-  _globals['_CONSUMEGAP']._serialized_start=2138
-  _globals['_CONSUMEGAP']._serialized_end=2226
-  _globals['_CONSUMEEND']._serialized_start=2228
-  _globals['_CONSUMEEND']._serialized_end=2288
-  _globals['_CONSUMEPARTITIONSADDED']._serialized_start=2290
-  _globals['_CONSUMEPARTITIONSADDED']._serialized_end=2362
-  _globals['_CONSUMESERVICE']._serialized_start=2519
-  _globals['_CONSUMESERVICE']._serialized_end=2803
+  _globals['_FETCHREQUEST']._serialized_end=458
+  _globals['_FETCHRESPONSE']._serialized_start=461
+  _globals['_FETCHRESPONSE']._serialized_end=748
+  _globals['_GETRECORDREQUEST']._serialized_start=750
+  _globals['_GETRECORDREQUEST']._serialized_end=854
+  _globals['_GETRECORDRESPONSE']._serialized_start=856
+  _globals['_GETRECORDRESPONSE']._serialized_end=959
+  _globals['_PARTITIONSTART']._serialized_start=962
+  _globals['_PARTITIONSTART']._serialized_end=1131
+  _globals['_CONSUMEREQUEST']._serialized_start=1134
+  _globals['_CONSUMEREQUEST']._serialized_end=1565
+  _globals['_CONSUMERESPONSE']._serialized_start=1568
+  _globals['_CONSUMERESPONSE']._serialized_end=1869
+  _globals['_CONSUMESTARTED']._serialized_start=1872
+  _globals['_CONSUMESTARTED']._serialized_end=2027
+  _globals['_CONSUMERECORDS']._serialized_start=2030
+  _globals['_CONSUMERECORDS']._serialized_end=2308
+  _globals['_CONSUMEHEARTBEAT']._serialized_start=2310
+  _globals['_CONSUMEHEARTBEAT']._serialized_end=2398
+  _globals['_CONSUMEGAP']._serialized_start=2401
+  _globals['_CONSUMEGAP']._serialized_end=2562
+  _globals['_CONSUMEEND']._serialized_start=2564
+  _globals['_CONSUMEEND']._serialized_end=2624
+  _globals['_CONSUMEPARTITIONSADDED']._serialized_start=2626
+  _globals['_CONSUMEPARTITIONSADDED']._serialized_end=2698
+  _globals['_CONSUMESERVICE']._serialized_start=2855
+  _globals['_CONSUMESERVICE']._serialized_end=3139
 # @@protoc_insertion_point(module_scope)

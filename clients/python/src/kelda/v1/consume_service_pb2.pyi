@@ -65,6 +65,8 @@ class FetchRequest(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    SPARSE_BATCHES_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -95,6 +97,12 @@ class FetchRequest(_message.Message):
 
     If the filter fails on a record, the matches before it are returned first, and the next call fails with FILTER_FAILED.
     """
+    sparse_batches: _builtins.bool
+    """With RECORD_FORMAT_BATCHES: the reader knows StoredBatch.holes. Otherwise the consecutive records between holes are packed anew."""
+    tombstone_horizon: _builtins.int
+    """With an offset as `start`: FetchResponse.tombstone_horizon of the call before. The call fails with DELETIONS_MISSED if the
+    horizon is now beyond both. Absent: no check.
+    """
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
         """First record wanted. An offset must be in [log_start_offset, end_offset]; at end_offset the call waits."""
@@ -112,13 +120,20 @@ class FetchRequest(_message.Message):
         topic_id: _builtins.int | None = ...,
         skip_damaged: _builtins.bool = ...,
         filter: _builtins.str = ...,
+        sparse_batches: _builtins.bool = ...,
+        tombstone_horizon: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon", "_topic_id", b"_topic_id", "start", b"start", "tombstone_horizon", b"tombstone_horizon", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "filter", b"filter", "format", b"format", "partition", b"partition", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon", "_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "filter", b"filter", "format", b"format", "partition", b"partition", "skip_damaged", b"skip_damaged", "sparse_batches", b"sparse_batches", "start", b"start", "tombstone_horizon", b"tombstone_horizon", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__tombstone_horizon: _TypeAlias = _typing.Literal["tombstone_horizon"]  # noqa: Y015
+    _WhichOneofArgType__tombstone_horizon: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon"]  # noqa: Y015
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tombstone_horizon) -> _WhichOneofReturnType__tombstone_horizon | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___FetchRequest: _TypeAlias = FetchRequest  # noqa: Y015
@@ -138,6 +153,7 @@ class FetchResponse(_message.Message):
     GAP_FIELD_NUMBER: _builtins.int
     FILTERED_FIELD_NUMBER: _builtins.int
     SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
     next_offset: _builtins.int
     """Offset to continue at."""
     log_start_offset: _builtins.int
@@ -150,6 +166,8 @@ class FetchResponse(_message.Message):
     """Whether the filter was applied. A client that gives one MUST check this, since an older node ignores it."""
     schema_version: _builtins.int
     """Newest version of the topic's schema. 0: it has none."""
+    tombstone_horizon: _builtins.int
+    """As in PartitionPosition."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]:
         """The records, with RECORD_FORMAT_RECORDS."""
@@ -174,10 +192,11 @@ class FetchResponse(_message.Message):
         gap: Global___ConsumeGap | None = ...,
         filtered: _builtins.bool = ...,
         schema_version: _builtins.int = ...,
+        tombstone_horizon: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["gap", b"gap"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "filtered", b"filtered", "gap", b"gap", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "schema_version", b"schema_version", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "filtered", b"filtered", "gap", b"gap", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "schema_version", b"schema_version", "tombstone_horizon", b"tombstone_horizon", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -260,11 +279,16 @@ class PartitionStart(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     end_offset: _builtins.int
     """Stop before this offset, if the log is longer. Not with ConsumeRequest.follow. A packed batch comes whole, so skip its
     records from this offset on.
+    """
+    tombstone_horizon: _builtins.int
+    """With ConsumeRequest.check_deletions and an offset as `start`: the horizon that was saved with that offset, or 0.
+    Absent: the reader has read nothing before, so it has missed nothing.
     """
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
@@ -276,14 +300,20 @@ class PartitionStart(_message.Message):
         partition: _builtins.int = ...,
         start: _position_pb2.StartPosition | None = ...,
         end_offset: _builtins.int | None = ...,
+        tombstone_horizon: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_tombstone_horizon", b"_tombstone_horizon", "end_offset", b"end_offset", "start", b"start", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "partition", b"partition", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_tombstone_horizon", b"_tombstone_horizon", "end_offset", b"end_offset", "partition", b"partition", "start", b"start", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__tombstone_horizon: _TypeAlias = _typing.Literal["tombstone_horizon"]  # noqa: Y015
+    _WhichOneofArgType__tombstone_horizon: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tombstone_horizon) -> _WhichOneofReturnType__tombstone_horizon | None: ...
 
 Global___PartitionStart: _TypeAlias = PartitionStart  # noqa: Y015
 
@@ -305,6 +335,8 @@ class ConsumeRequest(_message.Message):
     ALL_PARTITIONS_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
+    SPARSE_BATCHES_FIELD_NUMBER: _builtins.int
+    CHECK_DELETIONS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     follow: _builtins.bool
@@ -332,6 +364,12 @@ class ConsumeRequest(_message.Message):
     """As FetchRequest.filter. Heartbeats then also come while records flow, and their positions move past the records that do not
     match. If the filter fails on a record, the stream ends with FILTER_FAILED after that partition's earlier matches.
     """
+    sparse_batches: _builtins.bool
+    """As FetchRequest.sparse_batches. Without it and without a filter, a ConsumeGap may announce each hole between batches."""
+    check_deletions: _builtins.bool
+    """End with DELETIONS_MISSED if compaction drops a tombstone that the reader has not reached: the partition's tombstone horizon rises
+    beyond the reader's horizon and position. If on_out_of_range allows gaps, a ConsumeGap says so instead, and the stream goes on.
+    """
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionStart]:
         """Partitions to read. None: all, as with all_partitions."""
@@ -355,10 +393,12 @@ class ConsumeRequest(_message.Message):
         all_partitions: _builtins.bool = ...,
         skip_damaged: _builtins.bool = ...,
         filter: _builtins.str = ...,
+        sparse_batches: _builtins.bool = ...,
+        check_deletions: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "filter", b"filter", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "check_deletions", b"check_deletions", "filter", b"filter", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "skip_damaged", b"skip_damaged", "sparse_batches", b"sparse_batches", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -476,6 +516,8 @@ class ConsumeRecords(_message.Message):
     END_AGE_MS_FIELD_NUMBER: _builtins.int
     THROTTLED_MS_FIELD_NUMBER: _builtins.int
     SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     next_offset: _builtins.int
@@ -488,6 +530,10 @@ class ConsumeRecords(_message.Message):
     """As ConsumeHeartbeat.throttled_ms."""
     schema_version: _builtins.int
     """As FetchResponse.schema_version."""
+    tombstone_horizon: _builtins.int
+    """As in PartitionPosition."""
+    log_start_offset: _builtins.int
+    """As in PartitionPosition."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]:
         """The records, with RECORD_FORMAT_RECORDS."""
@@ -507,10 +553,12 @@ class ConsumeRecords(_message.Message):
         end_age_ms: _builtins.int = ...,
         throttled_ms: _builtins.int = ...,
         schema_version: _builtins.int = ...,
+        tombstone_horizon: _builtins.int = ...,
+        log_start_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "schema_version", b"schema_version", "throttled_ms", b"throttled_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "schema_version", b"schema_version", "throttled_ms", b"throttled_ms", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -554,6 +602,8 @@ class ConsumeGap(_message.Message):
     FROM_OFFSET_FIELD_NUMBER: _builtins.int
     TO_OFFSET_FIELD_NUMBER: _builtins.int
     DAMAGED_FIELD_NUMBER: _builtins.int
+    COMPACTED_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     from_offset: _builtins.int
@@ -562,6 +612,10 @@ class ConsumeGap(_message.Message):
     """Where it goes on."""
     damaged: _builtins.bool
     """Whether the records are damaged, not deleted."""
+    compacted: _builtins.bool
+    """It is only a hole: compaction has removed these records."""
+    tombstone_horizon: _builtins.int
+    """Only with ConsumeRequest.check_deletions: the reader has missed deletions, and this is its horizon from now on. Such a gap is empty."""
     def __init__(
         self,
         *,
@@ -569,12 +623,16 @@ class ConsumeGap(_message.Message):
         from_offset: _builtins.int = ...,
         to_offset: _builtins.int = ...,
         damaged: _builtins.bool = ...,
+        compacted: _builtins.bool = ...,
+        tombstone_horizon: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged", b"damaged", "from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon", "compacted", b"compacted", "damaged", b"damaged", "from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__tombstone_horizon: _TypeAlias = _typing.Literal["tombstone_horizon"]  # noqa: Y015
+    _WhichOneofArgType__tombstone_horizon: _TypeAlias = _typing.Literal["_tombstone_horizon", b"_tombstone_horizon"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tombstone_horizon) -> _WhichOneofReturnType__tombstone_horizon | None: ...
 
 Global___ConsumeGap: _TypeAlias = ConsumeGap  # noqa: Y015
 

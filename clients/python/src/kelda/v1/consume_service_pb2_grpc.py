@@ -74,7 +74,7 @@ class ConsumeServiceServicer:
 
     def GetRecord(self, request, context):
         """Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-        any more, or not yet.
+        any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -42,7 +42,7 @@ class ConsumeServiceStub:
     """
     GetRecord: _grpc.UnaryUnaryMultiCallable[_consume_service_pb2.GetRecordRequest, _consume_service_pb2.GetRecordResponse]
     """Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-    any more, or not yet.
+    any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
     """
     Consume: _grpc.UnaryStreamMultiCallable[_consume_service_pb2.ConsumeRequest, _consume_service_pb2.ConsumeResponse]
     """Streams records of one or more partitions.
@@ -101,7 +101,7 @@ class ConsumeServiceAsyncStub(ConsumeServiceStub):
     """
     GetRecord: _aio.UnaryUnaryMultiCallable[_consume_service_pb2.GetRecordRequest, _consume_service_pb2.GetRecordResponse]  # type: ignore[assignment]
     """Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-    any more, or not yet.
+    any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
     """
     Consume: _aio.UnaryStreamMultiCallable[_consume_service_pb2.ConsumeRequest, _consume_service_pb2.ConsumeResponse]  # type: ignore[assignment]
     """Streams records of one or more partitions.
@@ -169,7 +169,7 @@ class ConsumeServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_consume_service_pb2.GetRecordResponse, _abc.Awaitable[_consume_service_pb2.GetRecordResponse]]:
         """Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-        any more, or not yet.
+        any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
         """
 
     @_abc_1.abstractmethod

@@ -208,6 +208,30 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """A consumer group of this name exists."""
     ERROR_REASON_SCHEMA_IN_USE: _ErrorReason.ValueType  # 79
     """The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe."""
+    ERROR_REASON_KEY_REQUIRED: _ErrorReason.ValueType  # 80
+    """A record has no key, and the topic is compacted or has a key index. The call wrote nothing."""
+    ERROR_REASON_WRONG_PARTITION: _ErrorReason.ValueType  # 81
+    """The topic has a key index, and the key of a record belongs to another partition. The call wrote nothing."""
+    ERROR_REASON_PARTITIONS_FIXED: _ErrorReason.ValueType  # 82
+    """A topic with a key index cannot get more partitions."""
+    ERROR_REASON_KEY_INDEX_FULL: _ErrorReason.ValueType  # 83
+    """The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
+    new values of present keys.
+    """
+    ERROR_REASON_KEY_INDEX_LOADING: _ErrorReason.ValueType  # 84
+    """The partition's leader is still reading its log into the key index."""
+    ERROR_REASON_KEY_INDEX_DISABLED: _ErrorReason.ValueType  # 85
+    """The topic has no key index."""
+    ERROR_REASON_COMPACTION_DISABLED: _ErrorReason.ValueType  # 86
+    """The topic is not compacted."""
+    ERROR_REASON_KEY_NOT_FOUND: _ErrorReason.ValueType  # 87
+    """The key is absent."""
+    ERROR_REASON_REVISION_MISMATCH: _ErrorReason.ValueType  # 88
+    """The condition of a write does not hold. `revision` is that of the key, and is left out if the key is absent."""
+    ERROR_REASON_DELETIONS_MISSED: _ErrorReason.ValueType  # 89
+    """Tombstones are gone that the reader has not seen, so it may hold keys that are deleted."""
+    ERROR_REASON_RECORD_COMPACTED: _ErrorReason.ValueType  # 90
+    """Compaction has removed the record at this offset."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -404,6 +428,30 @@ ERROR_REASON_GROUP_EXISTS: ErrorReason.ValueType  # 78
 """A consumer group of this name exists."""
 ERROR_REASON_SCHEMA_IN_USE: ErrorReason.ValueType  # 79
 """The filters of `count` consumer groups would fail with this change of the schema. `groups` names some that the caller may describe."""
+ERROR_REASON_KEY_REQUIRED: ErrorReason.ValueType  # 80
+"""A record has no key, and the topic is compacted or has a key index. The call wrote nothing."""
+ERROR_REASON_WRONG_PARTITION: ErrorReason.ValueType  # 81
+"""The topic has a key index, and the key of a record belongs to another partition. The call wrote nothing."""
+ERROR_REASON_PARTITIONS_FIXED: ErrorReason.ValueType  # 82
+"""A topic with a key index cannot get more partitions."""
+ERROR_REASON_KEY_INDEX_FULL: ErrorReason.ValueType  # 83
+"""The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
+new values of present keys.
+"""
+ERROR_REASON_KEY_INDEX_LOADING: ErrorReason.ValueType  # 84
+"""The partition's leader is still reading its log into the key index."""
+ERROR_REASON_KEY_INDEX_DISABLED: ErrorReason.ValueType  # 85
+"""The topic has no key index."""
+ERROR_REASON_COMPACTION_DISABLED: ErrorReason.ValueType  # 86
+"""The topic is not compacted."""
+ERROR_REASON_KEY_NOT_FOUND: ErrorReason.ValueType  # 87
+"""The key is absent."""
+ERROR_REASON_REVISION_MISMATCH: ErrorReason.ValueType  # 88
+"""The condition of a write does not hold. `revision` is that of the key, and is left out if the key is absent."""
+ERROR_REASON_DELETIONS_MISSED: ErrorReason.ValueType  # 89
+"""Tombstones are gone that the reader has not seen, so it may hold keys that are deleted."""
+ERROR_REASON_RECORD_COMPACTED: ErrorReason.ValueType  # 90
+"""Compaction has removed the record at this offset."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/limits.proto\x12\x08kelda.v1\"\xa2\x02\n\x06Limits\x12\x18\n\x10record_bytes_max\x18\x01 \x01(\x05\x12\x17\n\x0f\x62\x61tch_bytes_max\x18\x02 \x01(\x05\x12\x19\n\x11request_bytes_max\x18\x03 \x01(\x05\x12\x19\n\x11\x62\x61tch_records_max\x18\x04 \x01(\x05\x12\x1a\n\x12record_headers_max\x18\x05 \x01(\x05\x12\x1e\n\x16\x64\x65\x63ompressed_bytes_max\x18\x06 \x01(\x05\x12\x1e\n\x16partition_sessions_max\x18\x07 \x01(\x05\x12\x19\n\x11session_bytes_max\x18\x08 \x01(\x03\x12\x1d\n\x15zstd_window_bytes_max\x18\t \x01(\x05\x12\x19\n\x11validates_records\x18\n \x01(\x08\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/limits.proto\x12\x08kelda.v1\"\xb9\x02\n\x06Limits\x12\x18\n\x10record_bytes_max\x18\x01 \x01(\x05\x12\x17\n\x0f\x62\x61tch_bytes_max\x18\x02 \x01(\x05\x12\x19\n\x11request_bytes_max\x18\x03 \x01(\x05\x12\x19\n\x11\x62\x61tch_records_max\x18\x04 \x01(\x05\x12\x1a\n\x12record_headers_max\x18\x05 \x01(\x05\x12\x1e\n\x16\x64\x65\x63ompressed_bytes_max\x18\x06 \x01(\x05\x12\x1e\n\x16partition_sessions_max\x18\x07 \x01(\x05\x12\x19\n\x11session_bytes_max\x18\x08 \x01(\x03\x12\x1d\n\x15zstd_window_bytes_max\x18\t \x01(\x05\x12\x19\n\x11validates_records\x18\n \x01(\x08\x12\x15\n\rrequires_keys\x18\x0b \x01(\x08\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,5 +33,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
   _globals['_LIMITS']._serialized_start=36
-  _globals['_LIMITS']._serialized_end=326
+  _globals['_LIMITS']._serialized_end=349
 # @@protoc_insertion_point(module_scope)

@@ -32,6 +32,7 @@ class Limits(_message.Message):
     SESSION_BYTES_MAX_FIELD_NUMBER: _builtins.int
     ZSTD_WINDOW_BYTES_MAX_FIELD_NUMBER: _builtins.int
     VALIDATES_RECORDS_FIELD_NUMBER: _builtins.int
+    REQUIRES_KEYS_FIELD_NUMBER: _builtins.int
     record_bytes_max: _builtins.int
     """Largest record, encoded."""
     batch_bytes_max: _builtins.int
@@ -52,6 +53,8 @@ class Limits(_message.Message):
     """Largest window of a Zstandard frame."""
     validates_records: _builtins.bool
     """Only in a produce stream: whether the topic refuses records that do not fit its schema."""
+    requires_keys: _builtins.bool
+    """Only in a produce stream: whether the topic refuses a whole append with KEY_REQUIRED if a record has no key."""
     def __init__(
         self,
         *,
@@ -65,10 +68,11 @@ class Limits(_message.Message):
         session_bytes_max: _builtins.int = ...,
         zstd_window_bytes_max: _builtins.int = ...,
         validates_records: _builtins.bool = ...,
+        requires_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batch_bytes_max", b"batch_bytes_max", "batch_records_max", b"batch_records_max", "decompressed_bytes_max", b"decompressed_bytes_max", "partition_sessions_max", b"partition_sessions_max", "record_bytes_max", b"record_bytes_max", "record_headers_max", b"record_headers_max", "request_bytes_max", b"request_bytes_max", "session_bytes_max", b"session_bytes_max", "validates_records", b"validates_records", "zstd_window_bytes_max", b"zstd_window_bytes_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batch_bytes_max", b"batch_bytes_max", "batch_records_max", b"batch_records_max", "decompressed_bytes_max", b"decompressed_bytes_max", "partition_sessions_max", b"partition_sessions_max", "record_bytes_max", b"record_bytes_max", "record_headers_max", b"record_headers_max", "request_bytes_max", b"request_bytes_max", "requires_keys", b"requires_keys", "session_bytes_max", b"session_bytes_max", "validates_records", b"validates_records", "zstd_window_bytes_max", b"zstd_window_bytes_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

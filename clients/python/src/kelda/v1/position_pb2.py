@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kelda/v1/position.proto\x12\x08kelda.v1\"m\n\rStartPosition\x12&\n\x08\x62oundary\x18\x01 \x01(\x0e\x32\x12.kelda.v1.BoundaryH\x00\x12\x10\n\x06offset\x18\x02 \x01(\x03H\x00\x12\x16\n\x0ctimestamp_ms\x18\x03 \x01(\x03H\x00\x42\n\n\x08position\"c\n\x11PartitionPosition\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0bnext_offset\x18\x02 \x01(\x03\x12\x12\n\nend_offset\x18\x03 \x01(\x03\x12\x12\n\nend_age_ms\x18\x04 \x01(\x03*P\n\x08\x42oundary\x12\x18\n\x14\x42OUNDARY_UNSPECIFIED\x10\x00\x12\x15\n\x11\x42OUNDARY_EARLIEST\x10\x01\x12\x13\n\x0f\x42OUNDARY_LATEST\x10\x02\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kelda/v1/position.proto\x12\x08kelda.v1\"m\n\rStartPosition\x12&\n\x08\x62oundary\x18\x01 \x01(\x0e\x32\x12.kelda.v1.BoundaryH\x00\x12\x10\n\x06offset\x18\x02 \x01(\x03H\x00\x12\x16\n\x0ctimestamp_ms\x18\x03 \x01(\x03H\x00\x42\n\n\x08position\"\x98\x01\n\x11PartitionPosition\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0bnext_offset\x18\x02 \x01(\x03\x12\x12\n\nend_offset\x18\x03 \x01(\x03\x12\x12\n\nend_age_ms\x18\x04 \x01(\x03\x12\x19\n\x11tombstone_horizon\x18\x05 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x06 \x01(\x03*P\n\x08\x42oundary\x12\x18\n\x14\x42OUNDARY_UNSPECIFIED\x10\x00\x12\x15\n\x11\x42OUNDARY_EARLIEST\x10\x01\x12\x13\n\x0f\x42OUNDARY_LATEST\x10\x02\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,10 +32,10 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.position_pb2', _gl
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_BOUNDARY']._serialized_start=249
-  _globals['_BOUNDARY']._serialized_end=329
+  _globals['_BOUNDARY']._serialized_start=303
+  _globals['_BOUNDARY']._serialized_end=383
   _globals['_STARTPOSITION']._serialized_start=37
   _globals['_STARTPOSITION']._serialized_end=146
-  _globals['_PARTITIONPOSITION']._serialized_start=148
-  _globals['_PARTITIONPOSITION']._serialized_end=247
+  _globals['_PARTITIONPOSITION']._serialized_start=149
+  _globals['_PARTITIONPOSITION']._serialized_end=301
 # @@protoc_insertion_point(module_scope)

@@ -83,6 +83,8 @@ class PartitionPosition(_message.Message):
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
     END_AGE_MS_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_HORIZON_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     next_offset: _builtins.int
@@ -93,6 +95,12 @@ class PartitionPosition(_message.Message):
     """Age of end_offset, at most: the time since the answering node last heard from the partition's leader. From 1,000
     on, the node has lost contact with the leader, and there may be more records than end_offset says.
     """
+    tombstone_horizon: _builtins.int
+    """Compaction had dropped tombstones up to this offset, and none from it on, when the reader came here. Save it with
+    next_offset: see ConsumeRequest.check_deletions. It does not matter once next_offset has reached it.
+    """
+    log_start_offset: _builtins.int
+    """Oldest offset that is still there. An older node leaves it out."""
     def __init__(
         self,
         *,
@@ -100,10 +108,12 @@ class PartitionPosition(_message.Message):
         next_offset: _builtins.int = ...,
         end_offset: _builtins.int = ...,
         end_age_ms: _builtins.int = ...,
+        tombstone_horizon: _builtins.int = ...,
+        log_start_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "next_offset", b"next_offset", "partition", b"partition"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "partition", b"partition", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,7 +10,7 @@ Conventions of this package:
     milliseconds since the Unix epoch, `_time_ms` or `timestamp_ms`, where records are written and read.
   - Units and qualifiers come last: `record_bytes_max`. Ids end in `_id`.
   - What is not known, or does not exist, is absent. In requests, 0 stands for the default where a field says so.
-  - Partitions are numbered from 0. Offsets are numbered from 0 within their partition, without gaps.
+  - Partitions are numbered from 0. Offsets are numbered from 0 within their partition. Only compaction leaves holes.
   - Every error is a gRPC status with a google.rpc.ErrorInfo: see ErrorReason.
 """
 
@@ -180,6 +180,7 @@ class LogRecord(_message.Message):
     ttl_ms: _builtins.int
     """Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
     or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
+    With TopicConfig.key_index, the key is also deleted then, unless it has a newer record.
     """
     @_builtins.property
     def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Header]:
@@ -293,6 +294,9 @@ class StoredBatch(_message.Message):
     Its records have the offsets [base_offset, base_offset + batch.record_count). A read that starts in the middle of a
     batch gets the whole batch: the reader MUST skip records below the offset it asked for, and those below the
     partition's log_start_offset.
+
+    A sparse batch has `holes`. Only a reader that sets `sparse_batches` gets one. It covers the offsets from base_offset up to its
+    last record, and the next batch begins there. The broker has packed it, with COMPRESSION_LZ4.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -300,13 +304,23 @@ class StoredBatch(_message.Message):
     BASE_OFFSET_FIELD_NUMBER: _builtins.int
     APPEND_TIME_MS_FIELD_NUMBER: _builtins.int
     BATCH_FIELD_NUMBER: _builtins.int
+    HOLES_FIELD_NUMBER: _builtins.int
+    APPEND_TIME_DELTAS_MS_FIELD_NUMBER: _builtins.int
     base_offset: _builtins.int
-    """Offset of the first record."""
+    """Offset of the first record, or of the hole before it."""
     append_time_ms: _builtins.int
     """When the broker appended the batch. Records without a timestamp_ms have this time."""
     @_builtins.property
     def batch(self) -> Global___RecordBatch:
         """The batch."""
+
+    @_builtins.property
+    def holes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """None, or one for each record: the number of compacted offsets right before it."""
+
+    @_builtins.property
+    def append_time_deltas_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """As many as `holes`: a record's append time minus that of the record before it. The first is relative to append_time_ms."""
 
     def __init__(
         self,
@@ -314,10 +328,12 @@ class StoredBatch(_message.Message):
         base_offset: _builtins.int = ...,
         append_time_ms: _builtins.int = ...,
         batch: Global___RecordBatch | None = ...,
+        holes: _abc.Iterable[_builtins.int] | None = ...,
+        append_time_deltas_ms: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["batch", b"batch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_time_ms", b"append_time_ms", "base_offset", b"base_offset", "batch", b"batch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_time_deltas_ms", b"append_time_deltas_ms", "append_time_ms", b"append_time_ms", "base_offset", b"base_offset", "batch", b"batch", "holes", b"holes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

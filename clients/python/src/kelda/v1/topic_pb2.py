@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/topic.proto\x12\x08kelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc2\x02\n\x05Topic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x03 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x04 \x01(\x05\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12/\n\x0b\x63reate_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\npartitions\x18\x07 \x03(\x0b\x32\x17.kelda.v1.PartitionInfo\x12\'\n\x07restore\x18\x08 \x01(\x0b\x32\x16.kelda.v1.TopicRestore\x12\'\n\x06schema\x18\t \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x13\n\x0bstale_nodes\x18\n \x03(\t\"y\n\x0cTopicRestore\x12%\n\x05state\x18\x01 \x01(\x0e\x32\x16.kelda.v1.RestoreState\x12\x12\n\nrestore_id\x18\x02 \x01(\x06\x12\x17\n\x0fsource_topic_id\x18\x03 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x04 \x01(\x03\"\xc7\x02\n\x0bTopicConfig\x12\x19\n\x0cretention_ms\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x0fretention_bytes\x18\x02 \x01(\x03H\x01\x88\x01\x01\x12\x1d\n\x10record_bytes_max\x18\x03 \x01(\x05H\x02\x88\x01\x01\x12\x1c\n\x0f\x62\x61tch_bytes_max\x18\x04 \x01(\x05H\x03\x88\x01\x01\x12\x1f\n\x12keep_until_settled\x18\x05 \x01(\x08H\x04\x88\x01\x01\x12\"\n\x15idempotency_window_ms\x18\x06 \x01(\x05H\x05\x88\x01\x01\x42\x0f\n\r_retention_msB\x12\n\x10_retention_bytesB\x13\n\x11_record_bytes_maxB\x12\n\x10_batch_bytes_maxB\x15\n\x13_keep_until_settledB\x18\n\x16_idempotency_window_ms\"\xf1\x01\n\rPartitionInfo\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x16\n\tleader_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12#\n\x08replicas\x18\x03 \x03(\x0b\x32\x11.kelda.v1.Replica\x12\x1d\n\x10log_start_offset\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x17\n\nend_offset\x18\x05 \x01(\x03H\x02\x88\x01\x01\x12\x17\n\nsize_bytes\x18\x06 \x01(\x03H\x03\x88\x01\x01\x42\x0c\n\n_leader_idB\x13\n\x11_log_start_offsetB\r\n\x0b_end_offsetB\r\n\x0b_size_bytes\"\x93\x01\n\x07Replica\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12%\n\x05state\x18\x02 \x01(\x0e\x32\x16.kelda.v1.ReplicaState\x12\x19\n\x0c\x62\x65hind_bytes\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x16\n\tbehind_ms\x18\x04 \x01(\x03H\x01\x88\x01\x01\x42\x0f\n\r_behind_bytesB\x0c\n\n_behind_ms\"V\n\x06Schema\x12\x16\n\x0e\x64\x65scriptor_set\x18\x01 \x01(\x0c\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\x12\x1e\n\x16\x61llow_unenforced_rules\x18\x03 \x01(\x08\"x\n\x0cSchemaConfig\x12,\n\nvalidation\x18\x01 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12!\n\x14\x61llow_unknown_fields\x18\x02 \x01(\x08H\x00\x88\x01\x01\x42\x17\n\x15_allow_unknown_fields\"\x82\x01\n\rSchemaSummary\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\x12,\n\nvalidation\x18\x03 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12\x1c\n\x14\x61llow_unknown_fields\x18\x04 \x01(\x08*~\n\x0cRestoreState\x12\x1d\n\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17RESTORE_STATE_RESTORING\x10\x01\x12\x16\n\x12RESTORE_STATE_HELD\x10\x02\x12\x1a\n\x16RESTORE_STATE_RELEASED\x10\x03*\xb1\x01\n\x0cReplicaState\x12\x1d\n\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x19\n\x15REPLICA_STATE_IN_SYNC\x10\x01\x12\x18\n\x14REPLICA_STATE_BEHIND\x10\x02\x12\x18\n\x14REPLICA_STATE_CLOSED\x10\x03\x12\x19\n\x15REPLICA_STATE_DAMAGED\x10\x04\x12\x18\n\x14REPLICA_STATE_SILENT\x10\x05*i\n\x0eValidationMode\x12\x1f\n\x1bVALIDATION_MODE_UNSPECIFIED\x10\x00\x12\x1b\n\x17VALIDATION_MODE_ENFORCE\x10\x01\x12\x19\n\x15VALIDATION_MODE_COUNT\x10\x02\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/topic.proto\x12\x08kelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc2\x02\n\x05Topic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x03 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x04 \x01(\x05\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.TopicConfig\x12/\n\x0b\x63reate_time\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\npartitions\x18\x07 \x03(\x0b\x32\x17.kelda.v1.PartitionInfo\x12\'\n\x07restore\x18\x08 \x01(\x0b\x32\x16.kelda.v1.TopicRestore\x12\'\n\x06schema\x18\t \x01(\x0b\x32\x17.kelda.v1.SchemaSummary\x12\x13\n\x0bstale_nodes\x18\n \x03(\t\"y\n\x0cTopicRestore\x12%\n\x05state\x18\x01 \x01(\x0e\x32\x16.kelda.v1.RestoreState\x12\x12\n\nrestore_id\x18\x02 \x01(\x06\x12\x17\n\x0fsource_topic_id\x18\x03 \x01(\x04\x12\x15\n\rstart_time_ms\x18\x04 \x01(\x03\"\xb9\x04\n\x0bTopicConfig\x12\x19\n\x0cretention_ms\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x0fretention_bytes\x18\x02 \x01(\x03H\x01\x88\x01\x01\x12\x1d\n\x10record_bytes_max\x18\x03 \x01(\x05H\x02\x88\x01\x01\x12\x1c\n\x0f\x62\x61tch_bytes_max\x18\x04 \x01(\x05H\x03\x88\x01\x01\x12\x1f\n\x12keep_until_settled\x18\x05 \x01(\x08H\x04\x88\x01\x01\x12\"\n\x15idempotency_window_ms\x18\x06 \x01(\x05H\x05\x88\x01\x01\x12\x14\n\x07\x63ompact\x18\x07 \x01(\x08H\x06\x88\x01\x01\x12\x16\n\tkey_index\x18\x08 \x01(\x08H\x07\x88\x01\x01\x12#\n\x16tombstone_retention_ms\x18\t \x01(\x03H\x08\x88\x01\x01\x12\x1d\n\x10\x63ompact_after_ms\x18\n \x01(\x03H\t\x88\x01\x01\x12\x1e\n\x11\x63ompact_within_ms\x18\x0b \x01(\x03H\n\x88\x01\x01\x42\x0f\n\r_retention_msB\x12\n\x10_retention_bytesB\x13\n\x11_record_bytes_maxB\x12\n\x10_batch_bytes_maxB\x15\n\x13_keep_until_settledB\x18\n\x16_idempotency_window_msB\n\n\x08_compactB\x0c\n\n_key_indexB\x19\n\x17_tombstone_retention_msB\x13\n\x11_compact_after_msB\x14\n\x12_compact_within_ms\"\xf1\x01\n\rPartitionInfo\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x16\n\tleader_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12#\n\x08replicas\x18\x03 \x03(\x0b\x32\x11.kelda.v1.Replica\x12\x1d\n\x10log_start_offset\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x17\n\nend_offset\x18\x05 \x01(\x03H\x02\x88\x01\x01\x12\x17\n\nsize_bytes\x18\x06 \x01(\x03H\x03\x88\x01\x01\x42\x0c\n\n_leader_idB\x13\n\x11_log_start_offsetB\r\n\x0b_end_offsetB\r\n\x0b_size_bytes\"\x93\x01\n\x07Replica\x12\x0f\n\x07node_id\x18\x01 \x01(\x04\x12%\n\x05state\x18\x02 \x01(\x0e\x32\x16.kelda.v1.ReplicaState\x12\x19\n\x0c\x62\x65hind_bytes\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x16\n\tbehind_ms\x18\x04 \x01(\x03H\x01\x88\x01\x01\x42\x0f\n\r_behind_bytesB\x0c\n\n_behind_ms\"V\n\x06Schema\x12\x16\n\x0e\x64\x65scriptor_set\x18\x01 \x01(\x0c\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\x12\x1e\n\x16\x61llow_unenforced_rules\x18\x03 \x01(\x08\"x\n\x0cSchemaConfig\x12,\n\nvalidation\x18\x01 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12!\n\x14\x61llow_unknown_fields\x18\x02 \x01(\x08H\x00\x88\x01\x01\x42\x17\n\x15_allow_unknown_fields\"\x82\x01\n\rSchemaSummary\x12\x0f\n\x07version\x18\x01 \x01(\x05\x12\x14\n\x0cmessage_name\x18\x02 \x01(\t\x12,\n\nvalidation\x18\x03 \x01(\x0e\x32\x18.kelda.v1.ValidationMode\x12\x1c\n\x14\x61llow_unknown_fields\x18\x04 \x01(\x08*~\n\x0cRestoreState\x12\x1d\n\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17RESTORE_STATE_RESTORING\x10\x01\x12\x16\n\x12RESTORE_STATE_HELD\x10\x02\x12\x1a\n\x16RESTORE_STATE_RELEASED\x10\x03*\xb1\x01\n\x0cReplicaState\x12\x1d\n\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x19\n\x15REPLICA_STATE_IN_SYNC\x10\x01\x12\x18\n\x14REPLICA_STATE_BEHIND\x10\x02\x12\x18\n\x14REPLICA_STATE_CLOSED\x10\x03\x12\x19\n\x15REPLICA_STATE_DAMAGED\x10\x04\x12\x18\n\x14REPLICA_STATE_SILENT\x10\x05*i\n\x0eValidationMode\x12\x1f\n\x1bVALIDATION_MODE_UNSPECIFIED\x10\x00\x12\x1b\n\x17VALIDATION_MODE_ENFORCE\x10\x01\x12\x19\n\x15VALIDATION_MODE_COUNT\x10\x02\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,26 +33,26 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.topic_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_RESTORESTATE']._serialized_start=1582
-  _globals['_RESTORESTATE']._serialized_end=1708
-  _globals['_REPLICASTATE']._serialized_start=1711
-  _globals['_REPLICASTATE']._serialized_end=1888
-  _globals['_VALIDATIONMODE']._serialized_start=1890
-  _globals['_VALIDATIONMODE']._serialized_end=1995
+  _globals['_RESTORESTATE']._serialized_start=1824
+  _globals['_RESTORESTATE']._serialized_end=1950
+  _globals['_REPLICASTATE']._serialized_start=1953
+  _globals['_REPLICASTATE']._serialized_end=2130
+  _globals['_VALIDATIONMODE']._serialized_start=2132
+  _globals['_VALIDATIONMODE']._serialized_end=2237
   _globals['_TOPIC']._serialized_start=68
   _globals['_TOPIC']._serialized_end=390
   _globals['_TOPICRESTORE']._serialized_start=392
   _globals['_TOPICRESTORE']._serialized_end=513
   _globals['_TOPICCONFIG']._serialized_start=516
-  _globals['_TOPICCONFIG']._serialized_end=843
-  _globals['_PARTITIONINFO']._serialized_start=846
-  _globals['_PARTITIONINFO']._serialized_end=1087
-  _globals['_REPLICA']._serialized_start=1090
-  _globals['_REPLICA']._serialized_end=1237
-  _globals['_SCHEMA']._serialized_start=1239
-  _globals['_SCHEMA']._serialized_end=1325
-  _globals['_SCHEMACONFIG']._serialized_start=1327
-  _globals['_SCHEMACONFIG']._serialized_end=1447
-  _globals['_SCHEMASUMMARY']._serialized_start=1450
-  _globals['_SCHEMASUMMARY']._serialized_end=1580
+  _globals['_TOPICCONFIG']._serialized_end=1085
+  _globals['_PARTITIONINFO']._serialized_start=1088
+  _globals['_PARTITIONINFO']._serialized_end=1329
+  _globals['_REPLICA']._serialized_start=1332
+  _globals['_REPLICA']._serialized_end=1479
+  _globals['_SCHEMA']._serialized_start=1481
+  _globals['_SCHEMA']._serialized_end=1567
+  _globals['_SCHEMACONFIG']._serialized_start=1569
+  _globals['_SCHEMACONFIG']._serialized_end=1689
+  _globals['_SCHEMASUMMARY']._serialized_start=1692
+  _globals['_SCHEMASUMMARY']._serialized_end=1822
 # @@protoc_insertion_point(module_scope)

@@ -231,8 +231,15 @@ class TopicConfig(_message.Message):
     BATCH_BYTES_MAX_FIELD_NUMBER: _builtins.int
     KEEP_UNTIL_SETTLED_FIELD_NUMBER: _builtins.int
     IDEMPOTENCY_WINDOW_MS_FIELD_NUMBER: _builtins.int
+    COMPACT_FIELD_NUMBER: _builtins.int
+    KEY_INDEX_FIELD_NUMBER: _builtins.int
+    TOMBSTONE_RETENTION_MS_FIELD_NUMBER: _builtins.int
+    COMPACT_AFTER_MS_FIELD_NUMBER: _builtins.int
+    COMPACT_WITHIN_MS_FIELD_NUMBER: _builtins.int
     retention_ms: _builtins.int
-    """Records older than this may be deleted. Default 604,800,000 (7 days); -1: never."""
+    """Records older than this may be deleted. Default 604,800,000 (7 days); -1: never. With `compact` or key_index the default
+    is -1, and an update that turns both off keeps that value.
+    """
     retention_bytes: _builtins.int
     """The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit."""
     record_bytes_max: _builtins.int
@@ -252,6 +259,27 @@ class TopicConfig(_message.Message):
     the default out. A partition remembers 300,000 keys, each for 5/4 of the window, so a longer window allows fewer keys a second.
     A longer window applies to keys that are first used after the change.
     """
+    compact: _builtins.bool
+    """Delete records that a later one with the same key in the same partition replaces. The others keep their offsets, so the log
+    gets holes. New records need a key; earlier ones without a key stay. Not with keep_until_settled. Default false.
+
+    Responses leave this field and the following ones out at their defaults. They are refused until all nodes know them.
+    """
+    key_index: _builtins.bool
+    """Serve the calls of TableService about keys. New records need a key, and must go to that key's partition. The topic cannot get
+    more partitions. A record's ttl_ms ends in a tombstone. Not with keep_until_settled. Default false.
+    """
+    tombstone_retention_ms: _builtins.int
+    """With `compact`: how long a tombstone stays after the first pass over it, for readers that are behind. At least 0.
+    Default 86,400,000 (24 hours).
+    """
+    compact_after_ms: _builtins.int
+    """With `compact`: a pass leaves out the records that are younger than this. At least 0, the default."""
+    compact_within_ms: _builtins.int
+    """With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
+    when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+    Default 604,800,000 (7 days).
+    """
     def __init__(
         self,
         *,
@@ -261,35 +289,60 @@ class TopicConfig(_message.Message):
         batch_bytes_max: _builtins.int | None = ...,
         keep_until_settled: _builtins.bool | None = ...,
         idempotency_window_ms: _builtins.int | None = ...,
+        compact: _builtins.bool | None = ...,
+        key_index: _builtins.bool | None = ...,
+        tombstone_retention_ms: _builtins.int | None = ...,
+        compact_after_ms: _builtins.int | None = ...,
+        compact_within_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__batch_bytes_max: _TypeAlias = _typing.Literal["batch_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__batch_bytes_max: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max"]  # noqa: Y015
+    _WhichOneofReturnType__compact: _TypeAlias = _typing.Literal["compact"]  # noqa: Y015
+    _WhichOneofArgType__compact: _TypeAlias = _typing.Literal["_compact", b"_compact"]  # noqa: Y015
+    _WhichOneofReturnType__compact_after_ms: _TypeAlias = _typing.Literal["compact_after_ms"]  # noqa: Y015
+    _WhichOneofArgType__compact_after_ms: _TypeAlias = _typing.Literal["_compact_after_ms", b"_compact_after_ms"]  # noqa: Y015
+    _WhichOneofReturnType__compact_within_ms: _TypeAlias = _typing.Literal["compact_within_ms"]  # noqa: Y015
+    _WhichOneofArgType__compact_within_ms: _TypeAlias = _typing.Literal["_compact_within_ms", b"_compact_within_ms"]  # noqa: Y015
     _WhichOneofReturnType__idempotency_window_ms: _TypeAlias = _typing.Literal["idempotency_window_ms"]  # noqa: Y015
     _WhichOneofArgType__idempotency_window_ms: _TypeAlias = _typing.Literal["_idempotency_window_ms", b"_idempotency_window_ms"]  # noqa: Y015
     _WhichOneofReturnType__keep_until_settled: _TypeAlias = _typing.Literal["keep_until_settled"]  # noqa: Y015
     _WhichOneofArgType__keep_until_settled: _TypeAlias = _typing.Literal["_keep_until_settled", b"_keep_until_settled"]  # noqa: Y015
+    _WhichOneofReturnType__key_index: _TypeAlias = _typing.Literal["key_index"]  # noqa: Y015
+    _WhichOneofArgType__key_index: _TypeAlias = _typing.Literal["_key_index", b"_key_index"]  # noqa: Y015
     _WhichOneofReturnType__record_bytes_max: _TypeAlias = _typing.Literal["record_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__record_bytes_max: _TypeAlias = _typing.Literal["_record_bytes_max", b"_record_bytes_max"]  # noqa: Y015
     _WhichOneofReturnType__retention_bytes: _TypeAlias = _typing.Literal["retention_bytes"]  # noqa: Y015
     _WhichOneofArgType__retention_bytes: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes"]  # noqa: Y015
     _WhichOneofReturnType__retention_ms: _TypeAlias = _typing.Literal["retention_ms"]  # noqa: Y015
     _WhichOneofArgType__retention_ms: _TypeAlias = _typing.Literal["_retention_ms", b"_retention_ms"]  # noqa: Y015
+    _WhichOneofReturnType__tombstone_retention_ms: _TypeAlias = _typing.Literal["tombstone_retention_ms"]  # noqa: Y015
+    _WhichOneofArgType__tombstone_retention_ms: _TypeAlias = _typing.Literal["_tombstone_retention_ms", b"_tombstone_retention_ms"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__batch_bytes_max) -> _WhichOneofReturnType__batch_bytes_max | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__compact) -> _WhichOneofReturnType__compact | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__compact_after_ms) -> _WhichOneofReturnType__compact_after_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__compact_within_ms) -> _WhichOneofReturnType__compact_within_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__idempotency_window_ms) -> _WhichOneofReturnType__idempotency_window_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_until_settled) -> _WhichOneofReturnType__keep_until_settled | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__key_index) -> _WhichOneofReturnType__key_index | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__record_bytes_max) -> _WhichOneofReturnType__record_bytes_max | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retention_bytes) -> _WhichOneofReturnType__retention_bytes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retention_ms) -> _WhichOneofReturnType__retention_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tombstone_retention_ms) -> _WhichOneofReturnType__tombstone_retention_ms | None: ...
 
 Global___TopicConfig: _TypeAlias = TopicConfig  # noqa: Y015
 

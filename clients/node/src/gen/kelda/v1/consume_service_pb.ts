@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/consume_service.proto.
  */
 export const file_kelda_v1_consume_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9jb25zdW1lX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIoUCCgxGZXRjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiYKBXN0YXJ0GAMgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhITCgt3YWl0X21zX21heBgEIAEoBRIRCglieXRlc19taW4YBSABKAUSEQoJYnl0ZXNfbWF4GAYgASgFEiYKBmZvcm1hdBgHIAEoDjIWLmtlbGRhLnYxLlJlY29yZEZvcm1hdBIVCgh0b3BpY19pZBgIIAEoBEgAiAEBEhQKDHNraXBfZGFtYWdlZBgJIAEoCBIOCgZmaWx0ZXIYCiABKAlCCwoJX3RvcGljX2lkIoQCCg1GZXRjaFJlc3BvbnNlEikKB3JlY29yZHMYASADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAIgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYAyABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgEIAEoAxISCgplbmRfb2Zmc2V0GAUgASgDEhAKCHRvcGljX2lkGAYgASgEEiEKA2dhcBgHIAEoCzIULmtlbGRhLnYxLkNvbnN1bWVHYXASEAoIZmlsdGVyZWQYCCABKAgSFgoOc2NoZW1hX3ZlcnNpb24YCSABKAUiaAoQR2V0UmVjb3JkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkImcKEUdldFJlY29yZFJlc3BvbnNlEigKBnJlY29yZBgBIAEoCzIYLmtlbGRhLnYxLkNvbnN1bWVkUmVjb3JkEhAKCHRvcGljX2lkGAIgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAMgASgFInMKDlBhcnRpdGlvblN0YXJ0EhEKCXBhcnRpdGlvbhgBIAEoBRImCgVzdGFydBgCIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SFwoKZW5kX29mZnNldBgDIAEoA0gAiAEBQg0KC19lbmRfb2Zmc2V0Iv4CCg5Db25zdW1lUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIsCgpwYXJ0aXRpb25zGAIgAygLMhgua2VsZGEudjEuUGFydGl0aW9uU3RhcnQSJgoFc3RhcnQYAyABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEg4KBmZvbGxvdxgEIAEoCBImCgZmb3JtYXQYBSABKA4yFi5rZWxkYS52MS5SZWNvcmRGb3JtYXQSMwoPb25fb3V0X29mX3JhbmdlGAYgASgOMhoua2VsZGEudjEuT3V0T2ZSYW5nZVBvbGljeRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYByABKAUSGQoRbWVzc2FnZV9ieXRlc19tYXgYCCABKAUSFQoIdG9waWNfaWQYCSABKARIAIgBARIWCg5hbGxfcGFydGl0aW9ucxgKIAEoCBIUCgxza2lwX2RhbWFnZWQYCyABKAgSDgoGZmlsdGVyGAwgASgJQgsKCV90b3BpY19pZCKtAgoPQ29uc3VtZVJlc3BvbnNlEisKB3N0YXJ0ZWQYASABKAsyGC5rZWxkYS52MS5Db25zdW1lU3RhcnRlZEgAEisKB3JlY29yZHMYAiABKAsyGC5rZWxkYS52MS5Db25zdW1lUmVjb3Jkc0gAEi8KCWhlYXJ0YmVhdBgDIAEoCzIaLmtlbGRhLnYxLkNvbnN1bWVIZWFydGJlYXRIABIjCgNnYXAYBCABKAsyFC5rZWxkYS52MS5Db25zdW1lR2FwSAASIwoDZW5kGAUgASgLMhQua2VsZGEudjEuQ29uc3VtZUVuZEgAEjwKEHBhcnRpdGlvbnNfYWRkZWQYBiABKAsyIC5rZWxkYS52MS5Db25zdW1lUGFydGl0aW9uc0FkZGVkSABCBwoFZXZlbnQimwEKDkNvbnN1bWVTdGFydGVkEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgCIAEoBRIQCgh0b3BpY19pZBgDIAEoBBIQCghmaWx0ZXJlZBgEIAEoCBIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoBSLhAQoOQ29uc3VtZVJlY29yZHMSEQoJcGFydGl0aW9uGAEgASgFEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxISCgplbmRfYWdlX21zGAYgASgDEhQKDHRocm90dGxlZF9tcxgHIAEoAxIWCg5zY2hlbWFfdmVyc2lvbhgIIAEoBSJYChBDb25zdW1lSGVhcnRiZWF0Ei4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEhQKDHRocm90dGxlZF9tcxgCIAEoAyJYCgpDb25zdW1lR2FwEhEKCXBhcnRpdGlvbhgBIAEoBRITCgtmcm9tX29mZnNldBgCIAEoAxIRCgl0b19vZmZzZXQYAyABKAMSDwoHZGFtYWdlZBgEIAEoCCI8CgpDb25zdW1lRW5kEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uIkgKFkNvbnN1bWVQYXJ0aXRpb25zQWRkZWQSLgoJcG9zaXRpb25zGAEgAygLMhsua2VsZGEudjEuUGFydGl0aW9uUG9zaXRpb24qlwEKEE91dE9mUmFuZ2VQb2xpY3kSIwofT1VUX09GX1JBTkdFX1BPTElDWV9VTlNQRUNJRklFRBAAEhwKGE9VVF9PRl9SQU5HRV9QT0xJQ1lfRkFJTBABEiAKHE9VVF9PRl9SQU5HRV9QT0xJQ1lfRUFSTElFU1QQAhIeChpPVVRfT0ZfUkFOR0VfUE9MSUNZX0xBVEVTVBADMpwCCg5Db25zdW1lU2VydmljZRI4CgVGZXRjaBIWLmtlbGRhLnYxLkZldGNoUmVxdWVzdBoXLmtlbGRhLnYxLkZldGNoUmVzcG9uc2USRAoJR2V0UmVjb3JkEhoua2VsZGEudjEuR2V0UmVjb3JkUmVxdWVzdBobLmtlbGRhLnYxLkdldFJlY29yZFJlc3BvbnNlEkAKB0NvbnN1bWUSGC5rZWxkYS52MS5Db25zdW1lUmVxdWVzdBoZLmtlbGRhLnYxLkNvbnN1bWVSZXNwb25zZTABEkgKCVN1YnNjcmliZRIaLmtlbGRhLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5rZWxkYS52MS5TdWJzY3JpYmVSZXNwb25zZSgBMAFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
+  fileDesc("Ch5rZWxkYS92MS9jb25zdW1lX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxItMCCgxGZXRjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiYKBXN0YXJ0GAMgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhITCgt3YWl0X21zX21heBgEIAEoBRIRCglieXRlc19taW4YBSABKAUSEQoJYnl0ZXNfbWF4GAYgASgFEiYKBmZvcm1hdBgHIAEoDjIWLmtlbGRhLnYxLlJlY29yZEZvcm1hdBIVCgh0b3BpY19pZBgIIAEoBEgAiAEBEhQKDHNraXBfZGFtYWdlZBgJIAEoCBIOCgZmaWx0ZXIYCiABKAkSFgoOc3BhcnNlX2JhdGNoZXMYCyABKAgSHgoRdG9tYnN0b25lX2hvcml6b24YDCABKANIAYgBAUILCglfdG9waWNfaWRCFAoSX3RvbWJzdG9uZV9ob3Jpem9uIp8CCg1GZXRjaFJlc3BvbnNlEikKB3JlY29yZHMYASADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAIgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYAyABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgEIAEoAxISCgplbmRfb2Zmc2V0GAUgASgDEhAKCHRvcGljX2lkGAYgASgEEiEKA2dhcBgHIAEoCzIULmtlbGRhLnYxLkNvbnN1bWVHYXASEAoIZmlsdGVyZWQYCCABKAgSFgoOc2NoZW1hX3ZlcnNpb24YCSABKAUSGQoRdG9tYnN0b25lX2hvcml6b24YCiABKAMiaAoQR2V0UmVjb3JkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkImcKEUdldFJlY29yZFJlc3BvbnNlEigKBnJlY29yZBgBIAEoCzIYLmtlbGRhLnYxLkNvbnN1bWVkUmVjb3JkEhAKCHRvcGljX2lkGAIgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAMgASgFIqkBCg5QYXJ0aXRpb25TdGFydBIRCglwYXJ0aXRpb24YASABKAUSJgoFc3RhcnQYAiABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEhcKCmVuZF9vZmZzZXQYAyABKANIAIgBARIeChF0b21ic3RvbmVfaG9yaXpvbhgEIAEoA0gBiAEBQg0KC19lbmRfb2Zmc2V0QhQKEl90b21ic3RvbmVfaG9yaXpvbiKvAwoOQ29uc3VtZVJlcXVlc3QSDQoFdG9waWMYASABKAkSLAoKcGFydGl0aW9ucxgCIAMoCzIYLmtlbGRhLnYxLlBhcnRpdGlvblN0YXJ0EiYKBXN0YXJ0GAMgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhIOCgZmb2xsb3cYBCABKAgSJgoGZm9ybWF0GAUgASgOMhYua2VsZGEudjEuUmVjb3JkRm9ybWF0EjMKD29uX291dF9vZl9yYW5nZRgGIAEoDjIaLmtlbGRhLnYxLk91dE9mUmFuZ2VQb2xpY3kSHQoVaGVhcnRiZWF0X2ludGVydmFsX21zGAcgASgFEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgFEhUKCHRvcGljX2lkGAkgASgESACIAQESFgoOYWxsX3BhcnRpdGlvbnMYCiABKAgSFAoMc2tpcF9kYW1hZ2VkGAsgASgIEg4KBmZpbHRlchgMIAEoCRIWCg5zcGFyc2VfYmF0Y2hlcxgNIAEoCBIXCg9jaGVja19kZWxldGlvbnMYDiABKAhCCwoJX3RvcGljX2lkIq0CCg9Db25zdW1lUmVzcG9uc2USKwoHc3RhcnRlZBgBIAEoCzIYLmtlbGRhLnYxLkNvbnN1bWVTdGFydGVkSAASKwoHcmVjb3JkcxgCIAEoCzIYLmtlbGRhLnYxLkNvbnN1bWVSZWNvcmRzSAASLwoJaGVhcnRiZWF0GAMgASgLMhoua2VsZGEudjEuQ29uc3VtZUhlYXJ0YmVhdEgAEiMKA2dhcBgEIAEoCzIULmtlbGRhLnYxLkNvbnN1bWVHYXBIABIjCgNlbmQYBSABKAsyFC5rZWxkYS52MS5Db25zdW1lRW5kSAASPAoQcGFydGl0aW9uc19hZGRlZBgGIAEoCzIgLmtlbGRhLnYxLkNvbnN1bWVQYXJ0aXRpb25zQWRkZWRIAEIHCgVldmVudCKbAQoOQ29uc3VtZVN0YXJ0ZWQSLgoJcG9zaXRpb25zGAEgAygLMhsua2VsZGEudjEuUGFydGl0aW9uUG9zaXRpb24SHQoVaGVhcnRiZWF0X2ludGVydmFsX21zGAIgASgFEhAKCHRvcGljX2lkGAMgASgEEhAKCGZpbHRlcmVkGAQgASgIEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgFIpYCCg5Db25zdW1lUmVjb3JkcxIRCglwYXJ0aXRpb24YASABKAUSKQoHcmVjb3JkcxgCIAMoCzIYLmtlbGRhLnYxLkNvbnN1bWVkUmVjb3JkEiYKB2JhdGNoZXMYAyADKAsyFS5rZWxkYS52MS5TdG9yZWRCYXRjaBITCgtuZXh0X29mZnNldBgEIAEoAxISCgplbmRfb2Zmc2V0GAUgASgDEhIKCmVuZF9hZ2VfbXMYBiABKAMSFAoMdGhyb3R0bGVkX21zGAcgASgDEhYKDnNjaGVtYV92ZXJzaW9uGAggASgFEhkKEXRvbWJzdG9uZV9ob3Jpem9uGAkgASgDEhgKEGxvZ19zdGFydF9vZmZzZXQYCiABKAMiWAoQQ29uc3VtZUhlYXJ0YmVhdBIuCglwb3NpdGlvbnMYASADKAsyGy5rZWxkYS52MS5QYXJ0aXRpb25Qb3NpdGlvbhIUCgx0aHJvdHRsZWRfbXMYAiABKAMioQEKCkNvbnN1bWVHYXASEQoJcGFydGl0aW9uGAEgASgFEhMKC2Zyb21fb2Zmc2V0GAIgASgDEhEKCXRvX29mZnNldBgDIAEoAxIPCgdkYW1hZ2VkGAQgASgIEhEKCWNvbXBhY3RlZBgFIAEoCBIeChF0b21ic3RvbmVfaG9yaXpvbhgGIAEoA0gAiAEBQhQKEl90b21ic3RvbmVfaG9yaXpvbiI8CgpDb25zdW1lRW5kEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uIkgKFkNvbnN1bWVQYXJ0aXRpb25zQWRkZWQSLgoJcG9zaXRpb25zGAEgAygLMhsua2VsZGEudjEuUGFydGl0aW9uUG9zaXRpb24qlwEKEE91dE9mUmFuZ2VQb2xpY3kSIwofT1VUX09GX1JBTkdFX1BPTElDWV9VTlNQRUNJRklFRBAAEhwKGE9VVF9PRl9SQU5HRV9QT0xJQ1lfRkFJTBABEiAKHE9VVF9PRl9SQU5HRV9QT0xJQ1lfRUFSTElFU1QQAhIeChpPVVRfT0ZfUkFOR0VfUE9MSUNZX0xBVEVTVBADMpwCCg5Db25zdW1lU2VydmljZRI4CgVGZXRjaBIWLmtlbGRhLnYxLkZldGNoUmVxdWVzdBoXLmtlbGRhLnYxLkZldGNoUmVzcG9uc2USRAoJR2V0UmVjb3JkEhoua2VsZGEudjEuR2V0UmVjb3JkUmVxdWVzdBobLmtlbGRhLnYxLkdldFJlY29yZFJlc3BvbnNlEkAKB0NvbnN1bWUSGC5rZWxkYS52MS5Db25zdW1lUmVxdWVzdBoZLmtlbGRhLnYxLkNvbnN1bWVSZXNwb25zZTABEkgKCVN1YnNjcmliZRIaLmtlbGRhLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5rZWxkYS52MS5TdWJzY3JpYmVSZXNwb25zZSgBMAFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
 
 /**
  * Asks for records of one partition.
@@ -102,6 +102,21 @@ export type FetchRequest = Message<"kelda.v1.FetchRequest"> & {
    * @generated from field: string filter = 10;
    */
   filter: string;
+
+  /**
+   * With RECORD_FORMAT_BATCHES: the reader knows StoredBatch.holes. Otherwise the consecutive records between holes are packed anew.
+   *
+   * @generated from field: bool sparse_batches = 11;
+   */
+  sparseBatches: boolean;
+
+  /**
+   * With an offset as `start`: FetchResponse.tombstone_horizon of the call before. The call fails with DELETIONS_MISSED if the
+   * horizon is now beyond both. Absent: no check.
+   *
+   * @generated from field: optional int64 tombstone_horizon = 12;
+   */
+  tombstoneHorizon?: bigint | undefined;
 };
 
 /**
@@ -179,6 +194,13 @@ export type FetchResponse = Message<"kelda.v1.FetchResponse"> & {
    * @generated from field: int32 schema_version = 9;
    */
   schemaVersion: number;
+
+  /**
+   * As in PartitionPosition.
+   *
+   * @generated from field: int64 tombstone_horizon = 10;
+   */
+  tombstoneHorizon: bigint;
 };
 
 /**
@@ -292,6 +314,14 @@ export type PartitionStart = Message<"kelda.v1.PartitionStart"> & {
    * @generated from field: optional int64 end_offset = 3;
    */
   endOffset?: bigint | undefined;
+
+  /**
+   * With ConsumeRequest.check_deletions and an offset as `start`: the horizon that was saved with that offset, or 0.
+   * Absent: the reader has read nothing before, so it has missed nothing.
+   *
+   * @generated from field: optional int64 tombstone_horizon = 4;
+   */
+  tombstoneHorizon?: bigint | undefined;
 };
 
 /**
@@ -394,6 +424,21 @@ export type ConsumeRequest = Message<"kelda.v1.ConsumeRequest"> & {
    * @generated from field: string filter = 12;
    */
   filter: string;
+
+  /**
+   * As FetchRequest.sparse_batches. Without it and without a filter, a ConsumeGap may announce each hole between batches.
+   *
+   * @generated from field: bool sparse_batches = 13;
+   */
+  sparseBatches: boolean;
+
+  /**
+   * End with DELETIONS_MISSED if compaction drops a tombstone that the reader has not reached: the partition's tombstone horizon rises
+   * beyond the reader's horizon and position. If on_out_of_range allows gaps, a ConsumeGap says so instead, and the stream goes on.
+   *
+   * @generated from field: bool check_deletions = 14;
+   */
+  checkDeletions: boolean;
 };
 
 /**
@@ -582,6 +627,20 @@ export type ConsumeRecords = Message<"kelda.v1.ConsumeRecords"> & {
    * @generated from field: int32 schema_version = 8;
    */
   schemaVersion: number;
+
+  /**
+   * As in PartitionPosition.
+   *
+   * @generated from field: int64 tombstone_horizon = 9;
+   */
+  tombstoneHorizon: bigint;
+
+  /**
+   * As in PartitionPosition.
+   *
+   * @generated from field: int64 log_start_offset = 10;
+   */
+  logStartOffset: bigint;
 };
 
 /**
@@ -652,6 +711,20 @@ export type ConsumeGap = Message<"kelda.v1.ConsumeGap"> & {
    * @generated from field: bool damaged = 4;
    */
   damaged: boolean;
+
+  /**
+   * It is only a hole: compaction has removed these records.
+   *
+   * @generated from field: bool compacted = 5;
+   */
+  compacted: boolean;
+
+  /**
+   * Only with ConsumeRequest.check_deletions: the reader has missed deletions, and this is its horizon from now on. Such a gap is empty.
+   *
+   * @generated from field: optional int64 tombstone_horizon = 6;
+   */
+  tombstoneHorizon?: bigint | undefined;
 };
 
 /**
@@ -766,7 +839,7 @@ export const ConsumeService: GenService<{
   },
   /**
    * Returns one record, such as the one that a log line or a dead letter names. OFFSET_OUT_OF_RANGE if it is not there
-   * any more, or not yet.
+   * any more, or not yet; RECORD_COMPACTED if its offset is in a hole.
    *
    * @generated from rpc kelda.v1.ConsumeService.GetRecord
    */

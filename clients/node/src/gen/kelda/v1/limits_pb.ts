@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/limits.proto.
  */
 export const file_kelda_v1_limits: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9saW1pdHMucHJvdG8SCGtlbGRhLnYxIqICCgZMaW1pdHMSGAoQcmVjb3JkX2J5dGVzX21heBgBIAEoBRIXCg9iYXRjaF9ieXRlc19tYXgYAiABKAUSGQoRcmVxdWVzdF9ieXRlc19tYXgYAyABKAUSGQoRYmF0Y2hfcmVjb3Jkc19tYXgYBCABKAUSGgoScmVjb3JkX2hlYWRlcnNfbWF4GAUgASgFEh4KFmRlY29tcHJlc3NlZF9ieXRlc19tYXgYBiABKAUSHgoWcGFydGl0aW9uX3Nlc3Npb25zX21heBgHIAEoBRIZChFzZXNzaW9uX2J5dGVzX21heBgIIAEoAxIdChV6c3RkX3dpbmRvd19ieXRlc19tYXgYCSABKAUSGQoRdmFsaWRhdGVzX3JlY29yZHMYCiABKAhCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
+  fileDesc("ChVrZWxkYS92MS9saW1pdHMucHJvdG8SCGtlbGRhLnYxIrkCCgZMaW1pdHMSGAoQcmVjb3JkX2J5dGVzX21heBgBIAEoBRIXCg9iYXRjaF9ieXRlc19tYXgYAiABKAUSGQoRcmVxdWVzdF9ieXRlc19tYXgYAyABKAUSGQoRYmF0Y2hfcmVjb3Jkc19tYXgYBCABKAUSGgoScmVjb3JkX2hlYWRlcnNfbWF4GAUgASgFEh4KFmRlY29tcHJlc3NlZF9ieXRlc19tYXgYBiABKAUSHgoWcGFydGl0aW9uX3Nlc3Npb25zX21heBgHIAEoBRIZChFzZXNzaW9uX2J5dGVzX21heBgIIAEoAxIdChV6c3RkX3dpbmRvd19ieXRlc19tYXgYCSABKAUSGQoRdmFsaWRhdGVzX3JlY29yZHMYCiABKAgSFQoNcmVxdWlyZXNfa2V5cxgLIAEoCEJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z");
 
 /**
  * What a broker accepts.
@@ -87,6 +87,13 @@ export type Limits = Message<"kelda.v1.Limits"> & {
    * @generated from field: bool validates_records = 10;
    */
   validatesRecords: boolean;
+
+  /**
+   * Only in a produce stream: whether the topic refuses a whole append with KEY_REQUIRED if a record has no key.
+   *
+   * @generated from field: bool requires_keys = 11;
+   */
+  requiresKeys: boolean;
 };
 
 /**

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/position.proto.
  */
 export const file_kelda_v1_position: GenFile = /*@__PURE__*/
-  fileDesc("ChdrZWxkYS92MS9wb3NpdGlvbi5wcm90bxIIa2VsZGEudjEibQoNU3RhcnRQb3NpdGlvbhImCghib3VuZGFyeRgBIAEoDjISLmtlbGRhLnYxLkJvdW5kYXJ5SAASEAoGb2Zmc2V0GAIgASgDSAASFgoMdGltZXN0YW1wX21zGAMgASgDSABCCgoIcG9zaXRpb24iYwoRUGFydGl0aW9uUG9zaXRpb24SEQoJcGFydGl0aW9uGAEgASgFEhMKC25leHRfb2Zmc2V0GAIgASgDEhIKCmVuZF9vZmZzZXQYAyABKAMSEgoKZW5kX2FnZV9tcxgEIAEoAypQCghCb3VuZGFyeRIYChRCT1VOREFSWV9VTlNQRUNJRklFRBAAEhUKEUJPVU5EQVJZX0VBUkxJRVNUEAESEwoPQk9VTkRBUllfTEFURVNUEAJCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
+  fileDesc("ChdrZWxkYS92MS9wb3NpdGlvbi5wcm90bxIIa2VsZGEudjEibQoNU3RhcnRQb3NpdGlvbhImCghib3VuZGFyeRgBIAEoDjISLmtlbGRhLnYxLkJvdW5kYXJ5SAASEAoGb2Zmc2V0GAIgASgDSAASFgoMdGltZXN0YW1wX21zGAMgASgDSABCCgoIcG9zaXRpb24imAEKEVBhcnRpdGlvblBvc2l0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRITCgtuZXh0X29mZnNldBgCIAEoAxISCgplbmRfb2Zmc2V0GAMgASgDEhIKCmVuZF9hZ2VfbXMYBCABKAMSGQoRdG9tYnN0b25lX2hvcml6b24YBSABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgGIAEoAypQCghCb3VuZGFyeRIYChRCT1VOREFSWV9VTlNQRUNJRklFRBAAEhUKEUJPVU5EQVJZX0VBUkxJRVNUEAESEwoPQk9VTkRBUllfTEFURVNUEAJCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
 
 /**
  * A place in a partition.
@@ -91,6 +91,21 @@ export type PartitionPosition = Message<"kelda.v1.PartitionPosition"> & {
    * @generated from field: int64 end_age_ms = 4;
    */
   endAgeMs: bigint;
+
+  /**
+   * Compaction had dropped tombstones up to this offset, and none from it on, when the reader came here. Save it with
+   * next_offset: see ConsumeRequest.check_deletions. It does not matter once next_offset has reached it.
+   *
+   * @generated from field: int64 tombstone_horizon = 5;
+   */
+  tombstoneHorizon: bigint;
+
+  /**
+   * Oldest offset that is still there. An older node leaves it out.
+   *
+   * @generated from field: int64 log_start_offset = 6;
+   */
+  logStartOffset: bigint;
 };
 
 /**

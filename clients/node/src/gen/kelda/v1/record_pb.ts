@@ -11,7 +11,7 @@
 //     milliseconds since the Unix epoch, `_time_ms` or `timestamp_ms`, where records are written and read.
 //   - Units and qualifiers come last: `record_bytes_max`. Ids end in `_id`.
 //   - What is not known, or does not exist, is absent. In requests, 0 stands for the default where a field says so.
-//   - Partitions are numbered from 0. Offsets are numbered from 0 within their partition, without gaps.
+//   - Partitions are numbered from 0. Offsets are numbered from 0 within their partition. Only compaction leaves holes.
 //   - Every error is a gRPC status with a google.rpc.ErrorInfo: see ErrorReason.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/record.proto.
  */
 export const file_kelda_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCJgCgtTdG9yZWRCYXRjaBITCgtiYXNlX29mZnNldBgBIAEoAxIWCg5hcHBlbmRfdGltZV9tcxgCIAEoAxIkCgViYXRjaBgDIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoIowBCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAMSIwoGcmVjb3JkGAIgASgLMhMua2VsZGEudjEuTG9nUmVjb3JkEhYKDmRlbGl2ZXJ5X2NvdW50GAMgASgFEi0KCmxhc3RfY2F1c2UYBCABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2UiUwoPUmVjb3JkVmlvbGF0aW9uEhQKDHJlY29yZF9pbmRleBgBIAEoBRINCgVmaWVsZBgCIAEoCRIMCgRydWxlGAMgASgJEg0KBWNhdXNlGAQgASgJKoEBCgtDb21wcmVzc2lvbhIbChdDT01QUkVTU0lPTl9VTlNQRUNJRklFRBAAEhQKEENPTVBSRVNTSU9OX05PTkUQARITCg9DT01QUkVTU0lPTl9MWjQQAhIUChBDT01QUkVTU0lPTl9aU1REEAMSFAoQQ09NUFJFU1NJT05fR1pJUBAEKmMKDFJlY29yZEZvcm1hdBIdChlSRUNPUkRfRk9STUFUX1VOU1BFQ0lGSUVEEAASGQoVUkVDT1JEX0ZPUk1BVF9SRUNPUkRTEAESGQoVUkVDT1JEX0ZPUk1BVF9CQVRDSEVTEAIq1AEKD1JlZGVsaXZlcnlDYXVzZRIgChxSRURFTElWRVJZX0NBVVNFX1VOU1BFQ0lGSUVEEAASGwoXUkVERUxJVkVSWV9DQVVTRV9OQUNLRUQQARIiCh5SRURFTElWRVJZX0NBVVNFX0xFQVNFX0VYUElSRUQQAhIgChxSRURFTElWRVJZX0NBVVNFX01FTUJFUl9MT1NUEAMSHQoZUkVERUxJVkVSWV9DQVVTRV9SRUxFQVNFRBAEEh0KGVJFREVMSVZFUllfQ0FVU0VfUkVEUklWRU4QBUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z");
+  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCKOAQoLU3RvcmVkQmF0Y2gSEwoLYmFzZV9vZmZzZXQYASABKAMSFgoOYXBwZW5kX3RpbWVfbXMYAiABKAMSJAoFYmF0Y2gYAyABKAsyFS5rZWxkYS52MS5SZWNvcmRCYXRjaBINCgVob2xlcxgEIAMoBBIdChVhcHBlbmRfdGltZV9kZWx0YXNfbXMYBSADKBIijAEKDkNvbnN1bWVkUmVjb3JkEg4KBm9mZnNldBgBIAEoAxIjCgZyZWNvcmQYAiABKAsyEy5rZWxkYS52MS5Mb2dSZWNvcmQSFgoOZGVsaXZlcnlfY291bnQYAyABKAUSLQoKbGFzdF9jYXVzZRgEIAEoDjIZLmtlbGRhLnYxLlJlZGVsaXZlcnlDYXVzZSJTCg9SZWNvcmRWaW9sYXRpb24SFAoMcmVjb3JkX2luZGV4GAEgASgFEg0KBWZpZWxkGAIgASgJEgwKBHJ1bGUYAyABKAkSDQoFY2F1c2UYBCABKAkqgQEKC0NvbXByZXNzaW9uEhsKF0NPTVBSRVNTSU9OX1VOU1BFQ0lGSUVEEAASFAoQQ09NUFJFU1NJT05fTk9ORRABEhMKD0NPTVBSRVNTSU9OX0xaNBACEhQKEENPTVBSRVNTSU9OX1pTVEQQAxIUChBDT01QUkVTU0lPTl9HWklQEAQqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAirUAQoPUmVkZWxpdmVyeUNhdXNlEiAKHFJFREVMSVZFUllfQ0FVU0VfVU5TUEVDSUZJRUQQABIbChdSRURFTElWRVJZX0NBVVNFX05BQ0tFRBABEiIKHlJFREVMSVZFUllfQ0FVU0VfTEVBU0VfRVhQSVJFRBACEiAKHFJFREVMSVZFUllfQ0FVU0VfTUVNQkVSX0xPU1QQAxIdChlSRURFTElWRVJZX0NBVVNFX1JFTEVBU0VEEAQSHQoZUkVERUxJVkVSWV9DQVVTRV9SRURSSVZFThAFQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM");
 
 /**
  * A header of a record. Headers keep their order, and a key may occur several times.
@@ -99,6 +99,7 @@ export type LogRecord = Message<"kelda.v1.LogRecord"> & {
   /**
    * Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
    * or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
+   * With TopicConfig.key_index, the key is also deleted then, unless it has a newer record.
    *
    * @generated from field: optional int64 ttl_ms = 6;
    */
@@ -187,11 +188,14 @@ export const RecordBatchSchema: GenMessage<RecordBatch> = /*@__PURE__*/
  * batch gets the whole batch: the reader MUST skip records below the offset it asked for, and those below the
  * partition's log_start_offset.
  *
+ * A sparse batch has `holes`. Only a reader that sets `sparse_batches` gets one. It covers the offsets from base_offset up to its
+ * last record, and the next batch begins there. The broker has packed it, with COMPRESSION_LZ4.
+ *
  * @generated from message kelda.v1.StoredBatch
  */
 export type StoredBatch = Message<"kelda.v1.StoredBatch"> & {
   /**
-   * Offset of the first record.
+   * Offset of the first record, or of the hole before it.
    *
    * @generated from field: int64 base_offset = 1;
    */
@@ -210,6 +214,20 @@ export type StoredBatch = Message<"kelda.v1.StoredBatch"> & {
    * @generated from field: kelda.v1.RecordBatch batch = 3;
    */
   batch?: RecordBatch | undefined;
+
+  /**
+   * None, or one for each record: the number of compacted offsets right before it.
+   *
+   * @generated from field: repeated uint64 holes = 4;
+   */
+  holes: bigint[];
+
+  /**
+   * As many as `holes`: a record's append time minus that of the record before it. The first is relative to append_time_ms.
+   *
+   * @generated from field: repeated sint64 append_time_deltas_ms = 5;
+   */
+  appendTimeDeltasMs: bigint[];
 };
 
 /**

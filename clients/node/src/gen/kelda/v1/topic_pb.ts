@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/topic.proto.
  */
 export const file_kelda_v1_topic: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEiwgIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhMKC3N0YWxlX25vZGVzGAogAygJInkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIscCCgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQESIgoVaWRlbXBvdGVuY3lfd2luZG93X21zGAYgASgFSAWIAQFCDwoNX3JldGVudGlvbl9tc0ISChBfcmV0ZW50aW9uX2J5dGVzQhMKEV9yZWNvcmRfYnl0ZXNfbWF4QhIKEF9iYXRjaF9ieXRlc19tYXhCFQoTX2tlZXBfdW50aWxfc2V0dGxlZEIYChZfaWRlbXBvdGVuY3lfd2luZG93X21zIvEBCg1QYXJ0aXRpb25JbmZvEhEKCXBhcnRpdGlvbhgBIAEoBRIWCglsZWFkZXJfaWQYAiABKARIAIgBARIjCghyZXBsaWNhcxgDIAMoCzIRLmtlbGRhLnYxLlJlcGxpY2ESHQoQbG9nX3N0YXJ0X29mZnNldBgEIAEoA0gBiAEBEhcKCmVuZF9vZmZzZXQYBSABKANIAogBARIXCgpzaXplX2J5dGVzGAYgASgDSAOIAQFCDAoKX2xlYWRlcl9pZEITChFfbG9nX3N0YXJ0X29mZnNldEINCgtfZW5kX29mZnNldEINCgtfc2l6ZV9ieXRlcyKTAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgEEiUKBXN0YXRlGAIgASgOMhYua2VsZGEudjEuUmVwbGljYVN0YXRlEhkKDGJlaGluZF9ieXRlcxgDIAEoA0gAiAEBEhYKCWJlaGluZF9tcxgEIAEoA0gBiAEBQg8KDV9iZWhpbmRfYnl0ZXNCDAoKX2JlaGluZF9tcyJWCgZTY2hlbWESFgoOZGVzY3JpcHRvcl9zZXQYASABKAwSFAoMbWVzc2FnZV9uYW1lGAIgASgJEh4KFmFsbG93X3VuZW5mb3JjZWRfcnVsZXMYAyABKAgieAoMU2NoZW1hQ29uZmlnEiwKCnZhbGlkYXRpb24YASABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIhChRhbGxvd191bmtub3duX2ZpZWxkcxgCIAEoCEgAiAEBQhcKFV9hbGxvd191bmtub3duX2ZpZWxkcyKCAQoNU2NoZW1hU3VtbWFyeRIPCgd2ZXJzaW9uGAEgASgFEhQKDG1lc3NhZ2VfbmFtZRgCIAEoCRIsCgp2YWxpZGF0aW9uGAMgASgOMhgua2VsZGEudjEuVmFsaWRhdGlvbk1vZGUSHAoUYWxsb3dfdW5rbm93bl9maWVsZHMYBCABKAgqfgoMUmVzdG9yZVN0YXRlEh0KGVJFU1RPUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIbChdSRVNUT1JFX1NUQVRFX1JFU1RPUklORxABEhYKElJFU1RPUkVfU1RBVEVfSEVMRBACEhoKFlJFU1RPUkVfU1RBVEVfUkVMRUFTRUQQAyqxAQoMUmVwbGljYVN0YXRlEh0KGVJFUExJQ0FfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVSRVBMSUNBX1NUQVRFX0lOX1NZTkMQARIYChRSRVBMSUNBX1NUQVRFX0JFSElORBACEhgKFFJFUExJQ0FfU1RBVEVfQ0xPU0VEEAMSGQoVUkVQTElDQV9TVEFURV9EQU1BR0VEEAQSGAoUUkVQTElDQV9TVEFURV9TSUxFTlQQBSppCg5WYWxpZGF0aW9uTW9kZRIfChtWQUxJREFUSU9OX01PREVfVU5TUEVDSUZJRUQQABIbChdWQUxJREFUSU9OX01PREVfRU5GT1JDRRABEhkKFVZBTElEQVRJT05fTU9ERV9DT1VOVBACQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
+  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEiwgIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhMKC3N0YWxlX25vZGVzGAogAygJInkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIrkECgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQESIgoVaWRlbXBvdGVuY3lfd2luZG93X21zGAYgASgFSAWIAQESFAoHY29tcGFjdBgHIAEoCEgGiAEBEhYKCWtleV9pbmRleBgIIAEoCEgHiAEBEiMKFnRvbWJzdG9uZV9yZXRlbnRpb25fbXMYCSABKANICIgBARIdChBjb21wYWN0X2FmdGVyX21zGAogASgDSAmIAQESHgoRY29tcGFjdF93aXRoaW5fbXMYCyABKANICogBAUIPCg1fcmV0ZW50aW9uX21zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEwoRX3JlY29yZF9ieXRlc19tYXhCEgoQX2JhdGNoX2J5dGVzX21heEIVChNfa2VlcF91bnRpbF9zZXR0bGVkQhgKFl9pZGVtcG90ZW5jeV93aW5kb3dfbXNCCgoIX2NvbXBhY3RCDAoKX2tleV9pbmRleEIZChdfdG9tYnN0b25lX3JldGVudGlvbl9tc0ITChFfY29tcGFjdF9hZnRlcl9tc0IUChJfY29tcGFjdF93aXRoaW5fbXMi8QEKDVBhcnRpdGlvbkluZm8SEQoJcGFydGl0aW9uGAEgASgFEhYKCWxlYWRlcl9pZBgCIAEoBEgAiAEBEiMKCHJlcGxpY2FzGAMgAygLMhEua2VsZGEudjEuUmVwbGljYRIdChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDSAGIAQESFwoKZW5kX29mZnNldBgFIAEoA0gCiAEBEhcKCnNpemVfYnl0ZXMYBiABKANIA4gBAUIMCgpfbGVhZGVyX2lkQhMKEV9sb2dfc3RhcnRfb2Zmc2V0Qg0KC19lbmRfb2Zmc2V0Qg0KC19zaXplX2J5dGVzIpMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAQSJQoFc3RhdGUYAiABKA4yFi5rZWxkYS52MS5SZXBsaWNhU3RhdGUSGQoMYmVoaW5kX2J5dGVzGAMgASgDSACIAQESFgoJYmVoaW5kX21zGAQgASgDSAGIAQFCDwoNX2JlaGluZF9ieXRlc0IMCgpfYmVoaW5kX21zIlYKBlNjaGVtYRIWCg5kZXNjcmlwdG9yX3NldBgBIAEoDBIUCgxtZXNzYWdlX25hbWUYAiABKAkSHgoWYWxsb3dfdW5lbmZvcmNlZF9ydWxlcxgDIAEoCCJ4CgxTY2hlbWFDb25maWcSLAoKdmFsaWRhdGlvbhgBIAEoDjIYLmtlbGRhLnYxLlZhbGlkYXRpb25Nb2RlEiEKFGFsbG93X3Vua25vd25fZmllbGRzGAIgASgISACIAQFCFwoVX2FsbG93X3Vua25vd25fZmllbGRzIoIBCg1TY2hlbWFTdW1tYXJ5Eg8KB3ZlcnNpb24YASABKAUSFAoMbWVzc2FnZV9uYW1lGAIgASgJEiwKCnZhbGlkYXRpb24YAyABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIcChRhbGxvd191bmtub3duX2ZpZWxkcxgEIAEoCCp+CgxSZXN0b3JlU3RhdGUSHQoZUkVTVE9SRV9TVEFURV9VTlNQRUNJRklFRBAAEhsKF1JFU1RPUkVfU1RBVEVfUkVTVE9SSU5HEAESFgoSUkVTVE9SRV9TVEFURV9IRUxEEAISGgoWUkVTVE9SRV9TVEFURV9SRUxFQVNFRBADKrEBCgxSZXBsaWNhU3RhdGUSHQoZUkVQTElDQV9TVEFURV9VTlNQRUNJRklFRBAAEhkKFVJFUExJQ0FfU1RBVEVfSU5fU1lOQxABEhgKFFJFUExJQ0FfU1RBVEVfQkVISU5EEAISGAoUUkVQTElDQV9TVEFURV9DTE9TRUQQAxIZChVSRVBMSUNBX1NUQVRFX0RBTUFHRUQQBBIYChRSRVBMSUNBX1NUQVRFX1NJTEVOVBAFKmkKDlZhbGlkYXRpb25Nb2RlEh8KG1ZBTElEQVRJT05fTU9ERV9VTlNQRUNJRklFRBAAEhsKF1ZBTElEQVRJT05fTU9ERV9FTkZPUkNFEAESGQoVVkFMSURBVElPTl9NT0RFX0NPVU5UEAJCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * A topic.
@@ -152,7 +152,8 @@ export const TopicRestoreSchema: GenMessage<TopicRestore> = /*@__PURE__*/
  */
 export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
   /**
-   * Records older than this may be deleted. Default 604,800,000 (7 days); -1: never.
+   * Records older than this may be deleted. Default 604,800,000 (7 days); -1: never. With `compact` or key_index the default
+   * is -1, and an update that turns both off keeps that value.
    *
    * @generated from field: optional int64 retention_ms = 1;
    */
@@ -198,6 +199,48 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
    * @generated from field: optional int32 idempotency_window_ms = 6;
    */
   idempotencyWindowMs?: number | undefined;
+
+  /**
+   * Delete records that a later one with the same key in the same partition replaces. The others keep their offsets, so the log
+   * gets holes. New records need a key; earlier ones without a key stay. Not with keep_until_settled. Default false.
+   *
+   * Responses leave this field and the following ones out at their defaults. They are refused until all nodes know them.
+   *
+   * @generated from field: optional bool compact = 7;
+   */
+  compact?: boolean | undefined;
+
+  /**
+   * Serve the calls of TableService about keys. New records need a key, and must go to that key's partition. The topic cannot get
+   * more partitions. A record's ttl_ms ends in a tombstone. Not with keep_until_settled. Default false.
+   *
+   * @generated from field: optional bool key_index = 8;
+   */
+  keyIndex?: boolean | undefined;
+
+  /**
+   * With `compact`: how long a tombstone stays after the first pass over it, for readers that are behind. At least 0.
+   * Default 86,400,000 (24 hours).
+   *
+   * @generated from field: optional int64 tombstone_retention_ms = 9;
+   */
+  tombstoneRetentionMs?: bigint | undefined;
+
+  /**
+   * With `compact`: a pass leaves out the records that are younger than this. At least 0, the default.
+   *
+   * @generated from field: optional int64 compact_after_ms = 10;
+   */
+  compactAfterMs?: bigint | undefined;
+
+  /**
+   * With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
+   * when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+   * Default 604,800,000 (7 days).
+   *
+   * @generated from field: optional int64 compact_within_ms = 11;
+   */
+  compactWithinMs?: bigint | undefined;
 };
 
 /**
