@@ -1,6 +1,7 @@
 package kelda
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -33,6 +34,14 @@ func atMostOnce[Response any](ctx context.Context, a Admin, method string, reque
 
 func call[Response any](ctx context.Context, c *Client, method string, request proto.Message, isRepeatable bool) (*Response, error) {
 	response := new(Response)
+	if _, err := c.invoke(ctx, method, request, response, isRepeatable); err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// invoke also reports whether it has repeated an attempt that may have taken effect.
+func (c *Client) invoke(ctx context.Context, method string, request, response any, isRepeatable bool) (isInDoubt bool, _ *Error) {
 	ageMax := probeAgeMax
 	if !isRepeatable {
 		// It has one chance, which must not go to a node that has just died.
@@ -61,19 +70,15 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 		failure = r.explain(err)
 		// Whatever its error, a produce may have written the shares of some partitions.
 		isPartial := slices.Contains(trailer["grpc-retry-pushback-ms"], "-1")
-		if !isRepeatable && reached.Addr != nil && (isPartial || !failure.hadNoEffect()) {
+		mayHaveEffect := reached.Addr != nil && (isPartial || !failure.hadNoEffect())
+		if !isRepeatable && mayHaveEffect {
 			unknown = failure
 			return nil
 		}
+		isInDoubt = isInDoubt || mayHaveEffect && failure.Retryable
 		return failure
 	})
-	if unknown != nil {
-		return nil, unknown
-	}
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return isInDoubt, cmp.Or(unknown, err)
 }
 
 // paged yields the items of all pages, or up to and including the first error. Page returns the cursor of the next page, or

@@ -9,7 +9,8 @@ import (
 )
 
 // CreateTopic creates a topic, and waits until its partitions have leaders. It fails with [ErrTopicExists]; with IfNotExists, it
-// returns that topic as it is. If an older broker has created it without its schema, the error has the code Unimplemented.
+// returns that topic as it is. If an older broker has created it without its schema, compaction or key index, the error has the
+// code Unimplemented.
 func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequest) (*keldav1.Topic, error) {
 	method := keldav1.TopicService_CreateTopic_FullMethodName
 	response, err := call[keldav1.CreateTopicResponse](ctx, a.client, method, request, request.GetIfNotExists())
@@ -19,6 +20,9 @@ func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequ
 	}
 	if err == nil && request.GetSchema() != nil && !response.GetExisted() && response.GetTopic().GetSchema() == nil {
 		return nil, ignoredError("schema")
+	}
+	if err == nil && !response.GetExisted() && lacksTableSettings(response.GetTopic(), request.GetConfig()) {
+		return nil, ignoredError("settings of a table; the topic now exists without them")
 	}
 	return response.GetTopic(), err
 }
@@ -42,6 +46,10 @@ func (a Admin) ListTopics(ctx context.Context, prefix string) iter.Seq2[*keldav1
 // UpdateTopic changes the configuration, the replication factor or the number of partitions.
 func (a Admin) UpdateTopic(ctx context.Context, request *keldav1.UpdateTopicRequest) (*keldav1.Topic, error) {
 	response, err := repeatable[keldav1.UpdateTopicResponse](ctx, a, keldav1.TopicService_UpdateTopic_FullMethodName, request)
+	// An older broker refuses a mask with a setting that it does not know.
+	if err == nil && len(request.GetUpdateMask().GetPaths()) == 0 && lacksTableSettings(response.GetTopic(), request.GetConfig()) {
+		return nil, ignoredError("settings of a table")
+	}
 	return response.GetTopic(), err
 }
 
@@ -67,4 +75,21 @@ func (a Admin) ListOffsets(ctx context.Context, request *keldav1.ListOffsetsRequ
 // DeleteRecords deletes the oldest records of partitions.
 func (a Admin) DeleteRecords(ctx context.Context, request *keldav1.DeleteRecordsRequest) (*keldav1.DeleteRecordsResponse, error) {
 	return atMostOnce[keldav1.DeleteRecordsResponse](ctx, a, keldav1.TopicService_DeleteRecords_FullMethodName, request)
+}
+
+// CompactTopic asks for a pass of compaction, and does not wait for it: call [Admin.DescribeTable] until no partition is
+// compacting. It fails with [ErrCompactionDisabled].
+func (a Admin) CompactTopic(ctx context.Context, name string) (*keldav1.CompactTopicResponse, error) {
+	request := &keldav1.CompactTopicRequest{Topic: name}
+	return repeatable[keldav1.CompactTopicResponse](ctx, a, keldav1.TableService_CompactTopic_FullMethodName, request)
+}
+
+// DescribeTable returns the state of compaction and of the key index in each partition.
+func (a Admin) DescribeTable(ctx context.Context, name string) (*keldav1.DescribeTableResponse, error) {
+	request := &keldav1.DescribeTableRequest{Topic: name}
+	return repeatable[keldav1.DescribeTableResponse](ctx, a, keldav1.TableService_DescribeTable_FullMethodName, request)
+}
+
+func lacksTableSettings(topic *keldav1.Topic, asked *keldav1.TopicConfig) bool {
+	return asked.GetCompact() && !topic.GetConfig().GetCompact() || asked.GetKeyIndex() && !topic.GetConfig().GetKeyIndex()
 }

@@ -27,6 +27,8 @@ type broker struct {
 	keldav1.UnimplementedConsumeServiceServer
 
 	groups               keldav1.GroupServiceServer
+	tables               keldav1.TableServiceServer
+	offsets              func() *keldav1.ListOffsetsResponse
 	isNotReady, isFrozen bool
 	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
@@ -66,6 +68,10 @@ func (b *broker) ListTopics(_ context.Context, request *keldav1.ListTopicsReques
 	return &keldav1.ListTopicsResponse{Topics: []*keldav1.Topic{{Name: request.Prefix + request.PageToken}}, NextPageToken: next}, nil
 }
 
+func (b *broker) ListOffsets(context.Context, *keldav1.ListOffsetsRequest) (*keldav1.ListOffsetsResponse, error) {
+	return b.offsets(), nil
+}
+
 func (b *broker) Produce(ctx context.Context, request *keldav1.ProduceRequest) (*keldav1.ProduceResponse, error) {
 	return b.append(ctx, request)
 }
@@ -93,6 +99,9 @@ func (b *broker) start(t *testing.T, options ...grpc.ServerOption) string {
 	keldav1.RegisterConsumeServiceServer(server, b)
 	if b.groups != nil {
 		keldav1.RegisterGroupServiceServer(server, b.groups)
+	}
+	if b.tables != nil {
+		keldav1.RegisterTableServiceServer(server, b.tables)
 	}
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)

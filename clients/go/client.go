@@ -46,6 +46,7 @@ type Client struct {
 	goroutines sync.WaitGroup
 	members    registry[*memberRun]
 	producers  registry[*Producer]
+	writers    writerPool
 	// unseen is the first error of a member whose Run had no caller. The log has all.
 	unseen atomic.Pointer[error]
 }

@@ -5,6 +5,8 @@
 //   - A [Producer] appends records to a topic, in batches, in order and without duplicates.
 //   - A [Reader] reads a topic from a [Position] that the program keeps.
 //   - A [Member] shares the records of a consumer group with other members, and gives them to a [Handler].
+//   - [KV] reads, writes and watches the keys of a topic.
+//   - A [Table] is a local map that follows a topic.
 //   - [Admin] manages topics, consumer groups, quotas and nodes.
 //
 // All of them retry by themselves, move to another node when theirs fails, and log a warning while they wait.

@@ -86,6 +86,9 @@ func fromStatus(encoded *statuspb.Status) *Error {
 	if err.Reason == ErrInvalidRecord {
 		err.cause = &Violation{Field: err.Metadata["field"], Rule: err.Metadata["rule"], Cause: err.Metadata["cause"]}
 	}
+	if err.Reason == ErrRevisionMismatch {
+		err.cause = mismatchOf(err.Metadata)
+	}
 	reasons := keldav1.ErrorReason(0).Descriptor().Values()
 	if known := reasons.ByName(protoreflect.Name("ERROR_REASON_" + err.Reason)); known != nil && known.Number() != 0 {
 		options, _ := proto.GetExtension(known.Options(), keldav1.E_Error).(*keldav1.ErrorOptions)

@@ -55,7 +55,10 @@ func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
 			r.logger.Warn("kelda: records may be delivered again", "error", err)
 		}
 	case *keldav1.SubscribeResponse_Gap:
-		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset(), event.Gap.GetDamaged()}
+		gap := Gap{
+			Topic: event.Gap.GetTopic(), Partition: event.Gap.GetPartition(),
+			FromOffset: event.Gap.GetFromOffset(), ToOffset: event.Gap.GetToOffset(), Damaged: event.Gap.GetDamaged(),
+		}
 		if gap.Damaged {
 			logGap(r.logger, gap)
 		} else {

@@ -2,7 +2,9 @@ package kelda
 
 import (
 	"hash/crc32"
+	"math"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -88,4 +90,33 @@ func unpack(batch *keldav1.RecordBatch, spare []Record, room *[]byte) ([]Record,
 		return nil, newError(codes.DataLoss, "a batch does not consist of %d well-formed records", count)
 	}
 	return records, nil
+}
+
+// place gives the append time to those records of a stored batch that have no timestamp. It returns their offsets if the batch
+// is sparse, and the offset after the last.
+func place(stored *keldav1.StoredBatch, records []Record) (offsets []int64, end int64, err *Error) {
+	const offsetMax = math.MaxInt64 - batchRecordsMax
+	holes, deltas, timeMs := stored.GetHoles(), stored.GetAppendTimeDeltasMs(), stored.GetAppendTimeMs()
+	if end = stored.GetBaseOffset(); end < 0 || end > offsetMax {
+		return nil, 0, protocolError("an offset is out of range")
+	}
+	if len(deltas) != len(holes) || len(holes) > 0 && len(holes) != len(records) {
+		return nil, 0, newError(codes.DataLoss, "a batch of %d records has %d holes and %d times", len(records), len(holes), len(deltas))
+	}
+	if len(holes) > 0 {
+		offsets = make([]int64, len(holes))
+	}
+	for i := range records {
+		if offsets != nil {
+			if holes[i] >= uint64(offsetMax-end) {
+				return nil, 0, newError(codes.DataLoss, "a hole of a batch ends beyond the highest offset")
+			}
+			end, timeMs = end+int64(holes[i]), timeMs+deltas[i]
+			offsets[i] = end
+		}
+		if end++; records[i].Timestamp.IsZero() {
+			records[i].Timestamp = time.UnixMilli(timeMs)
+		}
+	}
+	return offsets, end, nil
 }

@@ -120,7 +120,8 @@ func (p *Producer) Produce(ctx context.Context, record Record) (Receipt, error) 
 // the parent of the span.
 //
 // After an error, the record is not sent. One that breaks a limit fails with the code InvalidArgument; if it is too large,
-// the error matches [ErrRecordTooLarge]. If the broker has asked for a pause beyond the delivery timeout, Send fails at once.
+// the error matches [ErrRecordTooLarge], and if it lacks a key that the topic needs, [ErrKeyRequired].
+// If the broker has asked for a pause beyond the delivery timeout, Send fails at once.
 //
 // After a final error of the stream, Send first makes one attempt to open another, and fails if the broker refuses that too.
 //
@@ -220,6 +221,10 @@ func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Deli
 // checkRecord refuses a record for which the broker would refuse the whole batch.
 func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
 	switch {
+	case record.Key == nil && limits.GetRequiresKeys():
+		err := invalid("the topic is compacted or has a key index: give the record a key")
+		err.Reason = ErrKeyRequired
+		return err
 	case size > int(limits.GetRecordBytesMax()):
 		return invalid("the record has %d bytes; the topic takes %d", size, limits.GetRecordBytesMax()).because(ErrRecordTooLarge)
 	case len(record.Headers) > int(limits.GetRecordHeadersMax()):

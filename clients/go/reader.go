@@ -57,7 +57,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderO
 		f.lender = &lender{}
 	}
 	f.emit = func(s step) bool {
-		r.position.Offsets[s.partition] = s.nextOffset
+		r.position.set(s.partition, s.nextOffset, s.horizon)
 		return true
 	}
 	if err := c.retry(ctx, f.open); err != nil {
@@ -78,9 +78,12 @@ func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderO
 }
 
 func logGap(logger *slog.Logger, gap Gap) {
-	if gap.Damaged {
+	switch {
+	case gap.Damaged:
 		logger.Warn("kelda: damaged records were skipped", "gap", gap)
-	} else {
+	case gap.DeletionsMissed:
+		logger.Warn("kelda: tombstones were dropped before they were read", "gap", gap)
+	default:
 		logger.Warn("kelda: records were deleted before they were read", "gap", gap)
 	}
 }
@@ -97,8 +100,8 @@ func (r *Reader) handOver(s step) bool {
 // Next returns the next record, or [io.EOF] at the end. If ctx ends first, the reader stays usable. So does one with [WithFollow]
 // after the codes PermissionDenied and Unauthenticated, if it cannot wait for their end: the next call asks the broker again.
 //
-// Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], the code DataLoss for a damaged batch, or the last failure if
-// the reader has run out of time; see [WithTimeout].
+// Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], [ErrDeletionsMissed], the code DataLoss for a damaged batch, or
+// the last failure if the reader has run out of time; see [WithTimeout].
 //
 // With [WithBufferReuse], each call ends the life of the record before, even if it fails.
 func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
@@ -123,17 +126,15 @@ func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
 			return ConsumedRecord{}, contextError(ctx)
 		}
 		if len(s.records) == 0 {
-			r.moveTo(s.partition, s.nextOffset)
+			r.moveTo(s.partition, s.nextOffset, s.horizon)
 		}
 		if s.gap != nil {
 			r.onGap(*s.gap)
 		}
 	}
-	offset := s.nextOffset - int64(len(s.records))
-	record := ConsumedRecord{Record: s.records[0], Topic: r.topic, Partition: s.partition, Offset: offset, Attempt: 1}
-	s.records = s.records[1:]
-	r.moveTo(s.partition, offset+1)
-	return record, nil
+	record, offset, next := s.pop()
+	r.moveTo(s.partition, next, s.horizon)
+	return ConsumedRecord{Record: *record, Topic: r.topic, Partition: s.partition, Offset: offset, Attempt: 1}, nil
 }
 
 // Records yields the results of [Reader.Next] until the end, or up to and including the first error. After a break, another
@@ -153,13 +154,13 @@ func (r *Reader) Records(ctx context.Context) iter.Seq2[ConsumedRecord, error] {
 func (r *Reader) Position() Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Position{TopicID: r.position.TopicID, Offsets: maps.Clone(r.position.Offsets)}
+	return Position{TopicID: r.position.TopicID, Offsets: maps.Clone(r.position.Offsets), Horizons: maps.Clone(r.position.Horizons)}
 }
 
-func (r *Reader) moveTo(partition int32, offset int64) {
+func (r *Reader) moveTo(partition int32, offset, horizon int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.position.Offsets[partition] = offset
+	r.position.set(partition, offset, horizon)
 }
 
 // Close ends the stream; a waiting [Reader.Next] returns [ErrClosed]. The error is always nil.
@@ -169,12 +170,15 @@ func (r *Reader) Close() error {
 	return nil
 }
 
-// feed reads one stream after another for a reader.
+// feed reads one stream after another for a reader or a table.
 type feed struct {
 	progress
 	resumption
+	// refusals is nil if no read can try again.
 	refusals chan<- *Error
-	quota    quotaLog
+	// onMessage, unless it is nil, gets each message before its steps.
+	onMessage func(*keldav1.ConsumeResponse)
+	quota     quotaLog
 
 	// Of the present stream.
 	route   *route
@@ -231,7 +235,7 @@ func (f *feed) reopen(ctx context.Context, err *Error) *Error {
 		f.client.logger.Info("kelda: the reader has lost its stream", "topic", f.first.GetTopic(), "error", err)
 		err = f.resume(ctx, err, open)
 	}
-	for err != nil && f.first.GetFollow() && err.isRefusal() {
+	for err != nil && f.refusals != nil && f.first.GetFollow() && err.isRefusal() {
 		f.client.logger.Warn("kelda: the reader is refused, and its next read tries again", "topic", f.first.GetTopic(), "error", err)
 		// The nil waits for the next read: the result of an earlier attempt would be stale by then.
 		for _, message := range []*Error{err, nil} {
@@ -246,13 +250,6 @@ func (f *feed) reopen(ctx context.Context, err *Error) *Error {
 		}
 	}
 	return err
-}
-
-func (f *feed) outlast(err *Error) *Error {
-	if !f.isEndless {
-		return err
-	}
-	return f.client.outlast(err)
 }
 
 // serve reads the present stream until it ends or fails.
@@ -274,6 +271,9 @@ func (f *feed) serve(ctx context.Context) *Error {
 		}
 		delay := max(message.GetRecords().GetThrottledMs(), message.GetHeartbeat().GetThrottledMs())
 		f.quota.add(f.client.logger, f.first.GetTopic(), milliseconds(delay))
+		if f.onMessage != nil {
+			f.onMessage(message)
+		}
 		if err := f.take(message); err != nil || message.GetEnd() != nil {
 			return err
 		}

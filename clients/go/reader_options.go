@@ -72,6 +72,8 @@ func WithFilter(filter string) ReaderOption {
 
 // WithSkipGaps goes on at the oldest record if the one that is due has been deleted. By default the reader fails with
 // [ErrOffsetOutOfRange]. [Reader.Next] calls onGap for each gap, before the records after it. With nil, it logs the gap.
+//
+// It also turns [ErrDeletionsMissed] into a [Gap].
 func WithSkipGaps(onGap func(Gap)) ReaderOption {
 	return func(c *readerConfig) { c.skipGaps, c.onGap = true, onGap }
 }
@@ -103,6 +105,8 @@ func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 		Format:              keldav1.RecordFormat_RECORD_FORMAT_BATCHES,
 		HeartbeatIntervalMs: int32(heartbeatInterval.Milliseconds()),
 		AllPartitions:       len(c.partitions) == 0,
+		SparseBatches:       true,
+		CheckDeletions:      true,
 	}
 	if c.skipGaps {
 		request.OnOutOfRange = keldav1.OutOfRangePolicy_OUT_OF_RANGE_POLICY_EARLIEST
@@ -118,9 +122,13 @@ func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 	for _, partition := range partitions {
 		start := &keldav1.PartitionStart{Partition: partition}
 		if offset, ok := offsets[partition]; ok {
-			start.Start = AtOffset(offset).position
+			start = resumeAt(partition, offset, c.position.Horizons[partition])
 		}
 		request.Partitions = append(request.Partitions, start)
 	}
 	return request
+}
+
+func resumeAt(partition int32, offset, horizon int64) *keldav1.PartitionStart {
+	return &keldav1.PartitionStart{Partition: partition, Start: AtOffset(offset).position, TombstoneHorizon: &horizon}
 }

@@ -24,7 +24,8 @@ type Record struct {
 	// Delay, unless it is 0, sets DeliverAt to so long after the send, by the clock of the program. Give only one of the two.
 	// A record that was read has no Delay.
 	Delay time.Duration
-	// TTL, unless it is 0, makes queues drop the record once it has been due for so long.
+	// TTL, unless it is 0, makes queues drop the record once it has been due for so long. A topic with a key index
+	// deletes its key then, unless that has a newer record.
 	TTL time.Duration
 }
 
@@ -65,7 +66,8 @@ func (r ConsumedRecord) Clone() ConsumedRecord {
 	return r
 }
 
-// Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read, or are damaged.
+// Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read, or are damaged. The holes that
+// compaction leaves are no gaps.
 type Gap struct {
 	// Topic is the topic that had the records.
 	Topic string
@@ -77,6 +79,9 @@ type Gap struct {
 	ToOffset int64
 	// Damaged is set if the records are damaged, and no replica has them.
 	Damaged bool
+	// DeletionsMissed is set if compaction has dropped tombstones that the reader has not seen, so the program may hold keys that
+	// are deleted. Such a gap is empty.
+	DeletionsMissed bool
 }
 
 // Header returns the value of the first header with this key, and whether there is one.

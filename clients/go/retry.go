@@ -74,6 +74,14 @@ func (r *resumption) resume(ctx context.Context, last *Error, attempt func(conte
 	return r.client.persist(ctx, &r.pauses, &r.log, last, attempt)
 }
 
+// outlast makes an outage of a refusal, if the stream has no timeout.
+func (r *resumption) outlast(err *Error) *Error {
+	if !r.isEndless {
+		return err
+	}
+	return r.client.outlast(err)
+}
+
 // succeed takes note that a stream has sent more than its first message.
 func (r *resumption) succeed() {
 	r.pauses = backoff{}

@@ -87,6 +87,12 @@ func (d *driver) run(ctx context.Context, r *request) (object, error) {
 		return named.(*reader).read(ctx, r.Count), nil
 	case "read_value":
 		return named.(*reader).readValue(ctx, r.Format)
+	case "kv_get", "kv_put", "kv_delete", "kv_list", "kv_revisions", "watch":
+		return d.keys(ctx, r)
+	case "watch_next":
+		return named.(*watch).next()
+	case "table", "table_sync", "table_state", "compact_topic", "describe_table":
+		return d.table(ctx, r, named)
 	case "finish":
 		outcome, _ := d.named.LoadAndDelete(r.Job)
 		outcome.(chan *request) <- r

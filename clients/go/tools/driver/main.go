@@ -40,6 +40,13 @@ type request struct {
 	Undeclare                      []string
 	Force                          bool
 	Follow, Latest, Unwatched      bool
+	Value                          []byte
+	Headers                        []header
+	After                          *int64
+	TTLMs                          *int64  `json:"ttl_ms"`
+	IfRevision                     *int64  `json:"if_revision"`
+	IfAbsent                       bool    `json:"if_absent"`
+	IfPresent                      bool    `json:"if_present"`
 	FromEnv                        bool    `json:"from_env"`
 	SkipDamaged                    bool    `json:"skip_damaged"`
 	IdempotencyKey                 *string `json:"idempotency_key"`
@@ -92,7 +99,7 @@ type header struct {
 
 type driver struct {
 	client *kelda.Client
-	// named has producers, readers and members by their name, and the channels of jobs by their number.
+	// named has producers, readers, members, watches and tables by their name, and the channels of jobs by their number.
 	named sync.Map
 
 	mu      sync.Mutex
@@ -158,6 +165,10 @@ func errorObject(err error) object {
 		if e.RetryAfter > 0 {
 			answer["retry_after_ms"] = e.RetryAfter.Milliseconds()
 		}
+	}
+	var mismatch *kelda.RevisionMismatch
+	if errors.As(err, &mismatch) && mismatch.Found {
+		answer["revision"] = mismatch.Revision
 	}
 	var v *kelda.Violation
 	if errors.As(err, &v) {

@@ -91,7 +91,11 @@ func (d *driver) reader(ctx context.Context, r *request) (err error) {
 	}
 	if r.SkipGaps {
 		options = append(options, kelda.WithSkipGaps(func(gap kelda.Gap) {
-			opened.gaps = append(opened.gaps, object{"partition": gap.Partition, "from_offset": gap.FromOffset, "to_offset": gap.ToOffset})
+			told := object{"partition": gap.Partition, "from_offset": gap.FromOffset, "to_offset": gap.ToOffset}
+			if gap.DeletionsMissed {
+				told["deletions_missed"] = true
+			}
+			opened.gaps = append(opened.gaps, told)
 		}))
 	}
 	switch {
@@ -144,6 +148,10 @@ func closeNamed(ctx context.Context, r *request, named any) error {
 		named.Close()
 	case *reader:
 		return named.Close()
+	case *kelda.Table:
+		return named.Close()
+	case *watch:
+		named.stop()
 	case member:
 		named.stop()
 		return <-named.unseen
