@@ -552,7 +552,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\x9cS\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xa6S\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -735,9 +735,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	" ERROR_REASON_COMPACTION_DISABLED\x10V\x1a?\xa2\xbb\x18;\n" +
 	"\x13FAILED_PRECONDITION\x1a\x1dturn on compact for the topic\"\x05topic\x12Z\n" +
 	"\x1aERROR_REASON_KEY_NOT_FOUND\x10W\x1a:\xa2\xbb\x186\n" +
-	"\tNOT_FOUND\x1a\"put the key, or check its spelling\"\x05topic\x12\\\n" +
-	"\x1eERROR_REASON_REVISION_MISMATCH\x10X\x1a8\xa2\xbb\x184\n" +
-	"\aABORTED\x1a\x1fread the key again, then decide\"\brevision\x12\x9d\x01\n" +
+	"\tNOT_FOUND\x1a\"put the key, or check its spelling\"\x05topic\x12f\n" +
+	"\x1eERROR_REASON_REVISION_MISMATCH\x10X\x1aB\xa2\xbb\x18>\n" +
+	"\aABORTED\x1a\x1fread the key again, then decide\"\brevision\"\btopic_id\x12\x9d\x01\n" +
 	"\x1dERROR_REASON_DELETIONS_MISSED\x10Y\x1az\xa2\xbb\x18v\n" +
 	"\fOUT_OF_RANGE\x1a9discard what was read, and start again from the beginning\"\x05topic\"\tpartition\"\x06offset\"\x11tombstone_horizon\x12o\n" +
 	"\x1dERROR_REASON_RECORD_COMPACTED\x10Z\x1aL\xa2\xbb\x18H\n" +

@@ -437,8 +437,8 @@ type TopicConfig struct {
 	TombstoneRetentionMs *int64 `protobuf:"varint,9,opt,name=tombstone_retention_ms,json=tombstoneRetentionMs,proto3,oneof" json:"tombstone_retention_ms,omitempty"`
 	// With `compact`: a pass leaves out the records that are younger than this. At least 0, the default.
 	CompactAfterMs *int64 `protobuf:"varint,10,opt,name=compact_after_ms,json=compactAfterMs,proto3,oneof" json:"compact_after_ms,omitempty"`
-	// With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
-	// when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+	// With `compact`: a pass begins at the latest when a record has this age, or twice compact_after_ms if that is more. It begins
+	// earlier when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
 	// Default 604,800,000 (7 days).
 	CompactWithinMs *int64 `protobuf:"varint,11,opt,name=compact_within_ms,json=compactWithinMs,proto3,oneof" json:"compact_within_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields

@@ -1389,7 +1389,7 @@ class RevisionMismatchError(RevisionError):
 
     Advice: read the key again, then decide.
 
-    Metadata: `revision`.
+    Metadata: `revision`, `topic_id`.
     """
 
     reason = "REVISION_MISMATCH"

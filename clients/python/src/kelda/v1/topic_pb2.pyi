@@ -276,8 +276,8 @@ class TopicConfig(_message.Message):
     compact_after_ms: _builtins.int
     """With `compact`: a pass leaves out the records that are younger than this. At least 0, the default."""
     compact_within_ms: _builtins.int
-    """With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
-    when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+    """With `compact`: a pass begins at the latest when a record has this age, or twice compact_after_ms if that is more. It begins
+    earlier when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
     Default 604,800,000 (7 days).
     """
     def __init__(

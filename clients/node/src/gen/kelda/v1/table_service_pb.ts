@@ -226,7 +226,8 @@ export type PutKeyRequest = Message<"kelda.v1.PutKeyRequest"> & {
   ttlMs?: bigint | undefined;
 
   /**
-   * If this does not hold, the call writes nothing and fails with REVISION_MISMATCH.
+   * If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response may
+   * still arrive, and is stored if if_absent or if_present holds by then.
    *
    * @generated from oneof kelda.v1.PutKeyRequest.condition
    */

@@ -234,8 +234,8 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
   compactAfterMs?: bigint | undefined;
 
   /**
-   * With `compact`: a pass begins at the latest when a record has this age, or compact_after_ms if that is more. It begins earlier
-   * when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
+   * With `compact`: a pass begins at the latest when a record has this age, or twice compact_after_ms if that is more. It begins
+   * earlier when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
    * Default 604,800,000 (7 days).
    *
    * @generated from field: optional int64 compact_within_ms = 11;
