@@ -144,11 +144,11 @@ async fn of_updates_of_different_fields_at_the_same_time_all_hold() {
     for round in 1..=20 {
         let expected = TopicConfig {
             keep_until_settled: None,
-            idempotency_window_ms: None,
             retention_ms: Some(round),
             retention_bytes: Some(round),
             record_bytes_max: i32::try_from(round).ok(),
             batch_bytes_max: i32::try_from(round).ok(),
+            ..Default::default()
         };
         let updating: Vec<_> = [
             "retention_ms",

@@ -76,11 +76,11 @@ async fn a_new_topic_has_leaders_and_every_default_filled_in_and_survives_a_rest
     assert_eq!((plain.partition_count, plain.replication_factor), (1, 1));
     let defaults = TopicConfig {
         keep_until_settled: None,
-        idempotency_window_ms: None,
         retention_ms: Some(604_800_000),
         retention_bytes: Some(-1),
         record_bytes_max: Some(1 << 20),
         batch_bytes_max: Some(1_114_112),
+        ..Default::default()
     };
     assert_eq!(plain.config, Some(defaults));
     let created_s = plain.create_time.expect("given").seconds;

@@ -125,6 +125,18 @@ impl TopicLookup {
             .map_err(|_| Error::NotReady)
     }
 
+    /// Fails unless all nodes know this version of the protocol.
+    pub(crate) async fn require_protocol(&self, protocol: u32) -> Result<(), Error> {
+        let is_behind = || self.catalog().protocol() < protocol;
+        if is_behind() {
+            self.catch_up_soon().await?;
+        }
+        if is_behind() {
+            return Err(Error::NotUpgraded { protocol });
+        }
+        Ok(())
+    }
+
     /// As [`TopicLookup::find_topic`], also for a topic that is being restored or has no records.
     pub(crate) async fn find(
         &self,

@@ -1,7 +1,7 @@
 //! Topics: create, look up, change, delete, and delete their oldest records.
 
+mod checks;
 pub(super) mod creating;
-
 pub(super) mod describe;
 mod restore;
 mod stale;
@@ -9,21 +9,24 @@ mod trim;
 
 use std::{sync::Arc, time::Duration};
 
+use checks::{
+    check_not_own, check_partition_count, check_replication_factor, check_table, rejected,
+    violations,
+};
 use kelda_consensus::{CatalogGroup, ChangeError, Groups};
 use kelda_machine::{
-    catalog::{Rejection, Topic, TopicRange},
+    catalog::{Topic, TopicRange},
     topic_config,
 };
 use kelda_proto::{
-    CLAIMS_TOPIC, GROUPS_TOPIC,
+    CLAIMS_TOPIC,
     internal::v1::{CatalogSchema, MachineKind, ReplicaSet, catalog_command as command},
-    limits::PARTITIONS_MAX,
     v1,
 };
 use kelda_types::{PartitionNumber, TopicId};
 
 use crate::{
-    Error, Placement, Proof, Reader, SchemaError, Violation, Visibility, catalog,
+    Error, Placement, Proof, Reader, Violation, Visibility, catalog,
     contract::{count, describe_topic},
     directory::{TopicHandle, check_name, lookup::TopicLookup},
     may,
@@ -111,6 +114,7 @@ impl TopicAdmin {
             asked => asked,
         };
         let mut violations = violations(topic_config::validate(&config));
+        violations.extend(check_table(name, &config).err());
         violations.extend(check_partition_count(partition_count).err());
         violations.extend(check_replication_factor(request.replication_factor).err());
         if !violations.is_empty() {
@@ -254,6 +258,7 @@ impl TopicAdmin {
         // Only to say what is wrong: the values are merged where the command is applied, in the order of all updates.
         let merged = topic_config::merge(&topic.config, &config, &mask);
         let mut violations = violations(merged.err().unwrap_or_default());
+        violations.extend(check_table(name, &config).err());
         violations.extend(check_replication_factor(change.replication_factor).err());
         if change.partition_count != 0 {
             check_not_own(name)?;
@@ -269,6 +274,8 @@ impl TopicAdmin {
         // The log of the catalog keeps it: each of the few fields once, however often it was named.
         mask.sort_unstable();
         mask.dedup();
+        let protocol = topic_config::protocol_of(&mask);
+        self.lookup.require_protocol(protocol).await?;
         if change.replication_factor != 0 || change.partition_count != 0 {
             self.placement.wait_for_joining_nodes().await;
         }
@@ -432,64 +439,5 @@ impl TopicAdmin {
             stale_nodes: self.stale_nodes(name),
             ..v1::Topic::default()
         })
-    }
-}
-
-fn check_not_own(name: &str) -> Result<(), Error> {
-    if [GROUPS_TOPIC, CLAIMS_TOPIC].contains(&name) {
-        Err(Error::own_topic("name"))
-    } else {
-        Ok(())
-    }
-}
-
-fn check_replication_factor(replication_factor: i32) -> Result<(), Violation> {
-    if [0, 1, 3, 5].contains(&replication_factor) {
-        return Ok(());
-    }
-    Err(Violation::new("replication_factor", "must be 1, 3 or 5"))
-}
-
-fn check_partition_count(partition_count: i32) -> Result<(), Violation> {
-    if (1..=count(PARTITIONS_MAX)).contains(&partition_count) {
-        return Ok(());
-    }
-    Err(Violation::new(
-        "partition_count",
-        format!("must be 1 to {PARTITIONS_MAX}"),
-    ))
-}
-
-fn violations(found: Vec<topic_config::Violation>) -> Vec<Violation> {
-    found
-        .into_iter()
-        .map(|found| Violation::new(found.field, found.message))
-        .collect()
-}
-
-fn rejected(name: &str, rejection: Rejection) -> Error {
-    match rejection {
-        Rejection::TopicExists => Error::TopicExists {
-            topic: name.to_owned(),
-        },
-        Rejection::UnknownTopic => Error::unknown_topic(name),
-        Rejection::PartitionCountChanged { partition_count } => Error::invalid(
-            "partition_count",
-            format!("was changed to {partition_count} by another call: read the topic again"),
-        ),
-        Rejection::LimitReached { limit } => Error::LimitReached { limit },
-        Rejection::ProtocolTooNew { protocol } => Error::NotUpgraded { protocol },
-        Rejection::SchemaChanged => SchemaError::Changed.into(),
-        Rejection::SchemaLimitReached { limit } => SchemaError::LimitReached { limit }.into(),
-        // No command of a topic is refused for the others.
-        Rejection::UnknownNode
-        | Rejection::ReplicasChanged { .. }
-        | Rejection::NodeInUse { .. }
-        | Rejection::NodeGivenPartitions { .. }
-        | Rejection::LastNode
-        | Rejection::NodeTooOld { .. }
-        | Rejection::Malformed(_) => Error::Internal {
-            detail: rejection.to_string(),
-        },
     }
 }

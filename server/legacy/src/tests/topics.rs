@@ -28,11 +28,11 @@ fn partitions_have_the_ids_of_their_replicas_and_minus_one_for_what_is_not_known
         replication_factor: 3,
         config: Some(new::TopicConfig {
             keep_until_settled: None,
-            idempotency_window_ms: None,
             retention_ms: Some(1),
             retention_bytes: Some(2),
             record_bytes_max: Some(3),
             batch_bytes_max: Some(4),
+            ..Default::default()
         }),
         create_time,
         stale_nodes: Vec::new(),

@@ -261,6 +261,9 @@ pub enum Rejection {
         /// The limit.
         limit: usize,
     },
+    /// More partitions would separate the keys of an indexed topic from their records.
+    #[error("a topic with a key index cannot get more partitions")]
+    PartitionsFixed,
     /// Somebody else changed the topic's schema.
     #[error("the schema has changed: compare with it again")]
     SchemaChanged,

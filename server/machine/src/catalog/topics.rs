@@ -89,7 +89,9 @@ impl Catalog {
             asked => asked,
         };
         let grows = !update.partitions.is_empty();
-        if grows {
+        if grows && config.key_index() {
+            return Err(Rejection::PartitionsFixed);
+        } else if grows {
             self.check_growth(topic, update.partition_count_before, &update.partitions)?;
         } else if topic.config == config && topic.replication_factor == replication_factor {
             return Ok(Change::Unchanged);
@@ -184,6 +186,9 @@ impl Catalog {
         before: u32,
         added: &[ReplicaSet],
     ) -> Result<(), Rejection> {
+        if topic.config.key_index() {
+            return Err(Rejection::PartitionsFixed);
+        }
         let count = topic.partitions.len();
         if usize::try_from(before) != Ok(count) {
             let partition_count = u32::try_from(count).unwrap_or(u32::MAX);

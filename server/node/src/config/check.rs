@@ -180,6 +180,16 @@ impl Config {
             self.session_bytes >= MIB as u64,
             "--session-bytes must be at least 1 MiB",
         );
+        for (flag, bytes) in [
+            ("--key-index-bytes", self.key_index_bytes),
+            ("--compaction-bytes", self.compaction_bytes as u64),
+            (
+                "--compaction-bytes-per-second",
+                self.compaction_bytes_per_second,
+            ),
+        ] {
+            require(bytes >= 1024, &format!("{flag} must be at least 1 KiB"));
+        }
         require(
             self.receive_bytes >= TRANSFER_BYTES_MIN,
             "--receive-bytes must be at least 34 MiB, the size of two requests",

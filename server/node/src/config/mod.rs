@@ -292,6 +292,14 @@ pub struct Config {
     /// All nodes of a cluster should have the same value. Idempotency keys may take as much again.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "128MiB", help_heading = MEMORY)]
     pub session_bytes: u64,
+    /// Memory for the key indexes of all replicas, at 48 bytes a key; when it is full, new keys are refused
+    ///
+    /// All nodes of a cluster should have the same value. A node drops an index that takes it beyond twice this.
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "1GiB", help_heading = MEMORY)]
+    pub key_index_bytes: u64,
+    /// Memory for the keys of a pass of compaction; with more keys, a pass reads the log several times
+    #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "64MiB", help_heading = MEMORY)]
+    pub compaction_bytes: usize,
     /// Memory for requests that are being received; when it is full, requests are refused
     ///
     /// Decoded requests count too. Unread appends of streams that wait take up to a quarter more.
@@ -314,6 +322,9 @@ pub struct Config {
     /// Interval of the membership check, which gives each partition its intended replicas; a change also starts it at once
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "30s", help_heading = BACKGROUND)]
     pub members_interval: Duration,
+    /// Rate at which compaction reads and writes
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "32MiB", help_heading = BACKGROUND)]
+    pub compaction_bytes_per_second: u64,
     /// Read rate of the scrub, which verifies all stored data in the background; 0: no scrub
     ///
     /// At 1MiB a pass takes 17 minutes for each GiB, and 12 days for each TiB. See docs/run/recovery.md.
