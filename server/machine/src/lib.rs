@@ -11,6 +11,7 @@ pub mod access;
 pub mod catalog;
 pub mod compaction;
 pub mod consumer_group;
+pub mod key_index;
 pub mod partition;
 pub mod placement;
 pub mod protocol;

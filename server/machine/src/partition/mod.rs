@@ -262,7 +262,7 @@ impl Partition {
                 append.append_time_ms,
             )),
         }
-        let active_ms = self.state.active_ms;
+        let (active_ms, entry_offset) = (self.state.active_ms, self.state.next_offset);
         let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
         let clock_ms = self.state.idempotency_clock_ms;
         self.keys
@@ -273,7 +273,7 @@ impl Partition {
                 effects.outcomes.push(outcome);
                 continue;
             }
-            let outcome = match self.accept(batch, *bytes) {
+            let outcome = match self.accept(batch, *bytes, entry_offset) {
                 Err(rejection) => Outcome::Rejected(rejection),
                 Ok(Some(first)) => Outcome::duplicate(first),
                 Ok(None) => {
@@ -339,11 +339,12 @@ impl Partition {
         self.state.active_ms = self.state.active_ms.max(now_ms);
     }
 
-    /// Moves the state behind the batch, or says that it is a repeat.
+    /// Moves the state behind the batch, or says that it is a repeat. The log ended at `entry_offset` before the batch's entry.
     fn accept(
         &mut self,
         batch: &BatchHeader,
         bytes: u64,
+        entry_offset: i64,
     ) -> Result<Option<RecentAppend>, Rejection> {
         let next_offset = self
             .state
@@ -363,6 +364,12 @@ impl Partition {
             && let Some(first) = self.sessions.check(stamp)?
         {
             return Ok(Some(first));
+        }
+        if batch
+            .checked_end_offset
+            .is_some_and(|it| it != entry_offset)
+        {
+            return Err(Rejection::StaleCondition);
         }
         if let Some(expected) = batch.expected_offset
             && expected != self.state.next_offset

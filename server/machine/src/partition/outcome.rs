@@ -79,6 +79,9 @@ pub enum Rejection {
     /// A newer schema than the one that passed the batch may have refused its repeat.
     #[error("the batch was checked by an older schema: check it again")]
     StaleSchema,
+    /// Records were appended after the leader had checked the condition on the batch's key.
+    #[error("the log has grown since the condition was checked: check it again")]
+    StaleCondition,
     /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
     /// that do not match the batches, or more than the offsets or byte counts can number.
     #[error("the batch is malformed")]
@@ -86,7 +89,8 @@ pub enum Rejection {
 }
 
 impl Outcome {
-    pub(super) fn duplicate(first: RecentAppend) -> Self {
+    /// The outcome of the repeat of an append.
+    pub fn duplicate(first: RecentAppend) -> Self {
         Self::Duplicate {
             base_offset: super::offset(first.base_offset),
             record_count: first.record_count,

@@ -1,5 +1,6 @@
 //! Tables for each rule, and properties against a model that remembers everything.
 
+mod conditions;
 mod fences;
 mod format_2;
 mod key_limits;
