@@ -22,7 +22,9 @@ use tonic::{Code, body::Body, transport::Channel};
 use super::{
     group_requests,
     overload::assert_healthy,
-    requests::{BETWEEN_NODES, PARTITIONS, SPARE, TOPIC, another_schema, calls, framed, messages},
+    requests::{
+        BETWEEN_NODES, PARTITIONS, SPARE, TABLE, TOPIC, another_schema, calls, framed, messages,
+    },
 };
 use support::{cluster::Ports, config, connect, panics, record, wait::eventually};
 
@@ -85,6 +87,11 @@ impl Nodes {
                 name: name.to_owned(),
                 partition_count,
                 replication_factor: 3,
+                config: (name == TABLE).then(|| v1::TopicConfig {
+                    compact: Some(true),
+                    key_index: Some(true),
+                    ..Default::default()
+                }),
                 ..Default::default()
             };
             let mut topics = TopicServiceClient::new(self.channel(at));
@@ -162,6 +169,9 @@ impl Nodes {
                     schemas.update_schema(another_schema(0)).await.ok()
                 })
                 .await;
+            }
+            _ if path.starts_with("/kelda.v1.TableService/") => {
+                self.create_topic(at, TABLE, 1).await;
             }
             "Rebalance" => self.lead_all(leader).await,
             call if group_requests::is_about_groups(path) => {

@@ -22,6 +22,8 @@ pub(super) const PARTITIONS: i32 = 3;
 const GROUP: u64 = 1;
 /// A topic that comes and goes.
 pub(super) const SPARE: &str = "spare";
+/// A compacted topic with a key index.
+pub(super) const TABLE: &str = "table";
 /// The service that only nodes call.
 pub(super) const BETWEEN_NODES: &str = "/kelda.internal.v1.PeerService";
 
@@ -47,6 +49,7 @@ pub(super) fn messages(path: &str, next: u64, topic_id: u64) -> Vec<u8> {
         ("/kelda.v1.TopicService", call) => about_topics(call, next),
         ("/kelda.v1.ClusterService", call) => about_cluster(call, next),
         ("/kelda.v1.SchemaService", call) => about_schemas(call, next),
+        ("/kelda.v1.TableService", call) => about_tables(call),
         (_, call) if is_about_groups(path) => about_groups(call, next),
         (BETWEEN_NODES, call) => between_nodes(call, next, topic_id),
         (_, call) => about_records(call),
@@ -91,6 +94,30 @@ fn about_records(call: &str) -> Vec<u8> {
             ..Default::default()
         }),
         _ => framed(&()),
+    }
+}
+
+fn about_tables(call: &str) -> Vec<u8> {
+    let (topic, key) = (TABLE.to_owned(), Some("key".into()));
+    let condition = Some(v1::put_key_request::Condition::IfAbsent(true));
+    match call {
+        "PutKey" => framed(&v1::PutKeyRequest {
+            topic,
+            key,
+            condition,
+            ttl_ms: Some(1),
+            ..Default::default()
+        }),
+        "CompactTopic" | "DescribeTable" => framed(&v1::CompactTopicRequest {
+            topic,
+            topic_id: None,
+        }),
+        // All others begin with these two fields.
+        _ => framed(&v1::GetKeyRequest {
+            topic,
+            key,
+            topic_id: None,
+        }),
     }
 }
 

@@ -18,6 +18,7 @@ pub(super) fn node_limits(raft_groups: &Groups) -> v1::Limits {
         zstd_window_bytes_max: count(limits::ZSTD_WINDOW_BYTES_MAX),
         session_bytes_max: i64::try_from(raft_groups.session_bytes_max()).unwrap_or(i64::MAX),
         validates_records: false,
+        requires_keys: false,
     }
 }
 

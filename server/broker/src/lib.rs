@@ -11,6 +11,7 @@ mod blocking;
 mod calls;
 mod catalog;
 mod cluster;
+mod compaction;
 mod consumer_groups;
 mod contract;
 mod directory;
@@ -28,6 +29,7 @@ mod route;
 mod schemas;
 mod space;
 mod stats;
+mod tables;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod timing;
@@ -64,7 +66,7 @@ pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, EncodeLeased, LeasedRecord, Outcome, Submitted,
     random, without_filter,
 };
-pub use error::{Error, Violation};
+pub use error::{Error, TableError, Violation};
 pub use produce::{PendingProduce, ProduceOptions, Producer, restore::Restorer};
 pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
@@ -75,6 +77,7 @@ pub use read::{
 };
 pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;
+pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
 pub use topics::TopicAdmin;
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
@@ -95,6 +98,12 @@ pub struct Config {
     pub load_report_interval: Duration,
     /// How often the members of groups are compared with what they are to be although nothing changed.
     pub members_interval: Duration,
+    /// Memory for the hashes of keys in a pass of compaction.
+    pub compaction_bytes: usize,
+    /// Bytes that passes read and write in a second.
+    pub compaction_rate: u64,
+    /// Memory for the key indexes of all replicas.
+    pub key_index_bytes: u64,
     /// How fast the scrub reads; 0: there is none.
     pub scrub_bytes_per_second: u64,
     /// Pause between two passes of the scrub.
@@ -117,6 +126,9 @@ impl Default for Config {
             rebalance_interval: Duration::from_secs(30),
             load_report_interval: Duration::from_secs(60),
             members_interval: Duration::from_secs(30),
+            compaction_bytes: 64 << 20,
+            compaction_rate: 32 << 20,
+            key_index_bytes: 1 << 30,
             scrub_bytes_per_second: 1 << 20,
             scrub_interval: Duration::from_secs(24 * 3600),
             tells_cluster_id: true,
@@ -181,6 +193,7 @@ pub struct Broker {
     status: Arc<NodeStatus>,
     stats: Arc<Stats>,
     schemas: Arc<SchemaAdmin>,
+    tables: Arc<Tables>,
 }
 
 impl Broker {
@@ -202,6 +215,11 @@ impl Broker {
     /// Serves consumer groups.
     pub fn consumer_groups(&self) -> &Arc<ConsumerGroups> {
         &self.consumer_groups
+    }
+
+    /// Reads and writes by key.
+    pub fn tables(&self) -> &Arc<Tables> {
+        &self.tables
     }
 
     /// Manages topics.

@@ -16,9 +16,10 @@ use tokio::{
 };
 
 use super::{
-    Bounds, Error,
+    Bounds, Error, compaction,
     maintenance::hold::Holding,
     produce::{accumulator::Accumulator, pending::Key},
+    tables::index::Index,
 };
 
 /// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
@@ -32,6 +33,7 @@ pub(super) struct Log {
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     pub(super) backlog: Mutex<Backlog>,
+    pub(super) compaction: compaction::Status,
     pub(super) holding: Mutex<Holding>,
     /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
     pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
@@ -74,6 +76,7 @@ impl Log {
             topic_id: key.topic_id,
             number: key.number,
             backlog: Mutex::default(),
+            compaction: compaction::Status::default(),
             holding: Mutex::default(),
             deleting: Arc::default(),
             logged_damage: Mutex::default(),
@@ -85,6 +88,11 @@ impl Log {
 
     pub(super) fn bounds(&self) -> Bounds {
         bounds(&self.raft_group.view())
+    }
+
+    /// Its key index, which stays empty unless the topic has one.
+    pub(super) fn index(&self) -> &Index {
+        self.accumulator.index()
     }
 
     /// Whether this node leads it, or did when it fell quiet.
@@ -223,6 +231,7 @@ pub(super) fn bounds(view: &PartitionView) -> Bounds {
         log_start: view.log_start,
         end: view.end,
         end_bytes: view.end_bytes,
+        tombstone_horizon: view.tombstone_horizon,
     }
 }
 

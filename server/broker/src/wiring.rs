@@ -11,11 +11,12 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
     AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
-    Registrar, Resources, Restorer, SchemaAdmin, Stats, Threads, TopicAdmin,
+    Registrar, Resources, Restorer, SchemaAdmin, Stats, Tables, Threads, TopicAdmin,
     access::follow::follow,
     audit::AuditWriter,
     blocking::Decompression,
     cluster::{gauges, liveness::NodeHealth, placement},
+    compaction::Compactor,
     directory::{Directory, lookup::TopicLookup},
     maintenance::{
         self,
@@ -85,6 +86,7 @@ impl Broker {
 
     // One argument a line would spread the graph over three screens.
     #[rustfmt::skip]
+    #[allow(clippy::too_many_lines, reason = "the graph is best read in one place")]
     fn build(
         resources: &Resources,
         directory: watch::Receiver<Arc<Directory>>,
@@ -135,8 +137,11 @@ impl Broker {
             resources.start_time_ms, config.tells_cluster_id,
         ));
         let stats = shared(Stats::new(resources, lookup(), status(), Arc::clone(&consumer_groups)));
-        let groups = Arc::clone(&consumer_groups);
-        let schemas = SchemaAdmin::new(lookup(), topics(), groups, stats(), readiness());
+        let groups = || Arc::clone(&consumer_groups);
+        let schemas = SchemaAdmin::new(lookup(), topics(), groups(), stats(), readiness());
+        let compactor = Compactor::new(resources, lookup(), reader.clone(), groups());
+        let tables =
+            Tables::new(resources, lookup(), router(), &reader, producer(), compactor, readiness());
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -155,6 +160,7 @@ impl Broker {
             status: status(),
             stats: stats(),
             schemas: Arc::new(schemas),
+            tables: Arc::new(tables),
         }
     }
 
@@ -208,6 +214,8 @@ impl Broker {
         let (chores, topics) = (&self.producer.key_chores, Arc::clone(&self.topics));
         let keeping = maintenance::keys::run(Arc::clone(chores), Arc::clone(&self.lookup), topics);
         tasks.spawn_on(keeping, background);
+        tasks.spawn_on(Arc::clone(&self.tables).keep_indexes(), metadata);
+        tasks.spawn_on(Arc::clone(&self.tables.compactor).run(), background);
         self.consumer_groups.spawn_tasks(tasks, background);
         tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
         tasks.spawn_on(Arc::clone(&self.stats).expire_histories(), background);

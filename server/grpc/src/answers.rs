@@ -16,7 +16,7 @@ use super::status::status;
 
 /// Memory that a listed topic, partition, node or move takes at most, about, until the answer is encoded. Then most take a tenth
 /// of it.
-const ELEMENT_BYTES: usize = 544;
+const ELEMENT_BYTES: usize = 600;
 
 const _: () = assert!(
     size_of::<v1::PartitionInfo>() + REPLICAS_MAX * size_of::<v1::Replica>() <= ELEMENT_BYTES

@@ -77,6 +77,7 @@ audited! { it;
     DeleteTopicRequest { topic: text(&it.name) }
     AddPartitionsRequest { topic: text(&it.name), partition_count: it.partition_count }
     DeleteRecordsRequest { topic: text(&it.topic), partitions: list(&it.partitions, trim) }
+    CompactTopicRequest { topic: text(&it.topic) }
     DrainNodeRequest { node_id: it.node_id, undo: it.undo }
     RemoveNodeRequest { node_id: it.node_id, force: it.force }
     TransferLeadershipRequest { topic: text(&it.topic), partition: it.partition, node_id: it.node_id }

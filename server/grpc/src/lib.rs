@@ -52,6 +52,7 @@ mod socket;
 mod stats;
 mod status;
 mod subscribe;
+mod tables;
 mod tls;
 mod topics;
 mod unread;

@@ -16,7 +16,7 @@ use kelda_proto::internal::v1::{
     InspectReplicasResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
     LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse, RaftRequest, RaftResponse,
     ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
-    RestoreRequest, RestoreResponse, TrimRequest, TrimResponse,
+    RestoreRequest, RestoreResponse, TableRequest, TableResponse, TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
@@ -217,6 +217,21 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(ReadEachResponse {
             responses: responses.collect(),
         }))
+    }
+
+    async fn table(
+        &self,
+        request: Request<TableRequest>,
+    ) -> Result<Response<TableResponse>, Status> {
+        let broker = self.broker_for(&request).await?;
+        let reader = broker.reader().for_client(Client::of(request.extensions()));
+        let answer = broker.tables().answer_here(request.into_inner(), &reader);
+        Ok(Response::new(answer.await.unwrap_or_else(|error| {
+            TableResponse {
+                error: Some(item(&error)),
+                ..TableResponse::default()
+            }
+        })))
     }
 
     async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {

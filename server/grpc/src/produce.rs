@@ -171,7 +171,8 @@ async fn produce(
     if request.acks() == Acks::None && http.is_some() {
         request.set_acks(Acks::Quorum);
     }
-    let key = produce_messages::idempotency_key(&request, http).map_err(|error| status(&error))?;
+    let key = produce_messages::idempotency_key(&request.idempotency_key, http);
+    let key = key.map_err(|error| status(&error))?;
     let call = produce_messages::request(request).map_err(|error| status(&error))?;
     // It keeps the request beside its packed form for a second attempt, so the room stays taken until the end.
     if key.is_some() && matches!(call.content, Content::Records(_)) {

@@ -59,10 +59,10 @@ pub(super) fn request(request: v1::ProduceRequest) -> Result<Produce, Error> {
 /// The key in the field or in the HTTP header, which must agree. An empty header is a key, and is refused later: its sender expects
 /// that repeats are harmless.
 pub(super) fn idempotency_key(
-    request: &v1::ProduceRequest,
+    field: &str,
     http: Option<&HeaderMap>,
 ) -> Result<Option<Vec<u8>>, Error> {
-    let field = Some(request.idempotency_key.as_bytes()).filter(|it| !it.is_empty());
+    let field = Some(field.as_bytes()).filter(|it| !it.is_empty());
     // Programs may send such metadata for purposes of their own, since the first releases ignored it.
     let Some(headers) = http else {
         return Ok(field.map(<[u8]>::to_vec));

@@ -25,6 +25,7 @@ use kelda_proto::{
         produce_service_server,
         schema_service_server::{self, SchemaServiceServer},
         stats_service_server::{self, StatsServiceServer},
+        table_service_server::{self, TableServiceServer},
         topic_service_server::{self, TopicServiceServer},
     },
 };
@@ -48,6 +49,7 @@ use super::{
     schemas::Schemas,
     stats::StatsApi,
     status::unimplemented,
+    tables::TableApi,
     topics::Topics,
 };
 
@@ -56,7 +58,7 @@ pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
 pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
 /// The services that health knows.
-const SERVICE_NAMES: [&str; 9] = [
+const SERVICE_NAMES: [&str; 10] = [
     produce_service_server::SERVICE_NAME,
     consume_service_server::SERVICE_NAME,
     group_service_server::SERVICE_NAME,
@@ -66,6 +68,7 @@ const SERVICE_NAMES: [&str; 9] = [
     auth_service_server::SERVICE_NAME,
     stats_service_server::SERVICE_NAME,
     schema_service_server::SERVICE_NAME,
+    table_service_server::SERVICE_NAME,
 ];
 
 /// All gRPC services of a node. A clone costs one reference.
@@ -84,6 +87,7 @@ struct Services {
     auth: AuthServiceServer<Auth>,
     stats: StatsServiceServer<StatsApi>,
     schemas: SchemaServiceServer<Schemas>,
+    tables: TableServiceServer<TableApi>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -137,6 +141,7 @@ impl Routes {
         };
         Self {
             services: Arc::new(Services {
+                tables: TableApi::server(broker, &consume),
                 produce,
                 consume,
                 auth: auth.max_decoding_message_size(REQUEST_BYTES_MAX),
@@ -186,6 +191,7 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
         match service_name(request.uri().path()) {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.serve(request),
+            table_service_server::SERVICE_NAME => services.tables.clone().call(large(request)),
             group_service_server::SERVICE_NAME => services.groups.clone().call(small(request)),
             topic_service_server::SERVICE_NAME => services.topics.clone().call(large(request)),
             auth_service_server::SERVICE_NAME => services.auth.clone().call(large(request)),

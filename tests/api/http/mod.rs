@@ -28,7 +28,8 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
+    "kelda.v1.TableService",
     "kelda.v1.SchemaService",
     "kelda.v1.StatsService",
     "kelda.v1.AuthService",

@@ -146,6 +146,7 @@ async fn reflection_lists_the_services_in_both_versions() {
         "kelda.v1.BackupService",
         "kelda.v1.SchemaService",
         "kelda.v1.StatsService",
+        "kelda.v1.TableService",
         "kelda.v1.TopicService",
         "kelda.v1.ClusterService",
         "grpc.health.v1.Health",

@@ -53,11 +53,14 @@ impl Rule {
     fn of_contract(service: &str, method: &str) -> Self {
         match (service, method) {
             ("ProduceService", "Produce")
+            | ("TableService", "PutKey" | "DeleteKey")
             | ("GroupService", "Settle" | "CommitOffsets") => Self::Write,
 
             ("ProduceService", "ProduceStream")
             | ("ConsumeService", "Fetch" | "GetRecord" | "Consume" | "Subscribe")
             | ("TopicService", "GetTopic" | "ListOffsets")
+            | ("TableService", "GetKey" | "ListKeys" | "ListKeyRevisions" | "WatchKeys")
+            | ("TableService", "DescribeTable")
             | ("SchemaService", "GetSchema" | "ListSchemaVersions" | "DecodeValues")
             | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
             | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")
@@ -77,6 +80,7 @@ impl Rule {
 
             ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
             | ("TopicService", "AddPartitions" | "DeleteRecords")
+            | ("TableService", "CompactTopic")
             | ("SchemaService", "UpdateSchema" | "DeleteSchema")
             | ("GroupService", "CreateGroup" | "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
             | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")

@@ -2,7 +2,7 @@
 
 use kelda_admission::reply::Reply;
 use kelda_proto::v1::ErrorReason;
-use kelda_types::{Offset, PartitionNumber};
+use kelda_types::{Offset, PartitionNumber, TopicId};
 
 /// A refusal by a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,10 @@ pub enum TableError {
     #[error("topic {topic} has no such key")]
     KeyNotFound { topic: String },
     #[error("the condition does not hold, since the key {}: read it again, then decide", state(*.revision))]
-    RevisionMismatch { revision: Option<Offset> },
+    RevisionMismatch {
+        revision: Option<Offset>,
+        topic_id: TopicId,
+    },
     #[error(
         "partition {partition} of topic {topic} no longer has all deletions before offset {horizon}, and this reader is at {offset}: discard what was read, and start again"
     )]
@@ -116,9 +119,11 @@ impl TableError {
             | Self::IndexDisabled { topic }
             | Self::CompactionDisabled { topic }
             | Self::KeyNotFound { topic } => say().with("topic", topic),
-            Self::RevisionMismatch { revision } => revision
+            Self::RevisionMismatch { revision, topic_id } => revision
                 .iter()
-                .fold(say(), |reply, it| reply.with("revision", it)),
+                .fold(say().with("topic_id", topic_id), |reply, it| {
+                    reply.with("revision", it)
+                }),
             Self::DeletionsMissed {
                 topic,
                 partition,

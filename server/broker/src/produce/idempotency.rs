@@ -39,6 +39,17 @@ impl Producer {
         key: &'a [u8],
         client: &'a Client,
     ) -> BoxFuture<'a, Result<Produced, Error>> {
+        self.produce_once_with(proof, call, key, ProduceOptions::CLIENT, client)
+    }
+
+    pub(super) fn produce_once_with<'a>(
+        &'a self,
+        proof: &'a Proof<may::Produce>,
+        call: Produce,
+        key: &'a [u8],
+        options: ProduceOptions,
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<Produced, Error>> {
         Box::pin(async move {
             proof.check_covers(&call.topic)?;
             self.readiness.check()?;
@@ -63,10 +74,11 @@ impl Producer {
                 true => None,
                 false => Some(Spare::of(&mut call).await?),
             };
-            match (self.attempt(call, stamp, client).await, spare) {
+            match (self.attempt(call, stamp, options, client).await, spare) {
                 (Err(Error::OtherPartitionCount { partition_count }), Some(spare)) => {
                     stamp.partition_count = partition_count;
-                    self.attempt(spare.into_call().await?, stamp, client).await
+                    self.attempt(spare.into_call().await?, stamp, options, client)
+                        .await
                 }
                 (result, _) => result,
             }
@@ -77,11 +89,12 @@ impl Producer {
         &self,
         call: Produce,
         stamp: IdempotencyStamp,
+        options: ProduceOptions,
         client: &Client,
     ) -> Result<Produced, Error> {
         let options = ProduceOptions {
             idempotency: Some(stamp),
-            ..ProduceOptions::CLIENT
+            ..options
         };
         let demands_topic = call.topic_id.is_some();
         let producing = async {

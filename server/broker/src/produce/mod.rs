@@ -4,6 +4,7 @@ pub(super) mod accumulator;
 pub(super) mod backlog;
 pub(super) mod capacity;
 pub(super) mod claims;
+pub(super) mod conditional;
 mod fields;
 mod fingerprint;
 pub(super) mod forward;
@@ -17,6 +18,7 @@ mod repeat;
 pub(super) mod restore;
 mod spare;
 mod streams;
+mod table_rules;
 mod traced;
 mod typed;
 pub(super) mod validate;
@@ -53,7 +55,6 @@ use crate::{
     may,
     readiness::Readiness,
     route::not_led,
-    timing::ROUTE_TIMEOUT,
 };
 
 /// Bytes that a batch counts for at least, so that a flood of tiny ones is bounded too.
@@ -144,14 +145,18 @@ impl Producer {
         client: &Client,
     ) -> Result<PendingProduce, Error> {
         proof.check_covers(&call.topic)?;
-        let options = ProduceOptions {
+        let options = self.options_of(proof, &call);
+        self.begin(call, options, client).await
+    }
+
+    fn options_of(&self, proof: &Proof<may::Produce>, call: &Produce) -> ProduceOptions {
+        ProduceOptions {
             session_owner: call
                 .session
                 .as_ref()
                 .map_or(0, |_| self.session_owner(proof)),
             ..ProduceOptions::CLIENT
-        };
-        self.begin(call, options, client).await
+        }
     }
 
     /// As [`Producer::begin_produce`], only if this node leads the partitions.
@@ -190,13 +195,16 @@ impl Producer {
         let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
         let conditions = Conditions::take(&mut call, &options, &topic.topic);
         let mut contexts = Contexts::new(&self.metrics, origin);
-        let (batches, refusal) = self
+        let (batches, mut refusal) = self
             .batches(&topic, &mut call, &options, client, &mut contexts)
             .await?;
         // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
         if origin == Origin::Client {
             let now_ms = || self.raft_groups.peers().clocks().now_ms();
             validate::check_queue_times(&batches, &topic.config, now_ms)?;
+            if refusal.is_none() && topic.config.requires_keys() {
+                refusal = self.judge_keys(&topic, &batches, client).await?;
+            }
         }
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
@@ -307,6 +315,11 @@ impl Producer {
             let is_held = topic.topic.is_held();
             Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
         }
+        if topic.config.key_index
+            && let Err(error) = self.check_index_budget(&targets).await
+        {
+            return repeat::answer(topic, &targets, session).ok_or(error);
+        }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
@@ -319,18 +332,7 @@ impl Producer {
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
             let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);
-            let pending = Pending {
-                batch: batch.batch,
-                session: session.cloned(),
-                expected_offset: conditions.expected_offset,
-                idempotency: conditions.idempotency,
-                schema_revision: conditions.schema_revision,
-                response: sender,
-                trace,
-                permit: Arc::clone(&permit),
-                deadline: tokio::time::Instant::now() + ROUTE_TIMEOUT,
-                origin,
-            };
+            let pending = Pending::new(batch.batch, conditions, sender, &permit, trace, origin);
             match target {
                 Target::Here(log, term) => log.accumulator.submit(pending, term, &self.forwarder),
                 Target::Cluster(here) => {

@@ -1,6 +1,6 @@
 //! The options of a produce: what the broker adds to the request of a client.
 
-use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp};
+use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp, KeyCondition};
 
 use super::pending::Origin;
 
@@ -14,6 +14,8 @@ pub struct ProduceOptions {
     pub(super) idempotency: Option<IdempotencyStamp>,
     /// Revision of the schema on the node that has checked the values and forwarded them.
     pub(super) checked_revision: Option<u64>,
+    /// The condition on the key of its one record.
+    pub(super) key_condition: Option<KeyCondition>,
 }
 
 impl ProduceOptions {
@@ -23,6 +25,7 @@ impl ProduceOptions {
         session_owner: 0,
         idempotency: None,
         checked_revision: None,
+        key_condition: None,
     };
 
     /// The options that another node has sent for the append at this index of its request.
@@ -32,6 +35,7 @@ impl ProduceOptions {
             session_owner: request.session_owners.get(&index).copied().unwrap_or(0),
             idempotency: request.idempotency.get(&index).copied(),
             checked_revision: Some(request.schema_revisions.get(&index).copied().unwrap_or(0)),
+            key_condition: request.key_conditions.get(&index).copied(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kelda_machine::{catalog::Topic, partition::Rejection};
-use kelda_proto::internal::v1::{IdempotencyStamp, SessionStamp};
+use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp};
 use kelda_types::PartitionNumber;
 use tokio::sync::oneshot;
 
@@ -20,6 +20,7 @@ pub(super) struct Conditions {
     pub(super) session: Option<SessionStamp>,
     pub(super) expected_offset: Option<i64>,
     pub(super) idempotency: Option<IdempotencyStamp>,
+    pub(super) key_condition: Option<KeyCondition>,
     /// Revision of the schema that has checked the batch. 0 without a session or a key.
     pub(super) schema_revision: u64,
 }
@@ -50,6 +51,7 @@ impl Conditions {
             }),
             expected_offset: call.expected_offset,
             idempotency: options.idempotency,
+            key_condition: options.key_condition,
             schema_revision: if may_repeat { schema_revision } else { 0 },
         }
     }
@@ -140,6 +142,7 @@ fn explain(
             }
         }
         Rejection::StaleSchema => SchemaError::Changed.into(),
+        Rejection::StaleCondition => Error::NotReady,
         Rejection::NotOwned => Error::SessionNotOwned,
         Rejection::KeyReused => Error::IdempotencyKeyReused,
         Rejection::OtherPartitionCount { partition_count } => {

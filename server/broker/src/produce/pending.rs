@@ -11,7 +11,7 @@ use kelda_machine::{
 };
 use kelda_proto::{
     batch,
-    internal::v1::{IdempotencyStamp, SessionStamp},
+    internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp},
     v1,
 };
 use kelda_telemetry::Trace;
@@ -21,7 +21,8 @@ use tokio::{
     time::Instant,
 };
 
-use crate::Error;
+use super::outcome::Conditions;
+use crate::{Error, timing::ROUTE_TIMEOUT};
 
 /// A partition of one topic, and of no other that gets its name later.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -84,6 +85,7 @@ pub(crate) struct Pending {
     pub(crate) session: Option<SessionStamp>,
     pub(crate) expected_offset: Option<i64>,
     pub(crate) idempotency: Option<IdempotencyStamp>,
+    pub(crate) key_condition: Option<KeyCondition>,
     pub(crate) schema_revision: u64,
     pub(crate) response: oneshot::Sender<Result<Placed, Failure>>,
     /// Its part of the in-flight budget, held until the response. A small batch that was joined is there twice
@@ -97,6 +99,29 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
+    pub(super) fn new(
+        batch: Checked,
+        conditions: &Conditions,
+        response: oneshot::Sender<Result<Placed, Failure>>,
+        permit: &Arc<OwnedSemaphorePermit>,
+        trace: Trace,
+        origin: Origin,
+    ) -> Self {
+        Self {
+            batch,
+            session: conditions.session.clone(),
+            expected_offset: conditions.expected_offset,
+            idempotency: conditions.idempotency,
+            key_condition: conditions.key_condition,
+            schema_revision: conditions.schema_revision,
+            response,
+            permit: Arc::clone(permit),
+            trace,
+            deadline: Instant::now() + ROUTE_TIMEOUT,
+            origin,
+        }
+    }
+
     pub(crate) fn fail(self, failure: Failure) {
         self.respond(Err(failure));
     }
@@ -109,6 +134,10 @@ impl Pending {
 
     pub(super) fn bytes(&self) -> usize {
         self.batch.records.len()
+    }
+
+    pub(super) fn is_conditional(&self) -> bool {
+        self.key_condition.is_some()
     }
 
     /// Whether its partition would recognise it, if it were sent twice.

@@ -96,6 +96,7 @@ fn limits(topic: &TopicHandle, node: v1::Limits) -> v1::Limits {
         record_bytes_max: count(topic.config.record_bytes_max),
         batch_bytes_max: count(topic.config.batch_bytes_max),
         validates_records: topic.topic.enforces_schema(),
+        requires_keys: topic.config.requires_keys(),
         ..node
     }
 }

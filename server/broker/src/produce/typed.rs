@@ -31,7 +31,7 @@ use crate::{
     schemas::checker::{Checker, Findings},
 };
 
-/// The batches of a produce, and why the schema refuses it.
+/// The batches of a produce, and why the topic refuses its records.
 pub(super) type Judged = (Vec<PartitionBatch>, Option<Box<Error>>);
 
 impl Producer {
@@ -205,6 +205,7 @@ impl Producer {
             session: conditions.session.clone(),
             idempotency: conditions.idempotency,
             expected_offset: Some(PROBE_OFFSET),
+            key_condition: None,
             schema_revision: conditions.schema_revision,
         };
         let queued =

@@ -26,7 +26,7 @@ use crate::{
 /// Batches up to this size are copied out of the buffer they arrived in: a slice of it would keep all of it.
 const COPY_BYTES_MAX: usize = 16 << 10;
 /// Larger batches are checked off the runtime's threads, as decompressing always is.
-const INLINE_CHECK_BYTES_MAX: usize = 1 << 20;
+pub(super) const INLINE_CHECK_BYTES_MAX: usize = 1 << 20;
 /// The same for records that came as messages: those are still to be placed and packed.
 const INLINE_RECORDS_MAX: usize = 4096;
 

@@ -19,7 +19,6 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use serde_json::Value;
 use support::{
     cluster::Ports,
     secure::{SecureChannel, SecureCluster},
@@ -175,7 +174,7 @@ fn the_prober_has_a_request_for_every_method_route_and_page() {
     let mut served: BTreeSet<_> = Contract::present().paths().collect();
     let pages = table::rows().into_iter().filter(|it| it.request.is_none());
     served.extend(pages.map(|it| format!("GET {}", it.path)));
-    let routes: Value = serde_json::from_str(kelda_rest::OPENAPI).unwrap();
+    let routes = kelda_rest::openapi();
     for (route, operations) in routes["paths"].as_object().unwrap() {
         let verbs = operations.as_object().unwrap().keys();
         served.extend(verbs.map(|it| format!("{} {route}", it.to_uppercase())));

@@ -159,7 +159,8 @@ impl Owner {
     /// Restores the topic from nothing, because that lets it begin at any offset.
     async fn create(&mut self, round: &mut Round<'_>, name: String) {
         let start_offset = round.mark(Kind::Position, &name) * OFFSETS_PER_MARKER;
-        let source = json!({"id": 1, "partitionCount": 1, "createTime": "2020-01-01T00:00:00Z"});
+        let config = json!({"keyIndex": true});
+        let source = json!({"id": 1, "partitionCount": 1, "config": config, "createTime": "2020-01-01T00:00:00Z"});
         let begin = json!({"name": name, "source": source, "restoreId": 1});
         let begun = self.call::<v1::BeginRestoreResponse>(round, "Backup/BeginRestore", &begin);
         let id = begun.await.unwrap().topic.unwrap().id;
@@ -222,7 +223,7 @@ impl Topic {
     /// A typed topic refuses it, and remembers the field.
     fn record_with_unknown_field(&self, round: &mut Round<'_>) -> Value {
         let value = format!(r#"{{"v{}": 1}}"#, round.mark(Kind::Value, &self.name));
-        let records = json!({"records": [{"value": base64(value)}]});
+        let records = json!({"records": [{"key": "", "value": base64(value)}]});
         json!({"topic": self.name, "recordSet": records, "jsonValues": true})
     }
 }

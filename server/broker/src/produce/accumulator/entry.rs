@@ -11,8 +11,9 @@ use kelda_proto::{
 };
 use kelda_storage::Part;
 use kelda_telemetry::Span;
-use kelda_types::TopicId;
+use kelda_types::{Offset, TopicId};
 
+use super::queue::Taken;
 use crate::{
     log::note_history,
     produce::pending::{Failure, Pending, placed},
@@ -53,18 +54,13 @@ pub(super) enum End {
 
 impl Entry {
     /// Puts batches into one command, small ones joined.
-    pub(super) fn build(
-        term: u64,
-        taken: Vec<Pending>,
-        append_time_ms: i64,
-        session_bytes_max: Option<u64>,
-    ) -> Self {
-        let span = span_of(&taken);
+    pub(super) fn build(taken: Taken, append_time_ms: i64, session_bytes_max: Option<u64>) -> Self {
+        let span = span_of(&taken.batches);
         let mut open: Vec<Open> = Vec::new();
-        let mut proposed = Vec::with_capacity(taken.len());
-        for pending in taken {
+        let mut proposed = Vec::with_capacity(taken.batches.len());
+        for pending in taken.batches {
             if !open.last().is_some_and(|last| last.takes(&pending)) {
-                open.push(Open::new(&pending));
+                open.push(Open::new(&pending, taken.checked_end));
             }
             let part = open.len() - 1;
             let records_before = open[part].add(&pending, append_time_ms);
@@ -85,7 +81,7 @@ impl Entry {
             command: Some(partition_command::Command::Append(append)),
         };
         Self {
-            term,
+            term: taken.term,
             command,
             parts,
             batches: proposed,
@@ -115,7 +111,7 @@ struct Open {
 
 impl Open {
     /// An empty one that `first` may be added to.
-    fn new(first: &Pending) -> Self {
+    fn new(first: &Pending, checked_end: Option<Offset>) -> Self {
         Self {
             header: BatchHeader {
                 compression: first.batch.compression.into(),
@@ -128,6 +124,7 @@ impl Open {
                 idempotency: first.idempotency,
                 idempotency_keys_max: None,
                 schema_revision: first.schema_revision,
+                checked_end_offset: first.key_condition.and(checked_end).map(i64::from),
             },
             parts: Vec::new(),
             bytes: 0,
@@ -231,6 +228,7 @@ pub(super) fn fail(batches: Vec<Proposed>, error: &ProposeError) -> End {
 impl Pending {
     fn can_join(&self) -> bool {
         !self.may_repeat()
+            && !self.is_conditional()
             && self.expected_offset.is_none()
             && self.batch.compression == Compression::None
             && self.bytes() <= JOIN_BYTES_MAX

@@ -4,14 +4,14 @@
 //! is, without waiting on purpose. A task runs only while there is something to propose. What the group refuses, since
 //! this node does not lead it any more, is forwarded in order.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use entry::Entry;
+use entry::{End, Entry};
 use futures::stream::{FuturesUnordered, StreamExt};
-use kelda_consensus::PartitionGroup;
+use kelda_consensus::{PartitionGroup, ProposeError};
 use kelda_machine::times;
 use kelda_types::lock::Locked as _;
-use queue::{Queue, Queued};
+use queue::{Queue, Queued, Taken};
 use refusals::Refusals;
 use tokio::sync::Notify;
 
@@ -19,9 +19,11 @@ use super::{
     pending::{Key, Pending},
     wide::Pace,
 };
+use crate::tables::index::Index;
 
 pub(crate) use refusals::Fallback;
 
+mod conditions;
 mod entry;
 mod queue;
 mod refusals;
@@ -37,6 +39,8 @@ struct Inner {
     key: Key,
     queue: Mutex<Queue>,
     more: Notify,
+    /// Most partitions never need one.
+    index: OnceLock<Box<Index>>,
 }
 
 /// What is owed for batches that were pushed.
@@ -61,8 +65,14 @@ impl Accumulator {
                 key,
                 queue: Mutex::default(),
                 more: Notify::new(),
+                index: OnceLock::new(),
             }),
         }
+    }
+
+    /// The key index against which it checks conditions.
+    pub(crate) fn index(&self) -> &Index {
+        self.inner.index()
     }
 
     /// Whether batches wait or are on their way: then later ones must not go another way.
@@ -111,6 +121,11 @@ impl Accumulator {
 }
 
 impl Inner {
+    fn index(&self) -> &Index {
+        let new = || Box::new(Index::new(self.key.clone(), self.raft_group.clone()));
+        self.index.get_or_init(new)
+    }
+
     fn queue(&self) -> MutexGuard<'_, Queue> {
         // Whoever held the lock only moved batches and counted them; neither can panic half-way.
         self.queue.locked()
@@ -124,16 +139,27 @@ impl Inner {
         loop {
             // What waits behind a refused entry must not overtake it.
             while refusals.is_empty()
-                && let Some(entry) = self.next_entry(in_flight.len())
+                && let Some(mut taken) = self.take(in_flight.len())
             {
                 let number = refusals.next_number();
+                if taken.batches.iter().any(Pending::is_conditional) {
+                    if !Box::pin(self.raft_group.group().confirm_lead()).await {
+                        let error = ProposeError::NotLeader { leader: None };
+                        refusals.note(&self.queue, number, End::Refused(taken.batches, error));
+                        continue;
+                    }
+                    Box::pin(self.check_conditions(&mut taken)).await;
+                    if taken.batches.is_empty() {
+                        continue;
+                    }
+                }
                 let Entry {
                     term,
                     command,
                     parts,
                     batches,
                     span,
-                } = entry;
+                } = self.entry(taken);
                 let span = span.with_text("messaging.destination.partition.id", &self.key.number);
                 let proposing = self.raft_group.propose_in(term, &command, parts);
                 match span.trace().within(proposing).await {
@@ -161,29 +187,31 @@ impl Inner {
         }
     }
 
-    fn next_entry(&self, in_flight: usize) -> Option<Entry> {
+    /// The batches of the next entry, unless they should wait for those on their way.
+    fn take(&self, in_flight: usize) -> Option<Taken> {
         let mut queue = self.queue();
-        let eager = in_flight == 0 || (queue.bytes >= EAGER_BYTES && in_flight < ENTRIES_IN_FLIGHT);
-        if queue.waiting.is_empty() || !eager {
+        let is_eager = queue.bytes >= EAGER_BYTES && in_flight < ENTRIES_IN_FLIGHT;
+        if in_flight > 0 && (!is_eager || queue.has_conditions()) {
             return None;
         }
-        let newest = self
-            .raft_group
-            .view()
-            .append_time_ms
-            .max(queue.last_append_time_ms);
-        let append_time_ms = times::next(newest, self.raft_group.group().now_ms());
-        queue.last_append_time_ms = append_time_ms;
         let since = queue.waiting.front()?.since;
-        let (term, taken) = queue.take()?;
+        let taken = queue.take();
         drop(queue);
-        self.raft_group
-            .group()
-            .metrics()
-            .log()
-            .proposed(since.elapsed());
-        let session_bytes_max = self.raft_group.session_bytes_max();
-        Some(Entry::build(term, taken, append_time_ms, session_bytes_max))
+        let metrics = self.raft_group.group().metrics();
+        metrics.log().proposed(since.elapsed());
+        taken
+    }
+
+    fn entry(&self, taken: Taken) -> Entry {
+        let (applied_ms, now_ms) = (
+            self.raft_group.view().append_time_ms,
+            self.raft_group.group().now_ms(),
+        );
+        let mut queue = self.queue();
+        let append_time_ms = times::next(applied_ms.max(queue.last_append_time_ms), now_ms);
+        queue.last_append_time_ms = append_time_ms;
+        drop(queue);
+        Entry::build(taken, append_time_ms, self.raft_group.session_bytes_max())
     }
 }
 

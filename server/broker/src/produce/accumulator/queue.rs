@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, time::Instant};
 
 use kelda_telemetry::Span;
+use kelda_types::Offset;
 
 use crate::produce::pending::Pending;
 
@@ -30,9 +31,17 @@ pub(super) struct Queued {
     _waiting: Span,
 }
 
+/// The batches of one entry.
+pub(super) struct Taken {
+    pub(super) term: u64,
+    pub(super) batches: Vec<Pending>,
+    /// The conditions on their keys hold for the records before this offset.
+    pub(super) checked_end: Option<Offset>,
+}
+
 impl Queue {
     /// An entry's worth of batches, all of one term.
-    pub(super) fn take(&mut self) -> Option<(u64, Vec<Pending>)> {
+    pub(super) fn take(&mut self) -> Option<Taken> {
         let term = self.waiting.front()?.term;
         let mut taken = Vec::new();
         let mut bytes = 0;
@@ -46,7 +55,25 @@ impl Queue {
             taken.extend(self.waiting.pop_front().map(|next| next.pending));
         }
         self.bytes -= bytes;
-        Some((term, taken))
+        Some(Taken {
+            term,
+            batches: taken,
+            checked_end: None,
+        })
+    }
+
+    /// Returns taken batches to the front.
+    pub(super) fn put_back(&mut self, batches: Vec<Pending>, term: u64) {
+        for pending in batches.into_iter().rev() {
+            self.bytes += pending.bytes();
+            self.waiting.push_front(Queued::new(pending, term));
+        }
+    }
+
+    /// Whether the next entry may have a write with a condition on its key.
+    pub(super) fn has_conditions(&self) -> bool {
+        let mut next = self.waiting.iter().take(ENTRY_BATCHES_MAX);
+        next.any(|it| it.pending.is_conditional())
     }
 
     /// All batches of this kind.

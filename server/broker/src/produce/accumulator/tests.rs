@@ -14,7 +14,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{entry::End, *};
+use super::*;
 use crate::produce::pending::{Checked, Failure, Origin, Placed, ResponseReceiver};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,6 +73,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         session: None,
         expected_offset: None,
         idempotency: None,
+        key_condition: None,
         schema_revision: 0,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
@@ -117,6 +118,7 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
         key: key(),
         queue: Mutex::default(),
         more: Notify::new(),
+        index: OnceLock::new(),
     };
     let mut responses = Vec::new();
     for term in [3, 3, 4] {

@@ -192,7 +192,9 @@ impl Forwarder {
         let owners = (0..).zip(batches.iter()).filter_map(owner);
         let stamp = |(at, it): (u64, &Pending)| Some((at, it.idempotency?));
         let revisions = (0..).zip(batches.iter().map(|it| it.schema_revision));
+        let condition = |(at, it): (u64, &Pending)| Some((at, it.key_condition?));
         let request = ForwardRequest {
+            key_conditions: (0..).zip(batches.iter()).filter_map(condition).collect(),
             schema_revisions: revisions.filter(|(_, it)| *it != 0).collect(),
             idempotency: (0..).zip(batches.iter()).filter_map(stamp).collect(),
             session_owners: owners.filter(|(_, owner)| *owner != 0).collect(),

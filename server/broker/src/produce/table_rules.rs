@@ -1,0 +1,141 @@
+//! The rules for the keys of records on a compacted or indexed topic.
+
+use std::collections::HashSet;
+
+use futures::future::BoxFuture;
+use kelda_admission::Client;
+use kelda_machine::key_index::KEY_BYTES;
+use kelda_proto::{
+    batch::{Records, Rules, queue_fields, value_of},
+    partitioner::partition_for_key,
+    v1::{Compression, ErrorReason},
+};
+use kelda_types::PartitionNumber;
+use tokio::task::coop::consume_budget;
+
+use super::{
+    Producer, Target,
+    pending::Checked,
+    validate::{INLINE_CHECK_BYTES_MAX, PartitionBatch, refused},
+};
+use crate::{Error, TableError, directory::TopicHandle, tables::index::Index};
+
+impl Producer {
+    /// Why the topic refuses the keys of these batches.
+    pub(super) fn judge_keys<'a>(
+        &'a self,
+        topic: &'a TopicHandle,
+        batches: &'a [PartitionBatch],
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<Option<Box<Error>>, Error>> {
+        Box::pin(async move {
+            let count = topic.config.key_index.then(|| topic.partition_count());
+            for batch in batches {
+                let partition = batch.partition;
+                let home = move |key: &[u8]| match count {
+                    Some(count) => PartitionNumber(partition_for_key(key, count).cast_signed()),
+                    None => partition,
+                };
+                let faults = self.pick(&batch.batch, client, move |at, record| {
+                    let home = queue_fields(record).key.map(home);
+                    (home != Some(partition)).then_some((at, home))
+                });
+                let Some(&(at, home)) = faults.await?.first() else {
+                    continue;
+                };
+                let topic = topic.topic.name.clone();
+                let record_index = batch.record_indexes.get(at).map_or(at, |it| *it as usize);
+                let refusal = match home {
+                    None => TableError::KeyRequired {
+                        topic,
+                        record_index,
+                    },
+                    Some(expected) => TableError::WrongPartition {
+                        topic,
+                        record_index,
+                        partition,
+                        expected,
+                    },
+                };
+                return Ok(Some(Box::new(refusal.into())));
+            }
+            Ok(None)
+        })
+    }
+
+    /// Refuses batches for partitions that are led here, if they would take the key indexes beyond their budget.
+    pub(super) fn check_index_budget<'a>(
+        &'a self,
+        targets: &'a [(Target, PartitionBatch)],
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let records = targets.iter().map(|(_, it)| it.batch.summary.record_count);
+            let bytes_max = records.map(u64::from).sum::<u64>() * KEY_BYTES;
+            let mut bytes = 0;
+            for (target, batch) in targets {
+                let Some(index) = target.here().map(|log| log.index()) else {
+                    continue;
+                };
+                let is_near =
+                    match index.peek(|it| it.budget.bytes() + bytes_max > it.budget.limit_bytes) {
+                        Ok(is_near) => is_near,
+                        Err(error) => error.reason() == ErrorReason::KeyIndexFull,
+                    };
+                if is_near && !batch.is_claim() {
+                    bytes = self.add_new_keys(index, &batch.batch, bytes).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Adds the memory of a batch's new keys to `bytes`, if the sum fits.
+    async fn add_new_keys(&self, index: &Index, batch: &Checked, bytes: u64) -> Result<u64, Error> {
+        let (hasher, client) = (index.hasher.clone(), Client::default());
+        let hashes = self.pick(batch, &client, move |_, record| {
+            value_of(record)?;
+            Some(hasher.hash(queue_fields(record).key?))
+        });
+        let hashes: HashSet<u128> = hashes.await?.into_iter().collect();
+        if hashes.is_empty() {
+            return Ok(bytes);
+        }
+        let adding = index.current(|loaded| {
+            let is_new = |hash: &&u128| loaded.keys.revision(**hash).is_none();
+            let added = hashes.iter().filter(is_new).count() as u64 * KEY_BYTES;
+            let grows = added > 0 || loaded.keys.has_history();
+            if grows && loaded.budget.bytes() + bytes + added > loaded.budget.limit_bytes {
+                return Err(index.full(&loaded.budget));
+            }
+            Ok(bytes + added)
+        });
+        adding.await?
+    }
+
+    /// What `pick` makes of the encoded records of a batch, each with its position.
+    async fn pick<T: Send + 'static>(
+        &self,
+        batch: &Checked,
+        client: &Client,
+        pick: impl Fn(usize, &[u8]) -> Option<T> + Send + 'static,
+    ) -> Result<Vec<T>, Error> {
+        let (compression, bytes) = (batch.compression, batch.records.clone());
+        let is_quick = compression == Compression::None && bytes.len() <= INLINE_CHECK_BYTES_MAX;
+        let work = move || {
+            let mut records = Records::new(compression, &bytes, &Rules::default())?;
+            let (mut picked, mut at) = (Vec::new(), 0);
+            while let Some((record, _)) = records.next_record()? {
+                picked.extend(pick(at, record));
+                at += 1;
+            }
+            Ok(picked)
+        };
+        // A produce may have thousands of batches.
+        consume_budget().await;
+        let picked = match is_quick {
+            true => work(),
+            false => self.decompression.run(client, work).await?,
+        };
+        picked.map_err(|error| refused(&error))
+    }
+}

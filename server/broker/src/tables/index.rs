@@ -1,0 +1,207 @@
+//! The key index of a replica, as its users see it. `indexer.rs` keeps it current.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kelda_consensus::{PartitionGroup, PartitionView};
+use kelda_machine::key_index::KeyIndex;
+use kelda_types::{Offset, lock::Locked as _};
+use tokio::{sync::Notify, time::timeout};
+
+use super::hash::KeyHasher;
+use crate::{Error, TableError, produce::pending::Key};
+
+/// How long a call waits for an index that is behind its log.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
+/// An index takes some tenths of a second for so many offsets.
+const FAR_BEHIND: u64 = 1 << 20;
+
+/// The memory of all key indexes of a node.
+pub(crate) struct Budget {
+    pub(crate) limit_bytes: u64,
+    keys: AtomicU64,
+    bytes: AtomicU64,
+}
+
+pub(crate) struct Index {
+    pub(crate) hasher: KeyHasher,
+    partition: Key,
+    raft_group: PartitionGroup,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) loaded: Option<Loaded>,
+    /// Why it does not move on.
+    pub(super) failure: Option<Error>,
+}
+
+/// The index of the records before `end`.
+pub(crate) struct Loaded {
+    pub(crate) keys: KeyIndex,
+    pub(crate) end: Offset,
+    pub(crate) budget: Arc<Budget>,
+    pub(super) misplaced_records: u64,
+    /// The offset after the last lost record.
+    pub(super) lost_before: Offset,
+    /// The keys and bytes that the budget counts for it.
+    charged: (u64, u64),
+}
+
+impl Budget {
+    pub(super) fn new(limit_bytes: u64) -> Self {
+        Self {
+            limit_bytes,
+            keys: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn keys(&self) -> u64 {
+        self.keys.load(Relaxed)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+}
+
+impl Loaded {
+    pub(super) fn new(keys: KeyIndex, budget: Arc<Budget>) -> Self {
+        Self {
+            keys,
+            end: Offset(0),
+            budget,
+            misplaced_records: 0,
+            lost_before: Offset(0),
+            charged: (0, 0),
+        }
+    }
+
+    pub(super) fn trim(&mut self, log_start: Offset) {
+        self.keys.trim(log_start);
+        self.end = self.end.max(log_start);
+    }
+
+    fn charge(&mut self, keys: u64, bytes: u64) {
+        let (old_keys, old_bytes) = std::mem::replace(&mut self.charged, (keys, bytes));
+        let budget = &self.budget;
+        budget.keys.fetch_add(keys.wrapping_sub(old_keys), Relaxed);
+        let added = bytes.wrapping_sub(old_bytes);
+        budget.bytes.fetch_add(added, Relaxed);
+    }
+}
+
+impl Drop for Loaded {
+    fn drop(&mut self) {
+        self.charge(0, 0);
+    }
+}
+
+impl Index {
+    pub(crate) fn new(partition: Key, raft_group: PartitionGroup) -> Self {
+        Self {
+            hasher: KeyHasher::default(),
+            partition,
+            raft_group,
+            state: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    /// Looks at the index once it has all records that this replica had applied at the call.
+    pub(crate) async fn current<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
+        let end = self.raft_group.view().end;
+        let waiting = async {
+            loop {
+                let changed = self.changed.notified();
+                {
+                    let mut state = self.state.locked();
+                    if let Some(loaded) = Self::reaching(&mut state, end, self.view()?) {
+                        return Ok(look(loaded));
+                    }
+                    state.failure.clone().map_or(Ok(()), Err)?;
+                }
+                changed.await;
+            }
+        };
+        let looked = timeout(LOAD_TIMEOUT, waiting).await;
+        looked.unwrap_or_else(|_| Err(self.loading()))
+    }
+
+    /// As [`Index::current`], for a caller that holds up others: it fails at once while the index has far to go.
+    pub(crate) async fn current_soon<T>(
+        &self,
+        look: impl FnOnce(&Loaded) -> T,
+    ) -> Result<T, Error> {
+        let end = self.raft_group.view().end;
+        match self.peek(|it| end.0.saturating_sub(it.end.0)) {
+            Ok(FAR_BEHIND..) => Err(self.loading()),
+            _ => self.current(look).await,
+        }
+    }
+
+    /// Fails if this replica has lost the lead during a call and taken a snapshot, after which live keys look trimmed.
+    pub(super) fn view(&self) -> Result<PartitionView, Error> {
+        let view = self.raft_group.view();
+        if view.log_start > view.trimmed_before && !self.raft_group.group().may_lead() {
+            let (leader, address) = (None, None);
+            return Err(Error::NotLeader { leader, address });
+        }
+        Ok(view)
+    }
+
+    fn reaching(state: &mut State, end: Offset, view: PartitionView) -> Option<&Loaded> {
+        let loaded = state.loaded.as_mut()?;
+        loaded.trim(view.log_start);
+        // A part of a base lacks the keys that its rest has replaced.
+        let is_whole = loaded.keys.log_start() == view.log_start
+            && loaded.end >= end.max(view.keep_from.offset);
+        is_whole.then_some(loaded)
+    }
+
+    /// Looks at the index as far as it has come. Fails if there is none.
+    pub(crate) fn peek<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
+        let state = self.state.locked();
+        let failure = || state.failure.clone().unwrap_or_else(|| self.loading());
+        state.loaded.as_ref().map(look).ok_or_else(failure)
+    }
+
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.locked();
+        let result = change(&mut state);
+        if let Some(loaded) = &mut state.loaded {
+            loaded.charge(loaded.keys.key_count(), loaded.keys.bytes());
+        }
+        drop(state);
+        self.changed.notify_waiters();
+        result
+    }
+
+    /// Ends at the first change after this call.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> {
+        self.changed.notified()
+    }
+
+    pub(super) fn loading(&self) -> Error {
+        Error::Table(TableError::IndexLoading {
+            topic: self.partition.topic.clone(),
+            partition: self.partition.number,
+        })
+    }
+
+    pub(crate) fn full(&self, budget: &Budget) -> Error {
+        Error::Table(TableError::IndexFull {
+            topic: self.partition.topic.clone(),
+            partition: self.partition.number,
+            limit_bytes: budget.limit_bytes,
+        })
+    }
+}

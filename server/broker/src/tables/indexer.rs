@@ -1,0 +1,235 @@
+//! Reads the log of a replica into its key index. Followers do so too, so that a new leader serves keys at once.
+
+use std::{sync::Arc, time::Duration};
+
+use kelda_machine::{compaction::Source, key_index::KeyIndex};
+use kelda_proto::{
+    batch::{self, queue_fields, value_of},
+    partitioner::partition_for_key,
+    v1::Compression,
+};
+use kelda_storage::Damage;
+use kelda_types::{Offset, PartitionNumber};
+use tokio::{task::yield_now, time::sleep};
+
+use super::{
+    entry::expire_time_ms,
+    hash::KeyHasher,
+    index::{Budget, Index, Loaded, State},
+};
+use crate::{Error, Reader, log::Log};
+
+const READ_BYTES: usize = 512 << 10;
+/// A read yields about so many records at most, however well they are compressed.
+const RECORDS_MAX: usize = 64 << 10;
+/// Records that go into the index between two turns of the thread's other tasks.
+const RECORDS_AT_ONCE: usize = 1024;
+/// Fewer plain bytes are decoded faster than they get to another thread and back.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+/// Records that were on their way may exceed even a small budget by this much.
+const OVERSHOOT_BYTES_MIN: u64 = 64 << 20;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The settings of a topic that its indexes depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Settings {
+    pub(super) partition_count: u32,
+    pub(super) has_history: bool,
+}
+
+pub(super) struct Indexer<'a> {
+    pub(super) log: &'a Arc<Log>,
+    pub(super) index: &'a Index,
+    pub(super) reader: &'a Reader,
+    pub(super) budget: &'a Arc<Budget>,
+    pub(super) settings: Settings,
+}
+
+/// The meaning of a record for the index.
+enum Change {
+    Put(u128, Option<i64>),
+    Delete(u128),
+    Keyless,
+    Misplaced,
+    Lost,
+}
+
+impl Indexer<'_> {
+    /// Never ends.
+    pub(super) async fn run(&self) {
+        loop {
+            let keys = KeyIndex::new(self.settings.has_history);
+            let loaded = Some(Loaded::new(keys, Arc::clone(self.budget)));
+            let failure = None;
+            self.index.change(|it| *it = State { loaded, failure });
+            self.follow().await;
+        }
+    }
+
+    /// Ends when the index must be built again.
+    async fn follow(&self) {
+        let mut views = self.log.raft_group.watch();
+        let first_horizon = views.borrow().tombstone_horizon;
+        loop {
+            let view = *views.borrow_and_update();
+            let from = self.trim(view.log_start).await;
+            let changes = self.read(from).await;
+            let is_outdated = self.index.peek(|loaded| {
+                let now = self.log.raft_group.view();
+                // The log start of a replica falls when it gets a base after a snapshot.
+                now.log_start < loaded.keys.log_start()
+                    || now.tombstone_horizon > first_horizon.max(from)
+            });
+            if is_outdated.unwrap_or(true) {
+                return;
+            }
+            match changes {
+                Ok(changes) if changes.is_empty() => {
+                    if views.changed().await.is_err() {
+                        return std::future::pending().await;
+                    }
+                }
+                Ok(changes) => {
+                    if self.apply(&changes).await && self.is_far_over_budget() {
+                        return self.unload().await;
+                    }
+                }
+                // Retention has overtaken the read.
+                Err(Error::OffsetOutOfRange { .. }) => yield_now().await,
+                Err(error) => {
+                    self.index.change(|it| it.failure = Some(error));
+                    sleep(RETRY_INTERVAL).await;
+                    self.index.change(|it| it.failure = None);
+                }
+            }
+        }
+    }
+
+    /// Returns the offset to continue at.
+    async fn trim(&self, log_start: Offset) -> Offset {
+        loop {
+            let (end, has_more) = self.update(|loaded| {
+                loaded.trim(log_start);
+                (loaded.end, loaded.keys.sweep())
+            });
+            if !has_more {
+                return end;
+            }
+            yield_now().await;
+        }
+    }
+
+    async fn read(&self, from: Offset) -> Result<Vec<(Offset, Change)>, Error> {
+        let local = self.reader.local_reader(self.log);
+        let sources = local.sources(from, READ_BYTES).await?;
+        let (hasher, is_quick) = (self.index.hasher.clone(), is_quick(&sources));
+        let place = (self.log.number, self.settings.partition_count);
+        let decode = move || changes(&sources, from, &hasher, place);
+        let decoded = match is_quick {
+            true => decode(),
+            false => self.reader.decompress(decode).await?,
+        };
+        decoded.map_err(|_| self.log.corrupt(Damage::Changed))
+    }
+
+    /// Returns whether the index has grown.
+    async fn apply(&self, changes: &[(Offset, Change)]) -> bool {
+        let bytes = || self.index.peek(|it| it.keys.bytes()).ok();
+        let before = bytes();
+        for some in changes.chunks(RECORDS_AT_ONCE) {
+            self.update(|loaded| some.iter().for_each(|it| apply(loaded, it)));
+            yield_now().await;
+        }
+        bytes() > before
+    }
+
+    fn update<T>(&self, update: impl FnOnce(&mut Loaded) -> T) -> T {
+        self.index.change(|state| {
+            let loaded = state.loaded.as_mut();
+            update(loaded.expect("only this task unloads the index"))
+        })
+    }
+
+    /// Leaders refuse keys at the budget. But a topic may have more keys when it gets its index, and a follower cannot refuse any.
+    fn is_far_over_budget(&self) -> bool {
+        let limit = self.budget.limit_bytes;
+        self.budget.bytes().saturating_sub(limit) > limit.max(OVERSHOOT_BYTES_MIN)
+    }
+
+    /// Gives the index up, and waits until the log or the other indexes have become smaller.
+    async fn unload(&self) {
+        let (topic, partition) = (&self.log.topic, self.log.number.0);
+        tracing::error!(
+            topic,
+            partition,
+            "the key index does not fit into --key-index-bytes"
+        );
+        let (loaded, failure) = (None, Some(self.index.full(self.budget)));
+        self.index.change(|it| *it = State { loaded, failure });
+        let starts = || {
+            let view = self.log.raft_group.view();
+            (view.log_start, view.keep_from.offset)
+        };
+        let (first_starts, others) = (starts(), self.budget.bytes());
+        while starts() == first_starts && self.budget.bytes() >= others - others / 8 {
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+/// Whether a serving thread may decode these records.
+pub(super) fn is_quick(sources: &[Source]) -> bool {
+    let plain_bytes = sources.iter().map(|source| match source {
+        Source::Batch { batch, .. } if batch.compression() == Compression::None => {
+            Some(batch.records.len())
+        }
+        _ => None,
+    });
+    let bytes: Option<usize> = plain_bytes.sum();
+    bytes.is_some_and(|it| it <= INLINE_BYTES_MAX)
+}
+
+fn changes(
+    sources: &[Source],
+    from: Offset,
+    hasher: &KeyHasher,
+    (partition, partition_count): (PartitionNumber, u32),
+) -> Result<Vec<(Offset, Change)>, batch::Error> {
+    let is_here = |key: &[u8]| partition_for_key(key, partition_count).cast_signed() == partition.0;
+    let mut changes = Vec::new();
+    for source in sources {
+        if let Source::Lost(offsets) = source {
+            changes.push((Offset(offsets.end.0 - 1), Change::Lost));
+        }
+        source.for_each(|record| {
+            let fields = queue_fields(record.encoded);
+            let change = match fields.key {
+                _ if record.offset < from => return,
+                None => Change::Keyless,
+                Some(key) if !is_here(key) => Change::Misplaced,
+                Some(key) if value_of(record.encoded).is_none() => Change::Delete(hasher.hash(key)),
+                Some(key) => {
+                    let expiry = expire_time_ms(&fields, record.append_time_ms);
+                    Change::Put(hasher.hash(key), expiry)
+                }
+            };
+            changes.push((record.offset, change));
+        })?;
+        if changes.len() >= RECORDS_MAX {
+            break;
+        }
+    }
+    Ok(changes)
+}
+
+fn apply(loaded: &mut Loaded, (offset, change): &(Offset, Change)) {
+    let end = Offset(offset.0 + 1);
+    match *change {
+        Change::Put(hash, expire_time_ms) => loaded.keys.put(hash, *offset, expire_time_ms),
+        Change::Delete(hash) => loaded.keys.delete(hash),
+        Change::Keyless => {}
+        Change::Misplaced => loaded.misplaced_records += 1,
+        Change::Lost => loaded.lost_before = end,
+    }
+    loaded.end = loaded.end.max(end);
+}

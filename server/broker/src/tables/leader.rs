@@ -1,0 +1,195 @@
+//! Answers questions about a partition at its leader. The router confirms the lease first, which makes them linearizable.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use kelda_consensus::peers::{CallError, PeerClient};
+use kelda_machine::{consumer_group::PartitionId, key_index::KeyIndex};
+use kelda_proto::{
+    internal::v1::{
+        TableRequest, TableResponse,
+        table_request::{Question, Revisions},
+    },
+    v1::{KeyEntry, TablePartition},
+};
+use kelda_types::{Offset, PartitionNumber, TopicId};
+
+use super::{
+    Tables,
+    entry::{Entries, entry},
+    scan::scan,
+};
+use crate::{Error, PageRecord, Reader, log::Log, partition::Partition, route::LeaderCall};
+
+/// Each further attempt needs a write and a whole pass, or a trim, between the index and the read.
+const ATTEMPTS_MAX: usize = 4;
+/// Each revision may need a read from the disk.
+const REVISIONS_TIME: Duration = Duration::from_secs(1);
+
+/// A question on behalf of a client.
+pub(super) struct Call<'a> {
+    pub(super) request: TableRequest,
+    pub(super) reader: &'a Reader,
+}
+
+impl LeaderCall for Call<'_> {
+    type Response = TableResponse;
+    type Handler = Tables;
+
+    fn partition(&self) -> (&str, PartitionNumber) {
+        (&self.request.topic, PartitionNumber(self.request.partition))
+    }
+
+    fn topic_id(&self) -> Option<TopicId> {
+        Some(TopicId(self.request.topic_id))
+    }
+
+    async fn local(
+        &self,
+        tables: &Tables,
+        partition: &Arc<Partition>,
+    ) -> Result<TableResponse, Error> {
+        let log = partition.log()?;
+        match &self.request.question {
+            Some(Question::Get(key)) => {
+                let hash = log.index().hasher.hash(key);
+                let newest = |keys: &KeyIndex| keys.revision(hash).into_iter().collect();
+                self.read(log, key, newest).await
+            }
+            Some(Question::Revisions(asked)) => {
+                let (hash, count) = (
+                    log.index().hasher.hash(&asked.key),
+                    self.request.entries_max,
+                );
+                let choose = |keys: &KeyIndex| revisions(keys, hash, asked, count as usize + 1);
+                self.read(log, &asked.key, choose).await
+            }
+            Some(Question::Scan(asked)) => {
+                Box::pin(scan(self.reader, log, asked, Entries::new(&self.request))).await
+            }
+            Some(Question::Describe(compacts)) => Ok(TableResponse {
+                described: Some(Box::pin(tables.describe_here(log, *compacts)).await?),
+                ..TableResponse::default()
+            }),
+            None => Err(Error::invalid("question", "must be given")),
+        }
+    }
+
+    async fn remote(
+        &self,
+        mut client: PeerClient,
+    ) -> Result<Result<TableResponse, Error>, CallError> {
+        let response = Box::pin(client.table(self.request.clone())).await;
+        let response = response.map_err(|it| CallError::from(&it))?.into_inner();
+        Ok(match &response.error {
+            Some(error) => Err(Error::from_peer(error)),
+            None => Ok(response),
+        })
+    }
+}
+
+impl Call<'_> {
+    /// Reads the revisions of a key that `choose` names. `next_offset` is the first one that did not fit, or 0.
+    async fn read(
+        &self,
+        log: &Arc<Log>,
+        key: &[u8],
+        choose: impl Fn(&KeyIndex) -> Vec<Offset> + Sync,
+    ) -> Result<TableResponse, Error> {
+        let started = Instant::now();
+        'attempts: for _ in 0..ATTEMPTS_MAX {
+            let (mut entries, mut next_offset) = (Entries::new(&self.request), 0);
+            for revision in log.index().current(|it| choose(&it.keys)).await? {
+                let Some(found) = self.reader.record_at(log, revision, entry_of).await? else {
+                    continue 'attempts;
+                };
+                if found.key != key {
+                    return Err(Error::invalid("page_token", "belongs to another key"));
+                }
+                let is_late = !entries.taken.is_empty() && started.elapsed() > REVISIONS_TIME;
+                if is_late || !entries.add(found) {
+                    next_offset = revision.0;
+                    break;
+                }
+            }
+            return Ok(TableResponse {
+                entries: entries.taken,
+                next_offset,
+                ..TableResponse::default()
+            });
+        }
+        Err(Error::NotReady)
+    }
+}
+
+fn entry_of(record: PageRecord<'_>) -> KeyEntry {
+    entry(record.encoded, record.offset, record.append_time_ms)
+}
+
+fn revisions(keys: &KeyIndex, hash: u128, asked: &Revisions, count_max: usize) -> Vec<Offset> {
+    let from = Offset(asked.from_offset);
+    let first = keys.revision(hash).and_then(|newest| {
+        if asked.continues && keys.has_history() && (keys.log_start()..=newest).contains(&from) {
+            return Some(from);
+        }
+        keys.back_from(newest).take_while(|it| *it >= from).last()
+    });
+    let all = first.into_iter().flat_map(|it| keys.forward_from(it));
+    all.take(count_max).collect()
+}
+
+impl Reader {
+    /// What `take` makes of a record of the replica here; `None` if it is compacted or trimmed.
+    pub(super) async fn record_at<T>(
+        &self,
+        log: &Arc<Log>,
+        offset: Offset,
+        take: fn(PageRecord<'_>) -> T,
+    ) -> Result<Option<T>, Error> {
+        let (id, at) = (
+            PartitionId::new(log.topic_id.0, log.number.0),
+            offset.into(),
+        );
+        let page = match self.page_here(&self.local_reader(log), id, at).await {
+            Err(Error::OffsetOutOfRange { .. }) => return Ok(None),
+            page => page?,
+        };
+        Ok(page.record_at(at).map(take))
+    }
+}
+
+impl Tables {
+    /// Answers another node, if this one leads the partition.
+    pub async fn answer_here(
+        &self,
+        request: TableRequest,
+        reader: &Reader,
+    ) -> Result<TableResponse, Error> {
+        let call = Call { request, reader };
+        let partition = self.router.led_here(call.partition(), call.topic_id());
+        call.local(self, &partition.await?).await
+    }
+
+    async fn describe_here(&self, log: &Arc<Log>, compacts: bool) -> Result<TablePartition, Error> {
+        if compacts {
+            // The caller may have heard of the setting first.
+            self.compacted(&log.topic, Some(log.topic_id.0)).await?;
+            self.compactor.request(log);
+        }
+        let topic = self.lookup.find(&log.topic, Some(log.topic_id)).await?;
+        let mut described = self.compactor.describe(log);
+        if topic.config.key_index {
+            let counting = log.index().current(|loaded| {
+                described.key_count = Some(loaded.keys.key_count().cast_signed());
+                described.index_bytes = loaded.keys.bytes().cast_signed();
+                described.misplaced_records = loaded.misplaced_records.cast_signed();
+                described.has_lost_records |= loaded.lost_before > loaded.keys.log_start();
+            });
+            // Without an index, the count stays absent.
+            let _ = counting.await;
+        }
+        Ok(described)
+    }
+}
