@@ -7,31 +7,52 @@ use crate::v1::{
     partition_trim_preview::Records as Previewed, start_position::Position,
 };
 
+/// An offset for each partition.
+pub type Offsets = BTreeMap<u32, u64>;
+
 /// The text of a position: the id of a topic, and the next offset of each partition.
-pub fn text(topic_id: u64, offsets: &BTreeMap<u32, u64>) -> String {
+pub fn text(topic_id: u64, offsets: &Offsets) -> String {
+    text_with_horizons(topic_id, offsets, &Offsets::new())
+}
+
+/// As [`text`], with each tombstone horizon that is beyond its offset: `7:0=120~500,1=88`.
+pub fn text_with_horizons(topic_id: u64, offsets: &Offsets, horizons: &Offsets) -> String {
     let mut text = format!("{topic_id}:");
     for (index, (partition, offset)) in offsets.iter().enumerate() {
         let comma = if index == 0 { "" } else { "," };
         write!(text, "{comma}{partition}={offset}").expect("a string takes any text");
+        if let Some(horizon) = horizons.get(partition).filter(|it| *it > offset) {
+            write!(text, "~{horizon}").expect("a string takes any text");
+        }
     }
     text
 }
 
-/// Reads what [`text`] has written. Partitions and offsets fit the signed numbers of the contract.
-pub fn parse(text: &str) -> Option<(u64, BTreeMap<u32, u64>)> {
+/// As [`parse_with_horizons`], without the horizons.
+pub fn parse(text: &str) -> Option<(u64, Offsets)> {
+    parse_with_horizons(text).map(|(topic_id, offsets, _)| (topic_id, offsets))
+}
+
+/// Reads the topic id, the offsets and the horizons of a position. All fit the signed numbers of the contract.
+pub fn parse_with_horizons(text: &str) -> Option<(u64, Offsets, Offsets)> {
     let (topic_id, entries) = text.split_once(':')?;
-    let mut offsets = BTreeMap::new();
+    let (mut offsets, mut horizons) = (Offsets::new(), Offsets::new());
     for entry in entries.split(',') {
-        let (partition, offset) = entry.split_once('=')?;
+        let (partition, place) = entry.split_once('=')?;
         // The wire has signed numbers.
         let partition = number::<i32>(partition)?.cast_unsigned();
         if offsets.range(partition..).next().is_some() {
             return None;
         }
-        offsets.insert(partition, number::<i64>(offset)?.cast_unsigned());
+        let mut numbers = place.splitn(2, '~').map(number::<i64>);
+        let offset = numbers.next()??;
+        offsets.insert(partition, offset.cast_unsigned());
+        if let Some(horizon) = numbers.next() {
+            let horizon = horizon.filter(|it| *it > offset)?;
+            horizons.insert(partition, horizon.cast_unsigned());
+        }
     }
-    let topic_id = number(topic_id)?;
-    Some((topic_id, offsets))
+    Some((number(topic_id)?, offsets, horizons))
 }
 
 /// Digits only: `parse` would take a sign.

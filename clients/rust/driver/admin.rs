@@ -68,7 +68,10 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
             return Ok(json!({"partitions": topics.get(&request.topic).await?.partition_count}));
         }
         "list_topics" => {
-            let listed = topics.list(&request.prefix).await?.into_iter();
+            let listed = topics
+                .list(&request.prefix.unwrap_or_default())
+                .await?
+                .into_iter();
             return Ok(json!({"topics": listed.map(|it| it.name).collect::<Value>()}));
         }
         "close_client" => client.close().await?,

@@ -4,13 +4,14 @@ mod admin;
 mod member;
 mod producer;
 mod reader;
+mod tables;
 mod wire;
 
 use std::collections::HashMap;
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kelda_client::{Client, Error, Producer, RunningMember, TestBroker, Verdict};
+use kelda_client::{Client, Error, Producer, RunningMember, Table, TestBroker, Verdict};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::oneshot;
@@ -32,6 +33,8 @@ enum Named {
     Producer(Arc<Producer>),
     Reader(Arc<reader::Reading>),
     Member(Arc<RunningMember>),
+    Watch(Arc<tables::Watching>),
+    Table(Arc<Table>),
     Broker(Arc<Mutex<Option<TestBroker>>>),
 }
 
@@ -48,7 +51,7 @@ async fn main() -> std::io::Result<()> {
             let id = request.id;
             let answer = match member {
                 Some(member) => async { member?.await }.await,
-                None => driver.answer(request).await,
+                None => Box::pin(driver.answer(request)).await,
             };
             say(&match answer {
                 Ok(ok) => json!({"id": id, "ok": ok}),
@@ -77,6 +80,20 @@ impl Driver {
                 let reading = reader::Reading::open(self.client(), &request).await?;
                 self.add(&request, Named::Reader(Arc::new(reading)));
             }
+            "watch" => {
+                let watching = tables::Watching::open(self.client(), &request).await?;
+                self.add(&request, Named::Watch(Arc::new(watching)));
+            }
+            "table" => {
+                let table = self.client().table(&request.topic).await?;
+                self.add(&request, Named::Table(Arc::new(table)));
+            }
+            "kv_get" | "kv_put" | "kv_delete" | "kv_list" | "kv_revisions" => {
+                return tables::key_call(self.client(), request).await;
+            }
+            "compact_topic" | "describe_table" => {
+                return tables::admin_call(self.client(), request).await;
+            }
             "append" => return producer::append(self.client(), request).await,
             "finish" => self.finish(&request),
             "defaults" => return Ok(admin::defaults()),
@@ -91,7 +108,9 @@ impl Driver {
                 return Ok(answer);
             }
             "send" | "flush" | "read" | "close" | "send_and_forget" | "send_value"
-            | "wrong_calls" | "read_value" => return self.answer_named(request).await,
+            | "wrong_calls" | "read_value" | "watch_next" | "table_sync" | "table_state" => {
+                return self.answer_named(request).await;
+            }
             _ => return admin::call(self.client(), request).await,
         }
         Ok(json!({}))
@@ -115,6 +134,11 @@ impl Driver {
             ("read", Named::Reader(it)) => return Ok(it.read(request.count).await),
             ("close", Named::Reader(it)) => it.close().await,
             ("close", Named::Member(it)) => it.close().await?,
+            ("watch_next", Named::Watch(it)) => return it.next().await,
+            ("close", Named::Watch(it)) => it.closer.abort(),
+            ("table_sync", Named::Table(it)) => it.sync().await?,
+            ("table_state", Named::Table(it)) => return tables::state(&it, &request),
+            ("close", Named::Table(it)) => it.close(),
             (op, _) => panic!("`{op}` is not for {}", request.name),
         }
         Ok(json!({}))

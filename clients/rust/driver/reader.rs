@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use kelda_client::v1::{ConsumeRequest, Header, OutOfRangePolicy, StartPosition};
-use kelda_client::{Client, Error, Gap, Position, Reader, RecordValue as _};
+use kelda_client::{Checkpoint, Client, Error, Gap, Reader, RecordValue as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -21,7 +21,7 @@ pub(crate) struct Reading {
 impl Reading {
     pub(crate) async fn open(client: &Client, request: &Request) -> Result<Reading, Error> {
         let mut consume = match &request.position {
-            Some(position) => position.parse::<Position>()?.request(&request.topic),
+            Some(position) => position.parse::<Checkpoint>()?.request(&request.topic),
             None => ConsumeRequest {
                 topic: request.topic.clone(),
                 start: (request
@@ -43,8 +43,11 @@ impl Reading {
         let gaps = Arc::<Mutex<Vec<Value>>>::default();
         let seen = Arc::clone(&gaps);
         let on_gap = move |gap: Gap| {
-            let gap = json!({"partition": gap.partition, "from_offset": gap.from_offset, "to_offset": gap.to_offset});
-            seen.lock().expect("no panic").push(gap);
+            let mut told = json!({"partition": gap.partition, "from_offset": gap.from_offset, "to_offset": gap.to_offset});
+            if gap.deletions_missed() {
+                told["deletions_missed"] = true.into();
+            }
+            seen.lock().expect("no panic").push(told);
         };
         let mut reader = client.reader(consume).await?;
         if skips_gaps {
@@ -75,7 +78,7 @@ impl Reading {
             }
         }
         let gaps = std::mem::take(&mut *self.gaps.lock().expect("no panic"));
-        let position = reader.as_ref().map(|it| it.position().to_string());
+        let position = reader.as_ref().map(|it| it.checkpoint().to_string());
         let mut answer = json!({"gaps": gaps, "position": position, "error": error});
         // The macro would copy them.
         answer["records"] = records.into();

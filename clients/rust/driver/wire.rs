@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use kelda_client::v1::{Compression, GroupTopics, Header, LogRecord, QueueConfig, RecordBatch};
-use kelda_client::{Error, Position, RecordValue as _, parse_mode};
+use kelda_client::{Checkpoint, Error, RecordValue as _, parse_mode};
 use kelda_proto::{batch, limits, partitioner, rpc};
 use prost::Message as _;
 use serde::{Deserialize, Deserializer};
@@ -23,7 +23,7 @@ pub(crate) struct Request {
     pub(crate) name: String,
     pub(crate) topic: String,
     pub(crate) group: String,
-    pub(crate) prefix: String,
+    pub(crate) prefix: Option<String>,
     pub(crate) kind: String,
     pub(crate) mode: Option<String>,
     pub(crate) outcome: String,
@@ -79,8 +79,15 @@ pub(crate) struct Request {
     pub(crate) undeclare: Option<Vec<String>>,
     pub(crate) force: Option<bool>,
     pub(crate) revert_to_version: Option<i32>,
+    pub(crate) if_revision: Option<u64>,
+    pub(crate) if_absent: Option<bool>,
+    pub(crate) if_present: Option<bool>,
+    pub(crate) ttl_ms: Option<u64>,
+    pub(crate) after: Option<u64>,
     compression: Option<String>,
-    key: Base64,
+    key: Option<Base64>,
+    value: Base64,
+    headers: Option<Vec<RecordHeader>>,
     batch: Base64,
     status: Base64,
 }
@@ -112,6 +119,27 @@ impl<'de> Deserialize<'de> for Base64 {
 }
 
 impl Request {
+    pub(crate) fn key(&self) -> Option<Bytes> {
+        self.key.as_ref().map(|it| it.0.clone())
+    }
+
+    pub(crate) fn key_prefix(&self) -> Vec<u8> {
+        let text = self.prefix.as_deref().unwrap_or_default();
+        BASE64_STANDARD.decode(text).expect("base64")
+    }
+
+    pub(crate) fn value(&self) -> Bytes {
+        self.value.0.clone()
+    }
+
+    pub(crate) fn headers(&self) -> Vec<Header> {
+        let header = |it: &RecordHeader| Header {
+            key: it.key.clone(),
+            value: it.value.0.clone(),
+        };
+        self.headers.iter().flatten().map(header).collect()
+    }
+
     pub(crate) fn group_topics(&self) -> Option<GroupTopics> {
         Some(GroupTopics {
             names: vec![self.topic.clone()],
@@ -170,7 +198,7 @@ pub(crate) fn duration(milliseconds: Option<u64>, default: Duration) -> Duration
     milliseconds.map_or(default, Duration::from_millis)
 }
 
-fn record(record: &LogRecord) -> Value {
+pub(crate) fn record(record: &LogRecord) -> Value {
     let text = |bytes: &Bytes| BASE64_STANDARD.encode(bytes);
     let headers = record.headers.iter();
     let headers = headers.map(|it| json!({"key": it.key, "value": text(&it.value)}));
@@ -201,6 +229,7 @@ pub(crate) fn error(error: &Error) -> Value {
         "reason": error.reason_name(),
         "metadata": metadata,
         "violation": error.violation().map(|it| json!({"field": it.field, "rule": it.rule, "cause": it.cause})),
+        "revision": error.revision(),
         "retry_after_ms": error.retry_after().map(|it| it.as_millis()),
         "retryable": error.retryable(),
         "message": error.to_string(),
@@ -210,7 +239,7 @@ pub(crate) fn error(error: &Error) -> Value {
 pub(crate) fn vector(request: Request) -> Answer {
     Ok(match request.op.as_str() {
         "partition" => {
-            json!({"partition": partitioner::partition_for_key(&request.key.0, request.partitions)})
+            json!({"partition": partitioner::partition_for_key(&request.key().unwrap_or_default(), request.partitions)})
         }
         "pack" => {
             let compression = request.compression();
@@ -229,9 +258,10 @@ pub(crate) fn vector(request: Request) -> Answer {
                 .into(),
         ),
         _ => {
-            let position: Position = request.position.unwrap_or_default().parse()?;
+            let saved: Checkpoint = request.position.unwrap_or_default().parse()?;
+            let position = saved.position();
             let offsets: Vec<_> = position.offsets.iter().collect();
-            json!({"topic_id": position.topic_id, "offsets": offsets, "position": position.to_string()})
+            json!({"topic_id": position.topic_id, "offsets": offsets, "position": saved.to_string()})
         }
     })
 }

@@ -131,7 +131,7 @@ fn is_written_in_part(status: &Status) -> bool {
     pushback.is_some_and(|it| it.as_bytes() == b"-1")
 }
 
-fn trace(topic: &str, record: &mut LogRecord) -> Option<Sending> {
+pub(crate) fn trace(topic: &str, record: &mut LogRecord) -> Option<Sending> {
     let (span, traced) = Sending::start(topic, record)?;
     // A trace must not make a record break a limit.
     if batch::check_record(0, &traced, &Rules::default()).is_ok() {

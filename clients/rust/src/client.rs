@@ -10,6 +10,7 @@ use kelda_proto::v1::consume_service_client::ConsumeServiceClient;
 use kelda_proto::v1::group_service_client::GroupServiceClient;
 use kelda_proto::v1::produce_service_client::ProduceServiceClient;
 use kelda_proto::v1::stats_service_client::StatsServiceClient;
+use kelda_proto::v1::table_service_client::TableServiceClient;
 use kelda_proto::v1::topic_service_client::TopicServiceClient;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
@@ -233,6 +234,11 @@ impl Client {
         StatsServiceClient::new(self.pool().channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    /// The bare stub, on one of the connections. Its calls are not repeated.
+    pub fn table_service(&self) -> TableServiceClient<Channel> {
+        table_service(self.pool().channel())
+    }
+
     /// The connections to use next.
     pub(crate) fn pool(&self) -> Arc<Pool> {
         self.connections.current()
@@ -428,6 +434,12 @@ pub(crate) fn consume_service(channel: Channel) -> ConsumeServiceClient<Channel>
 
 pub(crate) fn group_service(channel: Channel) -> GroupServiceClient<Channel> {
     GroupServiceClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn table_service(channel: Channel) -> TableServiceClient<Channel> {
+    TableServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }

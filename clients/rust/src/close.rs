@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::{overrides, producer};
+use crate::{kv, overrides, producer};
 
 /// Most errors that wait for the close. It returns only the first, and all are in the log.
 const UNSEEN_MAX: usize = 1000;
@@ -15,11 +15,12 @@ const UNSEEN_MAX: usize = 1000;
 /// The members and producers of a client.
 #[derive(Default)]
 pub(crate) struct Parts {
-    /// Whether members must stop. Each holds a receiver while it runs.
+    /// Whether members and tables must stop. Each holds a receiver while it runs.
     closing: watch::Sender<bool>,
     state: Mutex<State>,
     /// Those that [`crate::Groups::receive`] has logged.
     pub(crate) overrides: Mutex<overrides::Seen>,
+    pub(crate) writers: kv::Writers,
 }
 
 #[derive(Default)]
@@ -31,7 +32,7 @@ struct State {
 }
 
 impl Client {
-    /// Stops the members of this client and its clones, and waits for them, so a handler must not await it. Then it closes the
+    /// Stops the members and tables of this client and its clones, and waits for them, so a handler must not await it. Then it closes the
     /// producers, each within its delivery timeout. Later members and producers fail with [`Error::ClientClosed`].
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 //! All logic is in the broker, and the generated stubs of [`kelda_proto`] suffice to use it; this crate adds
 //! comfort: [`Client`] finds the nodes that answer and moves on when one stops, [`Producer`] batches records and
 //! repeats them without doubling, [`Reader`] and [`Consumer`] resume by themselves, and [`Member`] runs a handler for the
-//! records of a consumer group; `examples/worker.rs` shows it.
+//! records of a consumer group; `examples/worker.rs` shows it. [`Kv`] reads and writes by key, and [`Table`] keeps a local copy of
+//! the keys of a topic.
 //!
 //! The feature `tls` enables [`Tls`]. The feature `opentelemetry` adds spans, and `traceparent` to the headers of records.
 //! The feature `json` adds JSON to [`RecordValue`].
@@ -40,8 +41,8 @@
 //!
 //! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
 //!   a struct pattern with `..`, and give a `match` a `_` arm.
-//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields. [`Violation`] and [`Appended`]
-//!   may gain fields.
+//! - [`Error`], [`Notice`], [`StopReason`], [`Condition`] and [`KeyEvent`] may gain variants. A variant gains no fields.
+//!   [`Violation`], [`Appended`] and [`Entry`] may gain fields.
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
@@ -58,6 +59,7 @@ mod credentials;
 mod environment;
 mod error;
 mod groups;
+mod kv;
 mod log;
 mod member;
 mod mode;
@@ -72,6 +74,7 @@ mod random;
 mod reader;
 mod retry;
 mod schemas;
+mod table;
 mod test_broker;
 mod text;
 mod tls;
@@ -94,15 +97,17 @@ pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
 pub use error::{Error, Violation};
 pub use groups::Groups;
 pub use kelda_proto::v1;
+pub use kv::{Condition, Entries, Entry, KeyEvent, KeyEvents, Kv, PutOptions};
 pub use member::{
     Job, JobContext, JobRecord, Member, MemberOptions, Notice, RunningMember, StopReason, Verdict,
 };
 pub use mode::parse_mode;
-pub use position::Position;
+pub use position::{Checkpoint, Position};
 pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
 pub use reader::{Gap, Reader, Record};
 pub use retry::Retry;
 pub use schemas::Schemas;
+pub use table::Table;
 pub use test_broker::TestBroker;
 pub use tls::{Identity, Tls};
 pub use token::Token;

@@ -1,21 +1,23 @@
 //! A topic as a stream of single records.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::vec;
 
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, unfold};
 use futures::{Stream, StreamExt as _};
+use kelda_proto::position::Offsets;
 use kelda_proto::v1::{ConsumeRequest, LogRecord, OutOfRangePolicy};
 
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, Event};
 use crate::error::Error;
 use crate::log::Limiter;
-use crate::position::Position;
+use crate::position::{Checkpoint, Position};
 
 /// Unless the request has one. The broker's default would leave a dead stream unnoticed for half a minute.
-const HEARTBEAT_INTERVAL_MS: i32 = 3000;
+pub(crate) const HEARTBEAT_INTERVAL_MS: i32 = 3000;
 
 /// A record, and its place in the topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,16 +41,25 @@ pub struct Gap {
     pub to_offset: u64,
 }
 
+impl Gap {
+    /// Whether it reports that compaction has dropped tombstones which the reader has not seen. Such a gap is empty.
+    pub fn deletions_missed(&self) -> bool {
+        self.from_offset == self.to_offset
+    }
+}
+
 /// A [`Stream`] of the records of a topic, which knows its [`Position`]. Made by [`Client::reader`].
 ///
 /// It resumes as a [`crate::Consumer`] does, and reads on only while it is polled. It ends after an error, except that
 /// with `follow` it tries again after a refusal of its credentials or rights.
 pub struct Reader {
-    events: BoxStream<'static, Result<Event, Error>>,
+    /// Each with the tombstone horizons after it.
+    events: BoxStream<'static, Result<(Event, Arc<Offsets>), Error>>,
     /// The rest of the last event, and their partition.
     records: vec::IntoIter<ConsumedRecord>,
     partition: u32,
     position: Position,
+    horizons: Arc<Offsets>,
     on_gap: Box<dyn FnMut(Gap) + Send>,
 }
 
@@ -68,15 +79,27 @@ impl Client {
             (true, _) => "deleted or damaged",
         };
         let on_gap = move |gap: Gap| {
+            if gap.deletions_missed() {
+                return log.warn(format!(
+                    "gap: the reader has missed deletions in partition {} of {topic}, after offset {}",
+                    gap.partition, gap.from_offset
+                ));
+            }
             log.warn(format!(
                 "gap: partition {} of {topic} continues at offset {} instead of {}: records were {cause}",
                 gap.partition, gap.to_offset, gap.from_offset
             ));
         };
         let consumer = self.consume(request).await?;
+        let (position, horizons) = (consumer.position(), consumer.horizons());
+        let events = unfold(consumer, |mut consumer| async move {
+            let event = consumer.next().await.transpose()?;
+            Some((event.map(|it| (it, consumer.horizons())), consumer))
+        });
         Ok(Reader {
-            position: consumer.position(),
-            events: consumer.into_stream().boxed(),
+            position,
+            horizons,
+            events: events.fuse().boxed(),
             records: Vec::new().into_iter(),
             partition: 0,
             on_gap: Box::new(on_gap),
@@ -96,6 +119,11 @@ impl Reader {
     /// The position after the last record that was taken.
     pub fn position(&self) -> &Position {
         &self.position
+    }
+
+    /// The same with its tombstone horizons, which a compacted topic needs.
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint::new(self.position.clone(), Offsets::clone(&self.horizons))
     }
 
     fn take_event(&mut self, event: Event) {
@@ -140,7 +168,10 @@ impl Stream for Reader {
                 })));
             }
             match ready!(self.events.poll_next_unpin(context)?) {
-                Some(event) => self.take_event(event),
+                Some((event, horizons)) => {
+                    self.horizons = horizons;
+                    self.take_event(event);
+                }
                 None => return Poll::Ready(None),
             }
         }

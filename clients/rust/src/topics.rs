@@ -1,14 +1,17 @@
 //! Managing topics, with calls that are repeated.
 
 use kelda_proto::v1::{
-    AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, CreateTopicResponse,
-    DeleteRecordsRequest, DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest,
+    AddPartitionsRequest, AddPartitionsResponse, CompactTopicRequest, CompactTopicResponse,
+    CreateTopicRequest, CreateTopicResponse, DeleteRecordsRequest, DeleteTopicRequest,
+    DescribeTableRequest, DescribeTableResponse, ErrorReason, GetTopicRequest, ListOffsetsRequest,
     ListOffsetsResponse, ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic,
     TopicConfig, UpdateSchemaRequest, UpdateTopicRequest,
 };
 
-use crate::client::{Called, Client, topic_service};
-use crate::error::Error;
+use crate::client::{Called, Client, table_service, topic_service};
+use crate::error::{Error, NEW_TABLE_SETTINGS, TABLE_SETTINGS};
+
+const DAY_MS: i64 = 86_400_000;
 
 /// Manages topics. Calls are repeated as [`crate::Options::retry`] says; when an attempt that seemed to fail took
 /// effect after all, that counts as success.
@@ -22,8 +25,8 @@ impl Topics {
         Topics { client }
     }
 
-    /// Creates a topic and returns it with its partitions. After [`Error::Unsupported`], it exists without its schema.
-    /// With `if_not_exists`, it returns a topic that exists as it is.
+    /// Creates a topic and returns it with its partitions. After [`Error::Unsupported`], it exists without its schema, or
+    /// without compaction and key index. With `if_not_exists`, it returns a topic that exists as it is.
     pub async fn create(&self, request: CreateTopicRequest) -> Result<Topic, Error> {
         given(self.create_with(request).await?.topic)
     }
@@ -45,6 +48,13 @@ impl Topics {
             Ok(response) => match given(response.topic)? {
                 Topic { schema: None, .. } if request.schema.is_some() && !response.existed => {
                     return Err(Error::Unsupported { feature: "schema" });
+                }
+                topic if !response.existed && lacks_table_settings(&topic, request.config) => {
+                    let feature = match request.validate_only {
+                        true => TABLE_SETTINGS,
+                        false => NEW_TABLE_SETTINGS,
+                    };
+                    return Err(Error::Unsupported { feature });
                 }
                 topic => (topic, response.existed),
             },
@@ -125,12 +135,48 @@ impl Topics {
     }
 
     /// Changes a topic and returns it, with its partitions if the request has a `partition_count`.
+    /// [`Error::Unsupported`] if the node is too old for compaction and the key index.
     pub async fn update(&self, request: UpdateTopicRequest) -> Result<Topic, Error> {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { topic_service(channel).update_topic(request).await }
         });
-        given(called.await.result?.topic)
+        let too_old = Error::Unsupported {
+            feature: TABLE_SETTINGS,
+        };
+        let topic = match called.await.result {
+            Err(error) if refuses_table_settings(&error) => return Err(too_old),
+            result => given(result?.topic)?,
+        };
+        let has_mask = request.update_mask.is_some_and(|it| !it.paths.is_empty());
+        if !has_mask && lacks_table_settings(&topic, request.config) {
+            return Err(too_old);
+        }
+        Ok(topic)
+    }
+
+    /// Asks for a pass of compaction, and does not wait for it. [`Topics::describe_table`] shows its progress.
+    pub async fn compact(
+        &self,
+        request: CompactTopicRequest,
+    ) -> Result<CompactTopicResponse, Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(request.clone());
+            async move { table_service(channel).compact_topic(request).await }
+        });
+        called.await.result
+    }
+
+    /// Returns the state of compaction and of the key index in each partition.
+    pub async fn describe_table(
+        &self,
+        request: DescribeTableRequest,
+    ) -> Result<DescribeTableResponse, Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(request.clone());
+            async move { table_service(channel).describe_table(request).await }
+        });
+        called.await.result
     }
 
     /// Deletes a topic and all its records.
@@ -244,8 +290,35 @@ fn has(mut config: TopicConfig, asked: Option<TopicConfig>) -> bool {
         batch_bytes_max: asked.batch_bytes_max.or(config.batch_bytes_max),
         keep_until_settled: asked.keep_until_settled.or(config.keep_until_settled),
         idempotency_window_ms: asked.idempotency_window_ms.or(config.idempotency_window_ms),
+        ..config
     };
-    config == with_asked
+    config == with_asked && table_settings(config) == table_settings(asked)
+}
+
+/// The settings of tables by their paths. As in a response, a default is absent.
+fn table_settings(it: TopicConfig) -> [(&'static str, Option<i64>); 5] {
+    let settings = [
+        ("compact", it.compact.map(i64::from), 0),
+        ("key_index", it.key_index.map(i64::from), 0),
+        ("tombstone_retention_ms", it.tombstone_retention_ms, DAY_MS),
+        ("compact_after_ms", it.compact_after_ms, 0),
+        ("compact_within_ms", it.compact_within_ms, 7 * DAY_MS),
+    ];
+    settings.map(|(path, value, default)| (path, value.filter(|it| *it != default)))
+}
+
+/// An older node ignores the fields that it does not know.
+fn lacks_table_settings(topic: &Topic, asked: Option<TopicConfig>) -> bool {
+    let [asked, stored] = [asked, topic.config].map(|it| table_settings(it.unwrap_or_default()));
+    let mut both = asked.into_iter().zip(stored);
+    both.any(|(asked, stored)| asked.1.is_some() && stored.1.is_none())
+}
+
+/// An older node refuses their paths in a mask. Only its message tells that from an invalid value, and a release never changes.
+fn refuses_table_settings(error: &Error) -> bool {
+    let (message, settings) = (error.to_string(), table_settings(TopicConfig::default()));
+    let is_unknown = |(path, _)| message.contains(&format!("\"{path}\" is not one of"));
+    error.reason() == Some(ErrorReason::InvalidField) && settings.into_iter().any(is_unknown)
 }
 
 fn given(topic: Option<Topic>) -> Result<Topic, Error> {

@@ -6,17 +6,19 @@
 mod messages;
 mod progress;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
 use futures::future::BoxFuture;
+use kelda_proto::position::Offsets;
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
 
 use crate::client::Client;
 use crate::credentials::CredentialsVersion;
 use crate::error::Error;
-use crate::position::Position;
+use crate::position::{Checkpoint, Position};
 use crate::retry::{Patience, pause_for};
 use crate::wait::QuotaWait;
 use messages::{Messages, Opened};
@@ -64,7 +66,8 @@ pub enum Event {
         /// Where each partition is.
         positions: Vec<PartitionPosition>,
     },
-    /// The records in `[from_offset, to_offset)` are not there (any more).
+    /// The records in `[from_offset, to_offset)` are not there (any more). An empty gap reports that compaction has dropped
+    /// tombstones which the reader has not seen. The holes of a compacted topic are no gaps.
     Gap {
         /// Partition.
         partition: u32,
@@ -125,6 +128,8 @@ impl Client {
         if request.format() == RecordFormat::Unspecified {
             request.set_format(RecordFormat::Batches);
         }
+        request.sparse_batches = request.format() == RecordFormat::Batches;
+        request.check_deletions = true;
         let patience = Patience::new(self.options(), format!("the reader of {}", request.topic));
         let left = patience.time_left();
         let mut consumer = Consumer {
@@ -161,10 +166,7 @@ impl Consumer {
     /// Safe to cancel: an event is either returned or still to come.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         while !matches!(self.state, State::Finished) {
-            let event = match self.advance().await {
-                Ok(event) => event,
-                Err(error) => self.reopen(error).map(|()| self.progress.ended())?,
-            };
+            let event = self.step().await?;
             if matches!(event, Some(Event::End { .. })) {
                 self.state = State::Finished;
             }
@@ -189,6 +191,11 @@ impl Consumer {
         }
     }
 
+    /// The same with its tombstone horizons, which a compacted topic needs.
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint::new(self.position(), Offsets::clone(&self.progress.horizons))
+    }
+
     /// The events as a stream, which ends where [`Consumer::next`] returns nothing.
     pub fn into_stream(self) -> impl Stream<Item = Result<Event, Error>> + Send + 'static {
         let events = futures::stream::unfold(self, |mut consumer| async move {
@@ -208,6 +215,31 @@ impl Consumer {
         self.schema_version
     }
 
+    pub(crate) fn horizons(&self) -> Arc<Offsets> {
+        Arc::clone(&self.progress.horizons)
+    }
+
+    pub(crate) fn log_start_offset(&self, partition: u32) -> u64 {
+        self.progress.log_start_offset(partition)
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.state, State::Open(_))
+    }
+
+    /// Whether it outlasts every outage.
+    pub(crate) fn is_endless(&self) -> bool {
+        self.patience.is_endless()
+    }
+
+    /// As [`Consumer::next`], but it also returns, without an event, when a stream has broken or opened.
+    pub(crate) async fn step(&mut self) -> Result<Option<Event>, Error> {
+        match self.advance().await {
+            Err(error) => self.reopen(error).map(|()| self.progress.ended()),
+            event => event,
+        }
+    }
+
     /// Takes one step: opens a stream or takes its next message, which may be no event.
     async fn advance(&mut self) -> Result<Option<Event>, Error> {
         match &mut self.state {
@@ -216,7 +248,11 @@ impl Consumer {
                 self.generation = generation;
                 let (messages, started) = opened?;
                 self.schema_version = started.schema_version;
+                let is_first = !self.progress.has_started();
                 self.progress.start(started)?;
+                if is_first {
+                    self.progress.restore_horizons(&self.request);
+                }
                 self.progress.stop_early(&self.request);
                 self.state = State::Open(messages);
                 self.patience.opened();

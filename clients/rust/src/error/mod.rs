@@ -1,5 +1,6 @@
 //! What can go wrong, and whether to try again.
 
+mod table;
 mod violation;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
+pub(crate) use table::{NEW_TABLE_SETTINGS, TABLE_SETTINGS};
 pub use violation::Violation;
 
 /// Ends the detail of an [`Error::Connect`] that no retry mends. The variant can gain no field for that.
@@ -140,6 +142,9 @@ pub enum Error {
     /// The client is closed, and starts no producer and no member.
     #[error("the client is closed")]
     ClientClosed,
+    /// The table is closed.
+    #[error("the table is closed")]
+    TableClosed,
     /// Records that a producer took have failed, and no delivery and no flush has returned their error. Code and reason are
     /// those of the cause.
     #[error("{records} of the records that were sent may be lost: {cause}")]
@@ -160,7 +165,7 @@ pub enum Error {
     /// A node of an older release has carried the request out without a part of it.
     #[error("the broker is too old, and has ignored the {feature}{}: upgrade all nodes", left_behind(.feature))]
     Unsupported {
-        /// `schema` or `filter`.
+        /// Such as `schema` or `filter`.
         feature: &'static str,
     },
     /// An argument of a call is not valid, so nothing was sent.
@@ -174,6 +179,7 @@ pub enum Error {
 fn left_behind(feature: &str) -> &'static str {
     match feature {
         "schema" => "; the topic now exists without it",
+        NEW_TABLE_SETTINGS => "; it now exists as a plain topic",
         _ => "",
     }
 }
@@ -208,6 +214,7 @@ impl Error {
             | Error::Value { .. }
             | Error::Unsupported { .. }
             | Error::ClientClosed
+            | Error::TableClosed
             | Error::Closed => false,
         }
     }
@@ -240,7 +247,7 @@ impl Error {
             Error::Unsupported { .. } => Code::Unimplemented,
             Error::Protocol { .. } => Code::Internal,
             Error::Abandoned { .. } | Error::Unprocessed { .. } => Code::Aborted,
-            Error::Closed | Error::ClientClosed => Code::Cancelled,
+            Error::Closed | Error::ClientClosed | Error::TableClosed => Code::Cancelled,
             Error::Lost { cause, .. } => cause.code(),
         }
     }

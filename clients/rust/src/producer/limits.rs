@@ -14,6 +14,7 @@ use crate::error::Error;
 pub(super) struct Limits {
     rules: Rules,
     is_compressed: bool,
+    requires_keys: bool,
     pub(super) validates_records: bool,
 }
 
@@ -32,6 +33,7 @@ impl Limits {
                 record_headers_max: limit(told.record_headers_max, defaults.record_headers_max),
                 ..defaults
             },
+            requires_keys: told.requires_keys,
             validates_records: told.validates_records,
             is_compressed: !matches!(
                 options.compression,
@@ -58,6 +60,9 @@ impl Limits {
 
     /// The encoded size of a record that the topic takes. Its horizon may allow less of a delay.
     pub(super) fn check(&self, record: &LogRecord) -> Result<usize, Error> {
+        if self.requires_keys && record.key.is_none() {
+            return Err(Error::key_required());
+        }
         let bytes = batch::check_record(0, record, &self.rules)?;
         let is_far = |at_ms: i64| at_ms.saturating_sub(now_ms()) > DELAY_MS_MAX;
         let advice = if record.deliver_at_ms.is_some_and(is_far) {

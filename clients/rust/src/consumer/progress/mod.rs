@@ -1,14 +1,16 @@
 //! Where a consumer is: what each message means for its positions, and how to resume from them.
 
+use kelda_proto::position::Offsets;
 use kelda_proto::v1::start_position::Position as Start;
 use kelda_proto::v1::{
-    self, Compression, ConsumeRequest, ConsumeResponse, LogRecord, PartitionStart, StartPosition,
-    StoredBatch,
+    self, Compression, ConsumeGap, ConsumeRequest, ConsumeResponse, LogRecord, PartitionStart,
+    StartPosition, StoredBatch,
 };
 use kelda_proto::v1::{ConsumeRecords, ConsumeStarted, consume_response::Event as Message};
 use kelda_proto::{batch, limits};
 use prost::Message as _;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ConsumedRecord, Event, PartitionPosition};
@@ -26,12 +28,17 @@ struct Position {
     end_age: Duration,
     /// Where to stop, if the consumer does not follow: the end when the first stream started.
     stop_offset: u64,
+    log_start_offset: u64,
 }
 
 impl Position {
     fn learn(&mut self, end_offset: u64, end_age: Duration) {
         self.end_offset = end_offset;
         self.end_age = end_age;
+    }
+
+    fn trim(&mut self, log_start_offset: u64) {
+        self.log_start_offset = self.log_start_offset.max(log_start_offset);
     }
 
     /// A resumed stream may go beyond the stop. Those records are not given out, so the position must not pass them.
@@ -55,6 +62,8 @@ pub(super) struct Progress {
     /// Of the first stream: the positions mean nothing in another topic of the same name.
     topic_id: Option<u64>,
     partitions: BTreeMap<u32, Position>,
+    /// The tombstone horizons; an absent one is 0. They seldom change, so a reader gets them with each event without a copy.
+    pub(super) horizons: Arc<Offsets>,
     /// The batches of the last message that are not unpacked yet.
     rest: Option<ConsumeRecords>,
 }
@@ -65,6 +74,7 @@ impl Progress {
             follow,
             topic_id: None,
             partitions: BTreeMap::new(),
+            horizons: Arc::default(),
             rest: None,
         }
     }
@@ -72,6 +82,15 @@ impl Progress {
     /// 0 until a stream has started.
     pub(super) fn topic_id(&self) -> u64 {
         self.topic_id.unwrap_or_default()
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        self.topic_id.is_some()
+    }
+
+    pub(super) fn log_start_offset(&self, partition: u32) -> u64 {
+        let position = self.partitions.get(&partition);
+        position.map_or(0, |it| it.log_start_offset)
     }
 
     pub(super) fn positions(&self) -> Vec<PartitionPosition> {
@@ -108,6 +127,7 @@ impl Progress {
             }),
             end_offset: (position.stop_offset < position.end_offset)
                 .then_some(position.stop_offset.cast_signed()),
+            tombstone_horizon: Some(self.horizon(*partition).cast_signed()),
         });
         ConsumeRequest {
             partitions: partitions.collect(),
@@ -139,10 +159,24 @@ impl Progress {
         }
     }
 
+    /// Keeps the saved horizons of the first request: its stream may break before it has reported missed deletions.
+    pub(super) fn restore_horizons(&mut self, first: &ConsumeRequest) {
+        for named in &first.partitions {
+            if let Some(saved) = named.tombstone_horizon {
+                let horizons = Arc::make_mut(&mut self.horizons);
+                horizons.insert(named.partition.cast_unsigned(), saved.cast_unsigned());
+            }
+        }
+    }
+
     /// Takes a partition on, or what a new stream knows of its end.
     fn add(&mut self, position: v1::PartitionPosition) -> Result<PartitionPosition, Error> {
         let end_age = age(position.end_age_ms);
         let (partition, next_offset, end_offset) = unsigned_position(position)?;
+        let log_start_offset = unsigned(position.log_start_offset)?;
+        if !self.partitions.contains_key(&partition) {
+            self.raise_horizon(partition, position.tombstone_horizon)?;
+        }
         let stop_offset = if self.follow { u64::MAX } else { end_offset };
         let position = self
             .partitions
@@ -153,7 +187,9 @@ impl Progress {
                 end_offset,
                 end_age,
                 stop_offset,
+                log_start_offset,
             });
+        position.trim(log_start_offset);
         Ok(position.public(partition))
     }
 
@@ -172,18 +208,7 @@ impl Progress {
                 let positions = self.positions();
                 Ok(Some(Event::Heartbeat { positions }))
             }
-            Some(Message::Gap(gap)) => {
-                let partition = unsigned(gap.partition.into())? as u32;
-                let (from_offset, to_offset) =
-                    (unsigned(gap.from_offset)?, unsigned(gap.to_offset)?);
-                // The broker may place the reader further back as well as further on.
-                self.position(partition)?.next_offset = to_offset;
-                Ok(Some(Event::Gap {
-                    partition,
-                    from_offset,
-                    to_offset,
-                }))
-            }
+            Some(Message::Gap(gap)) => self.gap(gap),
             Some(Message::PartitionsAdded(added)) => {
                 let positions = added
                     .positions
@@ -205,6 +230,24 @@ impl Progress {
         }
     }
 
+    fn gap(&mut self, gap: ConsumeGap) -> Result<Option<Event>, Error> {
+        let partition = unsigned(gap.partition.into())? as u32;
+        let (from_offset, to_offset) = (unsigned(gap.from_offset)?, unsigned(gap.to_offset)?);
+        let position = self.position(partition)?;
+        if gap.compacted {
+            position.advance(to_offset);
+            return Ok(None);
+        }
+        // The broker may place the reader further back as well as further on.
+        position.next_offset = to_offset;
+        self.raise_horizon(partition, gap.tombstone_horizon())?;
+        Ok(Some(Event::Gap {
+            partition,
+            from_offset,
+            to_offset,
+        }))
+    }
+
     fn records(&mut self, message: ConsumeRecords) -> Result<Option<Event>, Error> {
         let partition = unsigned(message.partition.into())? as u32;
         let mut next_offset = unsigned(message.next_offset)?;
@@ -224,7 +267,7 @@ impl Progress {
         while bytes < DECOMPRESSED_BYTES_ENOUGH
             && let Some(stored) = batches.next()
         {
-            bytes += unpack(stored, &wanted, &mut records)?;
+            bytes += unpack(&stored, &wanted, &mut records)?;
         }
         if let Some(next) = batches.as_slice().first() {
             next_offset = unsigned(next.base_offset)?;
@@ -235,8 +278,10 @@ impl Progress {
                 ..message
             });
         }
+        self.raise_horizon(partition, message.tombstone_horizon)?;
         let position = self.position(partition)?;
         position.advance(next_offset);
+        position.trim(unsigned(message.log_start_offset)?);
         position.learn(end_offset, age(message.end_age_ms));
         Ok((!records.is_empty()).then_some(Event::Records {
             partition,
@@ -247,12 +292,25 @@ impl Progress {
     }
 
     fn move_to(&mut self, positions: Vec<v1::PartitionPosition>) -> Result<(), Error> {
-        for position in positions {
-            let end_age = age(position.end_age_ms);
-            let (partition, next_offset, end_offset) = unsigned_position(position)?;
+        for told in positions {
+            let (partition, next_offset, end_offset) = unsigned_position(told)?;
             let position = self.position(partition)?;
             position.advance(next_offset);
-            position.learn(end_offset, end_age);
+            position.learn(end_offset, age(told.end_age_ms));
+            position.trim(unsigned(told.log_start_offset)?);
+            self.raise_horizon(partition, told.tombstone_horizon)?;
+        }
+        Ok(())
+    }
+
+    fn horizon(&self, partition: u32) -> u64 {
+        self.horizons.get(&partition).copied().unwrap_or(0)
+    }
+
+    fn raise_horizon(&mut self, partition: u32, told: i64) -> Result<(), Error> {
+        let told = unsigned(told)?;
+        if told > self.horizon(partition) {
+            Arc::make_mut(&mut self.horizons).insert(partition, told);
         }
         Ok(())
     }
@@ -266,26 +324,31 @@ impl Progress {
 
 /// Unpacks a batch and adds those of its records that are wanted. Returns its size in memory if it was compressed, otherwise 0.
 fn unpack(
-    stored: StoredBatch,
+    stored: &StoredBatch,
     wanted: &std::ops::Range<u64>,
     records: &mut Vec<ConsumedRecord>,
 ) -> Result<usize, Error> {
-    let base_offset = unsigned(stored.base_offset)?;
-    let batch = stored.batch.ok_or(Error::Protocol {
+    let batch = stored.batch.as_ref().ok_or(Error::Protocol {
         detail: "a stored batch lacks its batch",
     })?;
-    let unpacked = batch::unpack(&batch, limits::DECOMPRESSED_BYTES_MAX)?;
+    let unpacked = batch::unpack(batch, limits::DECOMPRESSED_BYTES_MAX)?;
+    if batch::sparse::end_offset(stored).is_none() {
+        return Err(Error::Protocol {
+            detail: "the holes or times of a sparse batch do not fit its records",
+        });
+    }
     let size = |record: &LogRecord| record.encoded_len() + size_of::<ConsumedRecord>();
     let bytes = match batch.compression() {
         Compression::None | Compression::Unspecified => 0,
         _ => unpacked.iter().map(size).sum(),
     };
     records.reserve(unpacked.len());
-    for (offset, mut record) in (base_offset..).zip(unpacked) {
+    for ((offset, time_ms), mut record) in batch::sparse::places(stored).zip(unpacked) {
+        let offset = unsigned(offset)?;
         if !wanted.contains(&offset) {
             continue;
         }
-        record.timestamp_ms.get_or_insert(stored.append_time_ms);
+        record.timestamp_ms.get_or_insert(time_ms);
         records.push(ConsumedRecord { offset, record });
     }
     Ok(bytes)

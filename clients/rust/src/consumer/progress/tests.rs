@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kelda_proto::v1::{Compression, LogRecord};
-use kelda_proto::v1::{ConsumeEnd, ConsumeGap, ConsumeHeartbeat, ConsumePartitionsAdded};
+use kelda_proto::v1::{ConsumeEnd, ConsumeHeartbeat, ConsumePartitionsAdded};
 
 use super::*;
 
@@ -20,6 +20,7 @@ fn at(partition: i32, next_offset: i64, end_offset: i64) -> v1::PartitionPositio
         next_offset,
         end_offset,
         end_age_ms: 1500,
+        ..Default::default()
     }
 }
 
@@ -47,6 +48,7 @@ fn batches(partition: i32, base: u64, count: u64) -> ConsumeResponse {
         base_offset: base.cast_signed(),
         append_time_ms: 77,
         batch: Some(batch),
+        ..Default::default()
     };
     message(Message::Records(ConsumeRecords {
         partition,
@@ -143,10 +145,10 @@ fn a_gap_moves_the_reader_either_way() {
     for to_offset in [20, 2] {
         let mut progress = started(true, vec![at(0, 7, 100)]);
         let gap = Message::Gap(ConsumeGap {
-            damaged: false,
             partition: 0,
             from_offset: 7,
             to_offset,
+            ..Default::default()
         });
         assert!(matches!(
             progress.take(message(gap)),
@@ -231,4 +233,48 @@ fn broken_messages_are_errors() {
     let negative = progress.take(message(negative));
     assert!(matches!(negative, Err(Error::Protocol { .. })));
     assert_eq!(progress.positions()[0].next_offset, 0);
+}
+
+fn sparse(holes: &[u64], deltas_ms: &[i64]) -> ConsumeResponse {
+    let mut response = batches(0, 0, 2);
+    if let Some(Message::Records(records)) = &mut response.event {
+        records.batches[0].holes = holes.to_vec();
+        records.batches[0].append_time_deltas_ms = deltas_ms.to_vec();
+        (records.next_offset, records.tombstone_horizon) = (9, 50);
+    }
+    response
+}
+
+#[test]
+fn a_sparse_batch_is_numbered_and_timed_and_its_horizon_is_sent_again() {
+    let mut progress = started(true, vec![at(0, 0, 100)]);
+    let Ok(Some(Event::Records { records, .. })) = progress.take(sparse(&[3, 4], &[-7, 2])) else {
+        panic!("no records");
+    };
+    let places = records
+        .iter()
+        .map(|it| (it.offset, it.record.timestamp_ms()));
+    assert_eq!(Vec::from_iter(places), [(3, 70), (8, 72)]);
+    let resumed = progress.resume(&ConsumeRequest::default());
+    assert_eq!(resumed.partitions[0].tombstone_horizon, Some(50));
+}
+
+#[test]
+fn an_end_in_a_hole_is_reached() {
+    let mut progress = started(false, vec![at(0, 0, 6)]);
+    assert_eq!(offsets(progress.take(sparse(&[3, 4], &[0, 0]))), [3]);
+    assert!(progress.ended().is_some());
+}
+
+#[test]
+fn a_sparse_batch_that_does_not_add_up_is_an_error() {
+    for broken in [
+        sparse(&[1], &[0]),
+        sparse(&[1, 1], &[]),
+        sparse(&[], &[0, 0]),
+        sparse(&[0, u64::MAX], &[0, 0]),
+    ] {
+        let taken = started(true, vec![at(0, 0, 100)]).take(broken);
+        assert!(matches!(taken, Err(Error::Protocol { .. })), "{taken:?}");
+    }
 }

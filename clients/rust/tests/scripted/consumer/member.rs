@@ -304,7 +304,7 @@ async fn a_log_handler_without_a_context_that_fails_during_the_shutdown_is_repor
 }
 
 #[tokio::test]
-async fn a_broker_that_ignores_a_filter_or_a_schema_is_noticed() {
+async fn a_broker_that_ignores_a_filter_a_schema_or_compaction_is_noticed() {
     let shared = Shared::new(1);
     shared.lock().scripts = [Script::End(1)].into();
     let node = Node::start(&shared);
@@ -336,6 +336,11 @@ async fn a_broker_that_ignores_a_filter_or_a_schema_is_noticed() {
         client.topics().create(request).await.err(),
         ignored("schema")
     );
+
+    let mut request = CreateTopicRequest::default();
+    request.config.get_or_insert_default().compact = Some(true);
+    let error = client.topics().create(request).await.unwrap_err();
+    assert!(error.to_string().contains("as a plain topic"), "{error}");
 }
 
 #[tokio::test]

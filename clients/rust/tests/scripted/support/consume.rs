@@ -102,7 +102,7 @@ impl ConsumeService for Shared {
                     partition: 0,
                     next_offset: start,
                     end_offset: 100,
-                    end_age_ms: 0,
+                    ..Default::default()
                 }],
                 heartbeat_interval_ms: interval,
                 topic_id: 1,
@@ -141,6 +141,7 @@ fn stored(batch: Option<RecordBatch>, count: usize) -> Answer {
             base_offset,
             append_time_ms: 5,
             batch,
+            ..Default::default()
         });
     said(Event::Records(ConsumeRecords {
         batches: batches.collect(),
@@ -175,6 +176,7 @@ fn two_records(base_offset: i64) -> Answer {
             base_offset,
             append_time_ms: 5,
             batch: Some(batch),
+            ..Default::default()
         }],
         next_offset: base_offset + 2,
         throttled_ms: 0,
