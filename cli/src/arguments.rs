@@ -23,6 +23,7 @@ use crate::{
         doctor::Doctor,
         group::Group,
         health::Health,
+        kv::Keys,
         man_pages::ManPages,
         produce::Produce,
         profile::Profile,
@@ -77,6 +78,11 @@ enum Command {
     Produce(Produce),
     Consume(Box<Consume>),
     Push(Box<Push>),
+    /// Get, put, delete, list and watch the keys of a topic
+    ///
+    /// `kelda topic create NAME --compact --key-index` creates a topic for that.
+    #[command(subcommand)]
+    Kv(Keys),
     /// Create, show, reset, change and delete consumer groups
     ///
     /// `kelda consume TOPIC --group NAME` creates one too.
@@ -186,6 +192,7 @@ impl Arguments {
             Command::Produce(command) => block_on(command.run(&options)),
             Command::Consume(command) => block_on(command.run(&options)),
             Command::Push(command) => block_on(command.run(&options)),
+            Command::Kv(command) => block_on(command.run(&options)),
             Command::Group(command) => block_on(command.run(&options)),
             Command::Dlq(command) => block_on(command.run(&options)),
             Command::Apply(command) => block_on(command.run(&options)),

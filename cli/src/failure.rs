@@ -22,6 +22,10 @@ pub(crate) enum Exit {
     Incompatible = 7,
     /// `apply --dry-run`: the cluster differs from the file.
     Differs = 8,
+    /// `kv`: the condition of a write does not hold.
+    Mismatch = 9,
+    /// `kv`: the topic exists, and the key is absent.
+    KeyAbsent = 10,
     /// The command was interrupted.
     Interrupted = 130,
 }
@@ -38,6 +42,8 @@ Exit codes:
     6  kelda storage, backup or cluster recover has found damaged or lost data
     7  kelda schema or apply has found breaking changes, or filters that would fail
     8  kelda apply --dry-run has found changes
+    9  kelda kv has written nothing, since the condition does not hold
+   10  kelda kv has not found the key
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

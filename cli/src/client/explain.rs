@@ -111,6 +111,7 @@ fn exit(error: &Error) -> Exit {
         } => Exit::NotFound,
         _ if error.reason() == Some(ErrorReason::IncompatibleSchema) => Exit::Incompatible,
         _ if error.reason() == Some(ErrorReason::SchemaInUse) => Exit::Incompatible,
+        _ if error.reason() == Some(ErrorReason::RevisionMismatch) => Exit::Mismatch,
         _ => Exit::Failed,
     }
 }

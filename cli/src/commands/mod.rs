@@ -15,6 +15,7 @@ pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod health;
+pub(crate) mod kv;
 pub(crate) mod man_pages;
 mod node_names;
 mod options;

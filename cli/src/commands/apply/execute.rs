@@ -15,7 +15,10 @@ use super::{
     remote::CALLS_MAX,
 };
 use crate::{
-    commands::{schema::warnings, topic::silent},
+    commands::{
+        schema::warnings,
+        topic::{silent, table},
+    },
     failure::Failure,
 };
 
@@ -92,7 +95,12 @@ async fn call(client: &Client, action: &Action) -> Result<(), Error> {
             warnings::of_dropped_files(client, &topic.name, sent.as_ref(), current).await;
             silent::warn_after_create(&topic.name, &topic.stale_nodes);
         }
-        Action::UpdateTopic(request, _) => drop(client.topics().update(request).await?),
+        Action::UpdateTopic(request, [old, new]) => {
+            let topic = client.topics().update(request).await?;
+            if new.key_index && !old.key_index {
+                table::check_new_index(client, &topic).await;
+            }
+        }
         Action::DeleteTopic(name, id) => {
             // Only with its id: a topic that has taken the name since the check has no consent.
             let topic_id = Some(id);

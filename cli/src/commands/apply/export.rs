@@ -270,7 +270,13 @@ fn is_worth_writing(topic: &v1::Topic, cluster: &Cluster) -> bool {
 
 fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
     let config = v1::TopicConfig::from(Effective::of(&stored.config.unwrap_or_default()));
-    let default = v1::TopicConfig::from(effective(&stored.name, Default::default()));
+    // The default of the retention depends on these two.
+    let kind = v1::TopicConfig {
+        compact: config.compact,
+        key_index: config.key_index,
+        ..Default::default()
+    };
+    let default = v1::TopicConfig::from(effective(&stored.name, kind));
     let schema = stored
         .schema
         .as_ref()
@@ -298,6 +304,11 @@ fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
             .map(values::BatchBytes),
         keep_until_settled: config.keep_until_settled.map(Flag),
         idempotency_window: config.idempotency_window_ms.map(values::Window),
+        compact: config.compact.map(Flag),
+        key_index: config.key_index.map(Flag),
+        tombstone_retention: config.tombstone_retention_ms.map(values::Age),
+        compact_after: config.compact_after_ms.map(values::Age),
+        compact_within: config.compact_within_ms.map(values::Age),
         schema,
     }
 }

@@ -14,12 +14,16 @@ use super::{
     model::is_waiting,
     plan::{Action, Step},
 };
-use crate::{commands::group::selects, failure::Failure, output::counted};
+use crate::{
+    commands::{group::selects, topic::table::has_holes},
+    failure::Failure,
+    output::counted,
+};
 
 /// The second consents.
 #[derive(Debug, Default, Args)]
 pub(super) struct Consents {
-    /// Let records of this topic be deleted, by --prune or by a shorter retention; may be repeated
+    /// Let records of this topic be deleted, by --prune, a shorter retention or compaction; may be repeated
     #[arg(long, value_name = "TOPIC")]
     delete_records: Vec<String>,
     /// Let this consumer group lose its position in a topic, or be pruned with unprocessed records; may be repeated
@@ -69,7 +73,8 @@ pub(super) async fn check(
         Action::DeleteTopic(..) => {
             let ends = offsets(client, &name, StartPosition::latest()).await?;
             let was_used = ends.iter().any(|it| it.end_offset > 0);
-            was_used.then(|| format!("it is in use, or was, and has {}", records(&ends)))
+            let records = records(client, &name, &ends).await;
+            was_used.then(|| format!("it is in use, or was, and has {records}"))
         }
         Action::UpdateTopic(_, [old, new]) => by_retention(client, &name, old, new).await?,
         _ => None,
@@ -95,8 +100,16 @@ async fn by_retention(
     let before = async |position| {
         let found = offsets(client, name, position).await?;
         let has_any = found.iter().any(|it| it.offset > it.log_start_offset);
-        Ok::<_, Error>(has_any.then(|| records(&found)))
+        if !has_any {
+            return Ok::<_, Error>(None);
+        }
+        Ok(Some(records(client, name, &found).await))
     };
+    if let Some(loss) = by_compaction(old, new)
+        && let Some(stored) = before(StartPosition::latest()).await?
+    {
+        return Ok(Some(format!("it has {stored}, and {loss}")));
+    }
     if new.keep_until_settled {
         if old.keep_until_settled || is_waiting(*old) {
             return Ok(None);
@@ -128,6 +141,20 @@ async fn by_retention(
     }))
 }
 
+fn by_compaction(old: &Effective, new: &Effective) -> Option<&'static str> {
+    if !new.compact {
+        None
+    } else if !old.compact {
+        Some("compact deletes all but the newest of each key")
+    } else if new.compact_after_ms < old.compact_after_ms {
+        Some("the new compact-after deletes replaced ones sooner")
+    } else if new.tombstone_retention_ms < old.tombstone_retention_ms {
+        Some("the new tombstone-retention deletes tombstones sooner")
+    } else {
+        None
+    }
+}
+
 pub(super) async fn offsets(
     client: &Client,
     topic: &str,
@@ -142,11 +169,15 @@ pub(super) async fn offsets(
 }
 
 /// Counts the records before these offsets.
-fn records(offsets: &[PartitionOffset]) -> String {
+async fn records(client: &Client, topic: &str, offsets: &[PartitionOffset]) -> String {
     let counts = offsets
         .iter()
         .map(|it| (it.offset - it.log_start_offset).max(0));
-    counted(counts.sum::<i64>(), "record")
+    let count: i64 = counts.sum();
+    match count > 0 && has_holes(client, topic).await {
+        true => format!("up to {}", counted(count, "record")),
+        false => counted(count, "record"),
+    }
 }
 
 /// A topic that the plan deletes has a consent of its own.

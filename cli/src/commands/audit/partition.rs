@@ -74,7 +74,7 @@ impl<'a> Partition<'a> {
             partitions: vec![PartitionStart {
                 partition: self.number,
                 start: self.start,
-                end_offset: None,
+                ..Default::default()
             }],
             follow,
             on_out_of_range: OutOfRangePolicy::Earliest.into(),

@@ -76,14 +76,14 @@ impl Consume {
                 .iter()
                 .map(|partition| PartitionStart {
                     partition: *partition,
-                    start: None,
-                    end_offset: None,
+                    ..Default::default()
                 })
                 .collect(),
             start: Some(StartPosition {
                 position: Some(Position::Boundary(Boundary::Earliest.into())),
             }),
             format: RecordFormat::Batches.into(),
+            sparse_batches: true,
             message_bytes_max: i32::try_from(self.message_bytes).unwrap_or(i32::MAX),
             ..Default::default()
         }

@@ -8,7 +8,8 @@ use kelda_rest::record::Decoded;
 
 use super::view::{self, Delivery};
 use crate::{
-    output::write_stderr,
+    failure::Failure,
+    output::{Output, write_stderr},
     parse::format::{Format, Located},
     printable::{make_printable, printable_json},
 };
@@ -16,7 +17,7 @@ use crate::{
 /// Most values that are named because they are no messages.
 const NOTES_MAX: u64 = 10;
 
-pub(super) enum Form {
+pub(crate) enum Form {
     Text {
         format: Format,
         undecoded: AtomicU64,
@@ -27,8 +28,27 @@ pub(super) enum Form {
 }
 
 impl Form {
+    /// The form that `-o` and `--format` ask for.
+    pub(crate) fn new(
+        output: Output,
+        format: Option<Format>,
+        default: Format,
+        for_terminal: bool,
+    ) -> Result<Self, Failure> {
+        match (output, format) {
+            (Output::Json, Some(_)) => Err(Failure::usage(
+                "--format and -o json cannot be combined: leave out one of the two",
+            )),
+            (Output::Json, None) => Ok(Self::Json { for_terminal }),
+            (Output::Text, format) => Ok(Self::Text {
+                format: format.unwrap_or(default).for_terminal(for_terminal),
+                undecoded: 0.into(),
+            }),
+        }
+    }
+
     /// A decoded value is written as ProtoJSON.
-    pub(super) fn write(
+    pub(crate) fn write(
         &self,
         located: &Located<'_>,
         decoded: Option<&Decoded>,

@@ -2,7 +2,7 @@
 
 pub(super) mod decoder;
 mod exec;
-mod form;
+pub(super) mod form;
 mod group;
 mod handler;
 mod last;
@@ -10,7 +10,7 @@ mod member;
 mod startable;
 pub(super) mod view;
 mod watchdog;
-mod writer;
+pub(super) mod writer;
 
 use std::{
     future::poll_fn,
@@ -41,7 +41,7 @@ use crate::{
     },
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
-    output::{Output, OutputOption, closed_stdout, write_stderr},
+    output::{OutputOption, closed_stdout, write_stderr},
     parse::{
         format::{Format, Located},
         start::start,
@@ -101,7 +101,8 @@ pub(crate) struct Consume {
     /// %K and %V length of key and value, %% percent sign; escapes: \n \r \t \0 \\ \xNN [default: %v\n]
     #[arg(long, value_name = "FORMAT", value_parser = Format::parse)]
     format: Option<Format>,
-    /// What to do if the position to read is not in the log, for instance because retention deleted it
+    /// What to do if the position to read is not in the log, for instance because retention deleted it; earliest and latest also
+    /// continue, with a note, if compaction drops tombstones before they are read
     #[arg(long, value_enum, default_value_t = OutOfRange::Fail, value_name = "ACTION")]
     on_out_of_range: OutOfRange,
     /// Continue after damaged records that no replica has, and name them on standard error; a consumer group has this as a
@@ -187,20 +188,8 @@ impl Consume {
 
     fn form(&self) -> Result<Form, Failure> {
         let for_terminal = self.member.exec.is_none() && io::stdout().is_terminal();
-        match (self.output.output, &self.format) {
-            (Output::Json, Some(_)) => Err(Failure::new(
-                Exit::Usage,
-                "--format and -o json cannot be combined: leave out one of the two",
-            )),
-            (Output::Json, None) => Ok(Form::Json { for_terminal }),
-            (Output::Text, format) => {
-                let format = format.clone().unwrap_or_default();
-                Ok(Form::Text {
-                    format: format.for_terminal(for_terminal),
-                    undecoded: 0.into(),
-                })
-            }
-        }
+        let (output, format) = (self.output.output, self.format.clone());
+        Form::new(output, format, Format::default(), for_terminal)
     }
 
     fn request(&self) -> ConsumeRequest {
@@ -211,8 +200,7 @@ impl Consume {
         };
         let partitions = self.partitions.iter().map(|partition| PartitionStart {
             partition: *partition,
-            start: None,
-            end_offset: None,
+            ..Default::default()
         });
         ConsumeRequest {
             topic: self.topic.clone().unwrap_or_default(),
@@ -270,6 +258,13 @@ impl Consume {
                     partition,
                     from_offset,
                     to_offset,
+                } if from_offset == to_offset => write_stderr(&format!(
+                    "note: deletions after offset {from_offset} of partition {partition} are missing: compaction has dropped their tombstones"
+                )),
+                Event::Gap {
+                    partition,
+                    from_offset,
+                    to_offset,
                 } => {
                     let cause = match (self.skip_damaged, self.on_out_of_range) {
                         (false, _) => "",
@@ -299,7 +294,7 @@ async fn next(consumer: &mut Consumer, writer: &mut Writer) -> Result<Option<Eve
 
 fn with_advice(error: Error) -> Failure {
     match error.reason() {
-        Some(ErrorReason::OffsetOutOfRange) => {
+        Some(ErrorReason::OffsetOutOfRange | ErrorReason::DeletionsMissed) => {
             Failure::from(error).or_advise("give --on-out-of-range")
         }
         _ => error.into(),

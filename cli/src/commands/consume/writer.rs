@@ -11,7 +11,7 @@ const STEP_BYTES: usize = 128 * 1024;
 
 /// Gathers output. Writing happens on another thread, so that a reader that stands still (a pager) holds up
 /// nothing but the next write: the connection stays alive meanwhile.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     stdout: Stdout,
     buffer: Vec<u8>,
     /// Bytes of the buffer that have been written.
@@ -21,7 +21,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// An empty one.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             stdout: tokio::io::stdout(),
             buffer: Vec::with_capacity(2 * STEP_BYTES),
@@ -31,17 +31,17 @@ impl Writer {
     }
 
     /// Where to append.
-    pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
     /// Whether the reader has gone away.
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closed
     }
 
     /// Writes if enough has gathered.
-    pub(super) async fn step(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn step(&mut self) -> Result<(), Failure> {
         if self.buffer.len() < STEP_BYTES {
             return Ok(());
         }
@@ -50,7 +50,7 @@ impl Writer {
     }
 
     /// Writes everything and waits until it is written.
-    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
         if self.closed {
             return Ok(());
         }

@@ -62,7 +62,7 @@ impl Group {
             Self::Describe(command) => command.run(&client).await,
             Self::Record(command) => command.run(&client).await,
             Self::Watch(command) => command.run(&groups).await,
-            Self::Reset(command) => command.run(&groups).await,
+            Self::Reset(command) => command.run(&client).await,
             Self::Alter(command) => command.run(&client).await,
             Self::Pause(command) => command.run(&groups, true).await,
             Self::Resume(command) => command.run(&groups, false).await,

@@ -1,13 +1,16 @@
 //! `kelda group reset`.
 
 use clap::Args;
-use kelda_client::Groups;
+use kelda_client::Client;
 use kelda_proto::v1::{
     ErrorReason, OffsetReset, ResetOffsetsRequest, StartPosition, reset_offsets_request::Target,
 };
 
 use crate::{
-    commands::options::{milliseconds, partition},
+    commands::{
+        options::{milliseconds, partition},
+        topic::table::note_holes,
+    },
     failure::Failure,
     output::{OutputOption, Table, counted, write_stderr},
     parse::start::cut,
@@ -48,7 +51,8 @@ pub(crate) struct Reset {
 }
 
 impl Reset {
-    pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let groups = client.groups();
         let request = ResetOffsetsRequest {
             group: self.group,
             topic: self.topic.unwrap_or_default(),
@@ -69,6 +73,9 @@ impl Reset {
             };
             let resets = groups.reset_offsets(trial).await?;
             write_stderr(&announcement(&request.group, &resets));
+            for alike in resets.chunk_by(|a, b| a.topic == b.topic) {
+                note_holes(client, &alike[0].topic).await;
+            }
         }
         let resets = groups
             .reset_offsets(request)

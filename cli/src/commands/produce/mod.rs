@@ -88,7 +88,7 @@ pub(crate) struct Produce {
     /// Queues get the records at this time, such as 2026-01-31T12:00:00Z; other readers get them at once
     #[arg(long, value_name = "TIME", value_parser = due_time)]
     deliver_at: Option<i64>,
-    /// Queues drop a record instead of delivering it, after it has been due for this long
+    /// Queues drop a record instead of delivering it, after it has been due for this long; with a key index, its key is deleted then
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
     ttl: Option<i64>,
     /// Write all records to this partition [default: by key; without keys, each batch goes to the next partition]

@@ -3,7 +3,10 @@
 use std::time::Instant;
 
 use kelda_client::Error;
-use kelda_proto::{batch, v1::LogRecord};
+use kelda_proto::{
+    batch,
+    v1::{ErrorReason, LogRecord},
+};
 use serde::Serialize;
 
 use super::{format, lines};
@@ -42,6 +45,9 @@ impl Stop {
                 format!(
                     "line {line} makes a record of {size} bytes, but the topic takes at most {limit}"
                 )
+            }
+            error if error.reason() == Some(ErrorReason::KeyRequired) => {
+                format!("line {line}: {error}, as with --key or --key-separator")
             }
             error => format!("line {line}: {error}"),
         })

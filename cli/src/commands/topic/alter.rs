@@ -6,7 +6,7 @@ use prost_types::FieldMask;
 
 use super::{
     config::{ConfigOptions, Field},
-    view,
+    table, view,
 };
 use crate::{
     client::ClientOptions,
@@ -52,6 +52,10 @@ impl Alter {
             topic_id: None,
         };
         let topic = client.topics().update(request).await?;
+        self.config.note_on_table(&topic);
+        if self.config.config().key_index() {
+            table::check_new_index(&client, &topic).await;
+        }
         self.output
             .output
             .print(&topic, |topic| view::sentence(topic, "altered"))

@@ -7,14 +7,18 @@ use kelda_proto::{
 };
 
 use crate::{
+    commands::options::milliseconds,
     output::write_stderr,
-    parse::{duration::duration_or_forever, size},
+    parse::{
+        duration::{duration_or_forever, human},
+        size,
+    },
 };
 
 /// Options that stand for fields of a topic's configuration.
 #[derive(Debug, Default, Args)]
 pub(crate) struct ConfigOptions {
-    /// Age at which records may be deleted, such as 12h, 7d or forever; new topics have 7d
+    /// Age at which records may be deleted, such as 12h, 7d or forever; new topics have 7d, or forever with --compact or --key-index
     #[arg(long, value_name = "DURATION", value_parser = duration_or_forever, allow_hyphen_values = true)]
     retention: Option<i64>,
     /// Size of a partition above which its oldest records may be deleted, such as 1GiB; new topics have unlimited
@@ -35,6 +39,23 @@ pub(crate) struct ConfigOptions {
     /// partition 192,000 keys in this time
     #[arg(long, value_name = "DURATION", value_parser = window)]
     idempotency_window: Option<i32>,
+    /// Delete the records that a later one with the same key replaces; new records need a key. --compact=false turns it off
+    #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    compact: Option<bool>,
+    /// Serve `kelda kv`; new records need a key, and the number of partitions is fixed. --key-index=false turns it off
+    #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    key_index: Option<bool>,
+    /// With --compact: how long a tombstone stays for readers that are behind; new topics have 1d
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
+    tombstone_retention: Option<i64>,
+    /// With --compact: keep all records that are younger than this; new topics have 0s
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
+    compact_after: Option<i64>,
+    /// With --compact: start a pass at the latest when a record has this age; new topics have 7d
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
+    compact_within: Option<i64>,
 }
 
 /// A field of a topic's configuration.
@@ -46,6 +67,11 @@ pub(crate) enum Field {
     BatchBytesMax,
     KeepUntilSettled,
     IdempotencyWindow,
+    Compact,
+    KeyIndex,
+    TombstoneRetention,
+    CompactAfter,
+    CompactWithin,
 }
 
 impl Field {
@@ -58,6 +84,11 @@ impl Field {
             Self::BatchBytesMax => "batch_bytes_max",
             Self::KeepUntilSettled => "keep_until_settled",
             Self::IdempotencyWindow => "idempotency_window_ms",
+            Self::Compact => "compact",
+            Self::KeyIndex => "key_index",
+            Self::TombstoneRetention => "tombstone_retention_ms",
+            Self::CompactAfter => "compact_after_ms",
+            Self::CompactWithin => "compact_within_ms",
         }
     }
 }
@@ -72,6 +103,11 @@ impl ConfigOptions {
             batch_bytes_max: self.batch_bytes_max,
             keep_until_settled: self.keep_until_settled,
             idempotency_window_ms: self.idempotency_window,
+            compact: self.compact,
+            key_index: self.key_index,
+            tombstone_retention_ms: self.tombstone_retention,
+            compact_after_ms: self.compact_after,
+            compact_within_ms: self.compact_within,
         }
     }
 
@@ -84,11 +120,43 @@ impl ConfigOptions {
             (Field::BatchBytesMax, self.batch_bytes_max.is_some()),
             (Field::KeepUntilSettled, self.keep_until_settled.is_some()),
             (Field::IdempotencyWindow, self.idempotency_window.is_some()),
+            (Field::Compact, self.compact.is_some()),
+            (Field::KeyIndex, self.key_index.is_some()),
+            (
+                Field::TombstoneRetention,
+                self.tombstone_retention.is_some(),
+            ),
+            (Field::CompactAfter, self.compact_after.is_some()),
+            (Field::CompactWithin, self.compact_within.is_some()),
         ];
         given
             .into_iter()
             .filter_map(|(field, given)| given.then_some(field))
             .collect()
+    }
+
+    /// Points out settings that do not do what their user may expect of a table.
+    pub(crate) fn note_on_table(&self, topic: &Topic) {
+        let config = topic.config.unwrap_or_default();
+        let times = self
+            .tombstone_retention
+            .or(self.compact_after)
+            .or(self.compact_within);
+        if times.is_some() && !config.compact() {
+            write_stderr("note: the times of compaction have no effect without --compact");
+        }
+        if self.retention.is_some() {
+            return;
+        }
+        let (switches, retention_ms) = ([self.compact, self.key_index], config.retention_ms());
+        if switches.contains(&Some(true)) && retention_ms > 0 {
+            write_stderr(&format!(
+                "note: retention still deletes each key {} after its last write: --retention forever keeps it",
+                human(retention_ms)
+            ));
+        } else if self.compact == Some(false) && retention_ms < 0 {
+            write_stderr("note: the topic now keeps all records: --retention limits their age");
+        }
     }
 
     /// Warns if a new topic lacks the window that was given. An older node ignores fields that it does not know.

@@ -69,6 +69,7 @@ impl Create {
             "already exists:"
         } else {
             self.config.warn_if_ignored(&topic);
+            self.config.note_on_table(&topic);
             let (sent, current) = (schema.as_ref(), topic.schema.as_ref());
             warnings::of_dropped_files(&client, &topic.name, sent, current).await;
             "created"

@@ -2,11 +2,11 @@
 
 use clap::Args;
 use kelda_client::Client;
-use kelda_proto::v1::{GetSchemaRequest, Topic, ValidationStats};
+use kelda_proto::v1::{GetSchemaRequest, TablePartition, Topic, ValidationStats};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::view;
+use super::{table, view};
 use crate::{
     client::ClientOptions,
     commands::{node_names::NodeNames, schema::view::stats_json},
@@ -17,12 +17,13 @@ use crate::{
 /// Show a topic's configuration and partitions
 ///
 /// JSON: name, id, partition_count, replication_factor, config {retention_ms, retention_bytes, record_bytes_max,
-/// batch_bytes_max, keep_until_settled, idempotency_window_ms} with -1 for no limit and null for the default window,
-/// create_time, partitions [{partition, leader_id, replicas
+/// batch_bytes_max, keep_until_settled, idempotency_window_ms, compact, key_index, tombstone_retention_ms, compact_after_ms,
+/// compact_within_ms} with -1 for no limit and null for a default, create_time, partitions [{partition, leader_id, replicas
 /// [{node_id, state, behind_bytes, behind_ms}], log_start_offset, end_offset, size_bytes}]. Unknown values are null. The
 /// state is in_sync, behind, closed, damaged, silent or unspecified. For a topic from a backup, restore_state is restoring,
 /// held or released. A typed topic has schema {version, message_name, validation, allow_unknown_fields}, and here also
 /// validation_stats {checked_records, counted_records, refused_records, last_violation {field, rule, cause, time_ms}, incomplete}.
+/// A topic with compaction or a key index has table_partitions, as `kelda topic compact` prints them.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the topic
@@ -37,6 +38,8 @@ struct Described<'a> {
     topic: &'a Topic,
     #[serde(skip_serializing_if = "Option::is_none")]
     validation_stats: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    table_partitions: Option<Value>,
 }
 
 impl Describe {
@@ -45,14 +48,38 @@ impl Describe {
         let topic = client.topics().get(&self.name).await?;
         let names = NodeNames::for_output(&client, self.output.output).await;
         let stats = validation_stats(&client, &topic).await;
+        let state = table_state(&client, &topic).await;
+        let has_state = is_table(&topic) && !state.is_empty();
         let described = Described {
             topic: &topic,
             validation_stats: stats.as_ref().map(stats_json),
+            table_partitions: has_state.then(|| table::json(&state)),
         };
         self.output.output.print(&described, |_| {
-            view::description(&topic, stats.as_ref(), &names)
+            view::description(&topic, stats.as_ref(), &state, &names)
         })
     }
+}
+
+fn is_table(topic: &Topic) -> bool {
+    topic
+        .config
+        .is_some_and(|it| it.compact() || it.key_index())
+}
+
+/// A plain topic needs it too, for its number of records: it may have been compacted once.
+async fn table_state(client: &Client, topic: &Topic) -> Vec<TablePartition> {
+    let state = match topic.partitions.iter().all(|it| it.end_offset.is_some()) {
+        true => table::glance(client, &topic.name).await,
+        false => Vec::new(),
+    };
+    if is_table(topic) {
+        table::warn(&topic.name, &state);
+        if state.is_empty() {
+            write_stderr("note: a leader does not respond, so keys and compaction are unknown");
+        }
+    }
+    state
 }
 
 /// The partitions are worth showing without them, above all during an outage.

@@ -1,6 +1,7 @@
 //! `kelda topic`: creates, shows, changes and deletes topics.
 
 mod alter;
+mod compact;
 mod config;
 mod create;
 mod delete;
@@ -8,6 +9,7 @@ mod describe;
 mod list;
 mod release;
 pub(crate) mod silent;
+pub(crate) mod table;
 mod trim;
 pub(crate) mod view;
 
@@ -24,6 +26,7 @@ pub(crate) enum Topic {
     Alter(alter::Alter),
     Delete(delete::Delete),
     Trim(trim::Trim),
+    Compact(compact::Compact),
     Release(release::Release),
 }
 
@@ -37,6 +40,7 @@ impl Topic {
             Self::Alter(command) => command.run(options).await,
             Self::Delete(command) => command.run(options).await,
             Self::Release(command) => command.run(options).await,
+            Self::Compact(command) => command.run(options).await,
             Self::Trim(command) => command.run(options).await,
         }
     }

@@ -9,6 +9,7 @@ use kelda_proto::v1::{
 use serde::Serialize;
 use serde_json::json;
 
+use super::table::note_holes;
 use crate::{
     client::ClientOptions,
     commands::options::partition,
@@ -63,11 +64,13 @@ impl Trim {
             topic_id,
         };
         if self.dry_run {
+            note_holes(&client, &self.name).await;
             return self.show_trial(&found, &client.groups().preview_trim(preview).await?);
         }
         // The broker refuses an offset beyond the end.
         if found.iter().all(|it| it.offset <= it.end_offset) {
             write_stderr(&format!("note: about to {}", deletion(&self.name, &found)));
+            note_holes(&client, &self.name).await;
             match client.groups().preview_trim(preview).await {
                 Ok(losses) => losses
                     .iter()

@@ -3,9 +3,10 @@
 use kelda_proto::{
     GROUPS_TOPIC,
     limits::IDEMPOTENCY_WINDOW_MS,
-    v1::{PartitionInfo, RestoreState, Topic, TopicConfig, ValidationStats},
+    v1::{PartitionInfo, RestoreState, TablePartition, Topic, TopicConfig, ValidationStats},
 };
 
+use super::table;
 use crate::{
     commands::{node_names::NodeNames, replica::trouble, schema},
     output::{Table, counted, pairs},
@@ -29,6 +30,7 @@ pub(super) fn sentence(topic: &Topic, verb: &str) -> String {
 pub(super) fn description(
     topic: &Topic,
     stats: Option<&ValidationStats>,
+    state: &[TablePartition],
     names: &NodeNames,
 ) -> String {
     let config = config(topic);
@@ -58,6 +60,7 @@ pub(super) fn description(
         ),
         ("idempotency window", duration::human(window_ms)),
     ];
+    facts.extend(table::facts(topic, state));
     facts.extend(restore(topic).map(|it| ("restore", it)));
     facts.extend(
         topic
@@ -76,7 +79,14 @@ pub(super) fn description(
         "SIZE",
     ]);
     for partition in &topic.partitions {
-        table.row(cells(partition, names));
+        let counted = state.get(partition.partition as usize);
+        // Without holes, the count should fit the offsets that are shown.
+        let records = match counted.filter(|it| it.compacted_offset > it.log_start_offset) {
+            Some(it) => Some(table::records(it)),
+            None if counted.is_none() && config.compact() => None,
+            None => offsets(partition),
+        };
+        table.row(cells(partition, records, names));
     }
     text.push('\n');
     text.push_str(&table.render());
@@ -130,7 +140,12 @@ fn created(topic: &Topic) -> String {
     time.unwrap_or_default()
 }
 
-fn cells(partition: &PartitionInfo, names: &NodeNames) -> [String; 7] {
+fn offsets(partition: &PartitionInfo) -> Option<i64> {
+    let end_offset = partition.end_offset?;
+    Some(end_offset.saturating_sub(partition.log_start_offset?))
+}
+
+fn cells(partition: &PartitionInfo, records: Option<i64>, names: &NodeNames) -> [String; 7] {
     let replicas = partition.replicas.iter();
     let replicas = replicas.map(|replica| match trouble(replica) {
         none if none.is_empty() => names.name(replica.node_id),
@@ -139,20 +154,13 @@ fn cells(partition: &PartitionInfo, names: &NodeNames) -> [String; 7] {
     let replicas: Vec<String> = replicas.collect();
     let unknown = || "-".to_owned();
     let number = |number: Option<i64>| number.map_or_else(unknown, |it| it.to_string());
-    let records = || {
-        Some(
-            partition
-                .end_offset?
-                .saturating_sub(partition.log_start_offset?),
-        )
-    };
     [
         partition.partition.to_string(),
         names.name_or_none(partition.leader_id),
         replicas.join(","),
         number(partition.log_start_offset),
         number(partition.end_offset),
-        number(records()),
+        number(records),
         partition.size_bytes.map_or_else(unknown, size::human),
     ]
 }
@@ -166,6 +174,7 @@ pub(super) fn table(topics: &[Topic]) -> String {
         "RETENTION",
         "RETENTION-BYTES",
         "CREATED",
+        "TABLE",
     ]);
     for topic in topics {
         table.row([
@@ -175,9 +184,19 @@ pub(super) fn table(topics: &[Topic]) -> String {
             retention(topic),
             bytes_or_unlimited(config(topic).retention_bytes),
             created(topic),
+            table_kind(&config(topic)).to_owned(),
         ]);
     }
     table.render()
+}
+
+fn table_kind(config: &TopicConfig) -> &'static str {
+    match (config.compact(), config.key_index()) {
+        (true, true) => "compact,key-index",
+        (true, false) => "compact",
+        (false, true) => "key-index",
+        (false, false) => "-",
+    }
 }
 
 fn bytes_or_unlimited(bytes: Option<i64>) -> String {
@@ -236,7 +255,7 @@ mod tests {
             name: name.to_owned(),
             ..Node::default()
         });
-        let text = description(&topic(), None, &NodeNames::of(&nodes));
+        let text = description(&topic(), None, &[], &NodeNames::of(&nodes));
         assert!(text.contains("retention:           7d\n"), "{text}");
         assert!(text.contains("retention bytes:     unlimited\n"), "{text}");
         assert!(

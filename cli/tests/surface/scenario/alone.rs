@@ -30,12 +30,28 @@ pub(super) fn run(binary: &Binary) -> Lines {
     tools(&mut session);
     pages(&mut session);
     super::http::routes(&mut session);
+    keys(&mut session);
     let stopped = node.signal(Signal::TERM);
     session.note("serve, after SIGTERM", &stopped);
     log(&mut session, &stopped.stderr);
     dev(&mut session);
     broken_disk(&mut session);
     session.lines
+}
+
+fn keys(session: &mut Session<'_>) {
+    session.steps(
+        "topic create keys --compact --key-index -o json
+        kv put keys a 1 --ttl 1h -H name=value -o json
+        kv put keys a 2 --if-absent
+        kv get keys a -o json
+        kv get keys missing
+        kv list keys -o json
+        kv history keys a -o json
+        kv watch keys a --max 1 -o json
+        kv delete keys a -o json
+        topic compact keys -o json",
+    );
 }
 
 fn records(session: &mut Session<'_>) {

@@ -104,6 +104,10 @@ impl Resolver {
         if given.schema.is_some() && name.ends_with(DEAD_LETTER_SUFFIX) {
             return Err(("schema", "a dead-letter topic takes no schema".to_owned()));
         }
+        if given.compact_within.as_ref().is_some_and(|it| it.0 == 0) {
+            let cause = "compact-within must be more than 0".to_owned();
+            return Err(("compact-within", cause));
+        }
         Ok(Topic {
             partitions: given.partitions.map(|it| it.0),
             replicas: given.replication_factor.map(|it| it.0),
@@ -114,6 +118,11 @@ impl Resolver {
                 batch_bytes_max: given.batch_bytes_max.map(|it| it.0),
                 keep_until_settled: given.keep_until_settled.map(|it| it.0),
                 idempotency_window_ms: given.idempotency_window.map(|it| it.0),
+                compact: given.compact.map(|it| it.0),
+                key_index: given.key_index.map(|it| it.0),
+                tombstone_retention_ms: given.tombstone_retention.map(|it| it.0),
+                compact_after_ms: given.compact_after.map(|it| it.0),
+                compact_within_ms: given.compact_within.map(|it| it.0),
             },
             typed: given.schema.map(|it| self.typed(it)).transpose()?,
         })

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::values::{
-    Attempts, BatchBytes, Delay, Filter, Flag, Lease, Mode, Names, Partitions, Percent, Rate,
+    Age, Attempts, BatchBytes, Delay, Filter, Flag, Lease, Mode, Names, Partitions, Percent, Rate,
     RecordBytes, Replicas, Retention, RetentionBytes, Start, Text, Validation, Window,
     WindowRecords,
 };
@@ -108,7 +108,7 @@ section! {
         partitions: Partitions,
         /// Replicas of each partition. Default for a new topic: 3, or 1 with fewer than 3 nodes.
         replication_factor: Replicas,
-        /// Age at which records may be deleted, or forever. Default: 7d, but a longer retention stays.
+        /// Age at which records may be deleted, or forever. Default: 7d, or forever with compact or key-index; a longer retention stays.
         retention: Retention,
         /// Size of a partition above which its oldest records may be deleted. Default: unlimited.
         retention_bytes: RetentionBytes,
@@ -120,6 +120,16 @@ section! {
         keep_until_settled: Flag,
         /// How long a repeat with an idempotency key is recognised, from 2m to 7d. Default: 2m.
         idempotency_window: Window,
+        /// Delete the records that a later one with the same key replaces. Default: false.
+        compact: Flag,
+        /// Serve reads and writes by key. The number of partitions is then fixed. Default: false.
+        key_index: Flag,
+        /// With compact: how long a tombstone stays. Default: 1d, but a longer time stays.
+        tombstone_retention: Age,
+        /// With compact: keep all records that are younger than this. Default: 0s, but a longer time stays.
+        compact_after: Age,
+        /// With compact: start a pass at the latest when a record has this age. Default: 7d.
+        compact_within: Age,
         /// The protobuf type of its values.
         schema: TopicSchema,
     }

@@ -127,6 +127,12 @@ value!(
     exact_size,
     {"type": ["string", "integer"], "examples": ["1GiB", "unlimited"]}
 );
+value!(
+    Age(i64),
+    options::milliseconds,
+    duration::human,
+    {"type": ["string", "integer"], "maximum": 0, "examples": ["0s", "1h", "7d"]}
+);
 value!(Flag(bool), flag, |it| it, {"type": "boolean"});
 value!(
     Mode(GroupMode),

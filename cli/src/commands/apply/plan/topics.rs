@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Each setting with its key in the file, its path in an update mask, and its value as the file would have it.
-fn settings(it: Effective) -> [(&'static str, &'static str, String); 6] {
+fn settings(it: Effective) -> [(&'static str, &'static str, String); 11] {
     let size = |bytes: usize| exact_size(bytes as i64);
     let retention_bytes = it.retention_bytes.map_or(-1, u64::cast_signed);
     [
@@ -61,6 +61,23 @@ fn settings(it: Effective) -> [(&'static str, &'static str, String); 6] {
             "idempotency-window",
             "idempotency_window_ms",
             human(it.idempotency_window_ms),
+        ),
+        ("compact", "compact", it.compact.to_string()),
+        ("key-index", "key_index", it.key_index.to_string()),
+        (
+            "tombstone-retention",
+            "tombstone_retention_ms",
+            human(it.tombstone_retention_ms),
+        ),
+        (
+            "compact-after",
+            "compact_after_ms",
+            human(it.compact_after_ms),
+        ),
+        (
+            "compact-within",
+            "compact_within_ms",
+            human(it.compact_within_ms),
         ),
     ]
 }
@@ -103,6 +120,7 @@ impl Planner<'_> {
     fn create_topic(&mut self, name: &str, topic: &Topic, filters: &mut Filters) {
         let schema = topic.typed.as_ref().map(|it| &it.schema);
         let mut config = effective(name, topic.config);
+        self.check_table(name, config);
         let phase = filters.phase_of_new(name, schema, config.keep_until_settled);
         // Records that its first consumer group settles would be gone for the second.
         if config.keep_until_settled && phase == Phase::BeforeGroups && self.readers(name) > 1 {
@@ -175,13 +193,24 @@ impl Planner<'_> {
         let name = &stored.name;
         let old = Effective::of(&stored.config.unwrap_or_default());
         let new = self.without_surprises(name, old, topic.config);
-        let (paths, mut details): (Vec<_>, Vec<_>) = differences(old, new).unzip();
+        self.check_table(name, new);
+        let (mut paths, mut details): (Vec<_>, Vec<_>) = differences(old, new).unzip();
+        if old.requires_keys() != new.requires_keys() && old.retention_ms == new.retention_ms {
+            // Otherwise a retention that was never set would change with its default.
+            paths.push("retention_ms".to_owned());
+        }
         let partitions = topic.partitions.filter(|it| *it != stored.partition_count);
         let replicas = topic.replicas.filter(|it| *it != stored.replication_factor);
         let now = stored.partition_count;
         if partitions.is_some_and(|it| it < now) {
             let cause = format!(
                 "topic {name} has {now} partitions, and cannot lose any: write partitions: {now}"
+            );
+            return self.refuse(Exit::Failed, &["topics", name, "partitions"], cause);
+        }
+        if partitions.is_some() && new.key_index {
+            let cause = format!(
+                "with a key index, topic {name} cannot get more partitions: write partitions: {now}"
             );
             return self.refuse(Exit::Failed, &["topics", name, "partitions"], cause);
         }
@@ -211,6 +240,19 @@ impl Planner<'_> {
         }
     }
 
+    fn check_table(&mut self, name: &str, config: Effective) {
+        if config.requires_keys() && config.keep_until_settled {
+            let key = if config.compact {
+                "compact"
+            } else {
+                "key-index"
+            };
+            let cause =
+                format!("{key} and keep-until-settled exclude each other: set one to false");
+            self.refuse(Exit::Failed, &["topics", name, key], cause);
+        }
+    }
+
     /// An absent key stands for its default, unless that would delete records sooner.
     fn without_surprises(&mut self, name: &str, old: Effective, given: TopicConfig) -> Effective {
         let (default, mut new) = (effective(name, given), effective(name, given));
@@ -222,6 +264,12 @@ impl Planner<'_> {
             new.retention_ms = old.retention_ms;
         }
         new.keep_until_settled = given.keep_until_settled.unwrap_or(old.keep_until_settled);
+        if new.compact && given.tombstone_retention_ms.is_none() {
+            new.tombstone_retention_ms = new.tombstone_retention_ms.max(old.tombstone_retention_ms);
+        }
+        if new.compact && given.compact_after_ms.is_none() {
+            new.compact_after_ms = old.compact_after_ms;
+        }
         for ((key, _, kept), (_, _, default)) in settings(new).into_iter().zip(settings(default)) {
             if kept != default {
                 self.plan.notes.push(format!(
