@@ -1,6 +1,7 @@
 // Stands in front of the C library. Notes in the file SYNCS what is synced and renamed, by path and in order. Lets reads of
 // the file UNREADABLE_FILE fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets
 // syncs last as long as the file STALLED exists. Kills the process after so many syncs and renames as KILLED_AFTER says.
+// Saves in the directory UNDO the blocks that were overwritten since the last sync of their file: see power.rs.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -24,29 +26,81 @@ static void note(const char *what, const char *path) {
     close(log);
 }
 
-static void note_synced(int file) {
-    char link[64], path[PATH_MAX];
+static void path_of(int file, char path[PATH_MAX]) {
+    char link[64];
     snprintf(link, sizeof link, "/proc/self/fd/%d", file);
-    ssize_t length = readlink(link, path, sizeof path - 1);
+    ssize_t length = readlink(link, path, PATH_MAX - 1);
     if (length < 0) abort();
     path[length] = 0;
+}
+
+static void note_synced(int file) {
+    char path[PATH_MAX];
+    path_of(file, path);
     note("sync", path);
     while (getenv("STALLED") && access(getenv("STALLED"), F_OK) == 0) usleep(10000);
 }
 
-int fsync(int file) {
-    int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
+// Opens the undo log of a file. Its lock lasts until it is closed, so that no write falls between a sync and its end.
+static int lock_undo_log(int file) {
+    char path[PATH_MAX], name[2 * PATH_MAX];
+    path_of(file, path);
+    snprintf(name, sizeof name, "%s%s", getenv("UNDO"), strrchr(path, '/'));
+    int log = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (log < 0) abort();
+    while (flock(log, LOCK_EX) != 0) {
+        if (errno != EINTR) abort();
+    }
+    return log;
+}
+
+static void save_blocks(int log, int file, off64_t from, off64_t to) {
+    struct {
+        unsigned char place[8];
+        char bytes[4096];
+    } block;
+    char link[64];
+    // The process may have opened it only for writing.
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    int source = open(link, O_RDONLY | O_CLOEXEC);
+    // A kill may have torn the last block, whose write had not begun then.
+    off_t end = lseek(log, 0, SEEK_END);
+    if (source < 0 || lseek(log, end - end % sizeof block, SEEK_SET) < 0) abort();
+    for (off64_t at = from - from % sizeof block.bytes; at < to; at += sizeof block.bytes) {
+        memset(&block, 0, sizeof block);
+        for (int i = 0; i < 8; i++) block.place[i] = at >> 8 * i;
+        if (pread(source, block.bytes, sizeof block.bytes, at) < 0) abort();
+        if (write(log, &block, sizeof block) != sizeof block) abort();
+    }
+    close(source);
+}
+
+ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t at) {
+    ssize_t (*real)(int, const void *, size_t, off64_t) =
+        (ssize_t (*)(int, const void *, size_t, off64_t))dlsym(RTLD_NEXT, "pwrite64");
+    if (!getenv("UNDO")) return real(file, bytes, length, at);
+    int log = lock_undo_log(file);
+    save_blocks(log, file, at, at + length);
+    ssize_t result = real(file, bytes, length, at);
+    close(log);
+    return result;
+}
+
+static int sync_by(const char *name, int file) {
+    int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
+    int log = getenv("UNDO") ? lock_undo_log(file) : -1;
     int result = real(file);
+    if (log >= 0) {
+        if (result == 0 && ftruncate(log, 0) != 0) abort();
+        close(log);
+    }
     if (result == 0) note_synced(file);
     return result;
 }
 
-int fdatasync(int file) {
-    int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
-    int result = real(file);
-    if (result == 0) note_synced(file);
-    return result;
-}
+int fsync(int file) { return sync_by("fsync", file); }
+
+int fdatasync(int file) { return sync_by("fdatasync", file); }
 
 int rename(const char *from, const char *to) {
     int (*real)(const char *, const char *) =

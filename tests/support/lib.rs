@@ -12,6 +12,7 @@ pub mod issuer;
 pub mod orders;
 pub mod pages;
 pub mod panics;
+pub mod power;
 pub mod process;
 pub mod queue;
 pub mod reader;

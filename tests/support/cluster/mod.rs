@@ -103,13 +103,21 @@ impl Cluster {
 
     /// The same with a network that can be cut; nothing where this user may not make one.
     pub async fn start_apart(count: usize) -> Option<Self> {
+        Self::start_apart_with(count, |options| options).await
+    }
+
+    /// The same with changed options for each.
+    pub async fn start_apart_with(
+        count: usize,
+        change: impl Fn(Options) -> Options,
+    ) -> Option<Self> {
         let network = Network::create(count)?;
         let nodes = (0..count).map(|at| Options {
             host: network.address(at),
             space: Some(network.space(at)),
             ..Options::new(&format!("node{}", at + 1), &Ports::alone())
         });
-        let nodes = nodes.collect();
+        let nodes = nodes.map(change).collect();
         let mut cluster = Self::empty();
         cluster.network = Some(network);
         cluster.found(nodes).await;

@@ -1,0 +1,71 @@
+//! Power cuts for real nodes. A killed process leaves its writes in the page cache; here they are undone unless they were synced.
+//!
+//! Names and lengths of files stay, and no write is torn. The simulation and the tests of the storage cover that.
+
+use std::{fs, io, os::unix::fs::FileExt as _, path::Path};
+
+use tempfile::TempDir;
+
+use crate::{calls, cluster::Node};
+
+/// `calls.c` saves the place of a block, and then its bytes.
+const PLACE_BYTES: usize = 8;
+const BLOCK_BYTES: usize = 4096;
+
+/// The power of some nodes. It must outlive them.
+pub struct Power {
+    directory: TempDir,
+    library: String,
+}
+
+impl Power {
+    pub fn on() -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let library = calls::library(directory.path()).display().to_string();
+        Self { directory, library }
+    }
+
+    /// The environment with which the node of this name must start.
+    pub fn environment(&self, name: &str) -> Vec<(String, String)> {
+        let logs = self.directory.path().join(name);
+        fs::create_dir(&logs).expect("created");
+        vec![
+            ("LD_PRELOAD".to_owned(), self.library.clone()),
+            ("UNDO".to_owned(), logs.display().to_string()),
+        ]
+    }
+
+    /// Kills the nodes together, and returns how many writes of blocks they have lost.
+    pub fn cut(&self, nodes: &mut [Node]) -> usize {
+        for node in &mut *nodes {
+            node.signal(rustix::process::Signal::STOP);
+        }
+        let mut lost = 0;
+        for node in nodes {
+            node.kill();
+            let logs = self.directory.path().join(&node.options.name);
+            for log in fs::read_dir(logs).expect("listed") {
+                let log = log.expect("listed");
+                let file = node.directory().join(log.file_name());
+                if file.is_file() {
+                    lost += undo(&log.path(), &file).expect("undone");
+                }
+                fs::remove_file(log.path()).expect("deleted");
+            }
+        }
+        lost
+    }
+}
+
+fn undo(log: &Path, file: &Path) -> io::Result<usize> {
+    let log = fs::read(log)?;
+    let file = fs::File::options().write(true).open(file)?;
+    let length = file.metadata()?.len();
+    let (blocks, _torn) = log.as_chunks::<{ PLACE_BYTES + BLOCK_BYTES }>();
+    for block in blocks.iter().rev() {
+        let (place, bytes) = block.split_first_chunk().expect("it has a place");
+        file.write_all_at(bytes, u64::from_le_bytes(*place))?;
+    }
+    file.set_len(length)?;
+    Ok(blocks.len())
+}
