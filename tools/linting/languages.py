@@ -29,7 +29,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
-    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
+    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
     | ^tests/cluster/backup/format-\d+/.*\.(group|segment)$
     | ^\.ci/last-whole-run$
     | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
