@@ -161,6 +161,7 @@ async fn packed_batches_are_served_untouched_whatever_their_compression() {
                 base_offset: ack.base_offset.expect("given"),
                 append_time_ms: ack.append_time_ms.expect("given"),
                 batch: Some(packed),
+                ..Default::default()
             });
         }
     }

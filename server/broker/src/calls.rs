@@ -1,11 +1,13 @@
 //! The arguments and results of the verbs: the contract's messages, checked and with this module's own types.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kelda_admission::Room;
 use kelda_proto::v1;
 use kelda_types::{Offset, PartitionNumber, TopicId};
+
+use crate::read::sparse::Sparse;
 
 /// Records to append.
 #[derive(Clone, Debug)]
@@ -149,12 +151,14 @@ pub struct Fetch {
     pub room_min: usize,
     /// Whether damaged records are a gap instead of an error.
     pub skip_damaged: bool,
+    /// The tombstone horizon of a reader that must not miss a deletion.
+    pub tombstone_horizon: Option<Offset>,
     /// Id that the topic must have.
     pub topic_id: Option<TopicId>,
 }
 
 /// What there is to read in a partition: `[log_start, end)`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
     /// Oldest offset.
     pub log_start: Offset,
@@ -162,6 +166,8 @@ pub struct Bounds {
     pub end: Offset,
     /// Bytes of all records that came before that one, and its own, whether they are still there or not.
     pub end_bytes: u64,
+    /// Offset after the newest tombstone that compaction has dropped.
+    pub tombstone_horizon: Offset,
 }
 
 /// What a reader waits for.
@@ -192,12 +198,12 @@ impl More {
     }
 }
 
-/// A committed batch as it was produced.
+/// A committed batch as it was produced, or as compaction has packed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadBatch {
-    /// Offset of the first record.
+    /// Offset of the first record, or of the hole before it.
     pub base_offset: Offset,
-    /// When it was appended.
+    /// When that record was appended.
     pub append_time_ms: i64,
     /// Compression, as in [`v1::Compression`].
     pub compression: i32,
@@ -209,6 +215,8 @@ pub struct ReadBatch {
     pub records: Bytes,
     /// Size of the buffer that `records` is a slice of, where that is known.
     pub buffer_bytes: Option<usize>,
+    /// The offsets and times of its records, if compaction has packed it.
+    pub sparse: Option<Arc<Sparse>>,
 }
 
 /// What a fetch found.
@@ -222,7 +230,7 @@ pub struct Fetched {
     pub batches: Vec<ReadBatch>,
     /// Memory that is reserved for the response.
     pub permit: Room,
-    /// Bounds of the partition.
+    /// Bounds of the partition. The tombstone horizon is never newer than the records.
     pub bounds: Bounds,
     /// Id of the topic.
     pub topic_id: TopicId,

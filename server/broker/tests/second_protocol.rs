@@ -140,6 +140,7 @@ impl Node {
             bytes_max: 1 << 20,
             room_min: 0,
             skip_damaged: false,
+            tombstone_horizon: None,
             topic_id: None,
         };
         let fetched = self

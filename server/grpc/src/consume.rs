@@ -9,7 +9,8 @@ use futures::{
 };
 use kelda_admission::{Answer, Client, Pool, ReceiveBody, auth::Authorizer};
 use kelda_broker::{
-    ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, Throttle, may,
+    ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, TableError,
+    Throttle, may,
 };
 use kelda_legacy::old_form;
 use kelda_proto::{
@@ -22,7 +23,7 @@ use kelda_proto::{
 };
 use kelda_storage::Damage;
 use kelda_telemetry::Trace;
-use kelda_types::{PartitionNumber, TopicId};
+use kelda_types::{Offset, PartitionNumber, TopicId};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -176,7 +177,6 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
             let proof = on_name(&request, &request.get_ref().topic).await?;
             let answer = room_of(&request);
             let share = Share::new(&partitions, &Client::of(request.extensions()));
-            let request = request.into_inner();
             let events = consume_stream::events(
                 &proof,
                 (reader, throttle),
@@ -255,6 +255,7 @@ impl ClientConsume {
                 topic_id: topic_id.0,
                 gap: fetched.gap,
                 filtered: !filter.is_empty(),
+                tombstone_horizon: convert::offset(bounds.tombstone_horizon),
                 schema_version: self.reader.schema_version(proof.name()),
             },
             records: outgoing.records,
@@ -277,6 +278,7 @@ impl ClientConsume {
             bytes_max: 0,
             room_min: 0,
             skip_damaged: false,
+            tombstone_horizon: None,
             topic_id: request.topic_id.map(TopicId),
         };
         let (fetched, outgoing) = self.read(&proof, call, "", Format::Records, answer).await?;
@@ -286,6 +288,13 @@ impl ClientConsume {
                 log_start: fetched.bounds.log_start,
                 end: fetched.bounds.end,
             });
+        }
+        if outgoing.first_offset != Some(request.offset) {
+            return Err(Error::Table(TableError::RecordCompacted {
+                topic: proof.name().to_owned(),
+                partition: PartitionNumber(request.partition),
+                offset: fetched.from,
+            }));
         }
         Ok(Encoded {
             message: GetRecordResponse {
@@ -341,6 +350,7 @@ impl ClientConsume {
             let wanted = Wanted {
                 format,
                 from: fetched.from,
+                to: Offset(u64::MAX),
                 field: FETCHED_RECORDS,
                 bytes_max: fetched.permit.limit(call.bytes_max),
                 in_all: 0,

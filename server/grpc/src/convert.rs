@@ -103,9 +103,31 @@ pub(super) fn start(position: Option<v1::StartPosition>) -> Result<Start, Violat
 pub(super) enum Format {
     #[default]
     Records,
+    /// The records between holes are packed anew.
     Batches,
+    /// As they are stored, also with holes.
+    SparseBatches,
     /// As `Records`, but no message ends within a batch. Only the legacy port has it.
     RecordsOfWholeBatches,
+}
+
+impl Format {
+    /// The format for a request with this `sparse_batches`.
+    pub(super) fn sparse_if(self, sparse_batches: bool) -> Self {
+        match self {
+            Self::Batches if sparse_batches => Self::SparseBatches,
+            other => other,
+        }
+    }
+}
+
+/// A tombstone horizon that a client has saved. It means something only with an offset.
+pub(super) fn horizon(saved: Option<i64>, start: Start) -> Result<Option<Offset>, Violation> {
+    let saved = saved.map(u64::try_from).transpose();
+    let saved = saved.map_err(|_| Violation::new("tombstone_horizon", "must be 0 or more"))?;
+    Ok(saved
+        .map(Offset)
+        .filter(|_| matches!(start, Start::Offset(_))))
 }
 
 pub(super) fn format(value: i32) -> Result<Format, Violation> {
@@ -127,7 +149,10 @@ pub(super) fn fetch(request: v1::FetchRequest) -> Result<(Fetch, Format), Error>
     let bytes_min = checks.number("bytes_min", request.bytes_min, 1, bytes_most);
     let default = most(READ_BYTES_DEFAULT);
     let bytes_max = checks.number("bytes_max", request.bytes_max, default, bytes_most);
-    let format = checks.take(format(request.format));
+    let format = checks
+        .take(format(request.format))
+        .sparse_if(request.sparse_batches);
+    let tombstone_horizon = checks.take(horizon(request.tombstone_horizon, start));
     checks.done()?;
     let fetch = Fetch {
         topic: request.topic,
@@ -138,6 +163,7 @@ pub(super) fn fetch(request: v1::FetchRequest) -> Result<(Fetch, Format), Error>
         bytes_max: size(bytes_max),
         room_min: 0,
         skip_damaged: request.skip_damaged,
+        tombstone_horizon,
         topic_id: request.topic_id.map(TopicId),
     };
     Ok((fetch, format))

@@ -97,7 +97,7 @@ async fn consume_names_every_limit_that_is_out_of_bounds() {
     let partition = |partition, start| v1::PartitionStart {
         partition,
         start,
-        end_offset: None,
+        ..Default::default()
     };
     let all = v1::ConsumeRequest {
         start: start(9),

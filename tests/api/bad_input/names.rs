@@ -162,7 +162,7 @@ async fn an_unknown_partition_is_named_by_every_call() {
             partitions: vec![v1::PartitionStart {
                 partition,
                 start: None,
-                end_offset: None,
+                ..Default::default()
             }],
             ..Default::default()
         };

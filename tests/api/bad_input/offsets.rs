@@ -87,7 +87,7 @@ async fn consumed(
         partitions: vec![v1::PartitionStart {
             partition: 0,
             start: at(offset),
-            end_offset: None,
+            ..Default::default()
         }],
         on_out_of_range: policy.into(),
         ..Default::default()

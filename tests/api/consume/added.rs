@@ -34,7 +34,7 @@ async fn a_stream_of_all_partitions_goes_on_with_those_that_are_added() {
         partitions: vec![PartitionStart {
             partition: 0,
             start: None,
-            end_offset: None,
+            ..Default::default()
         }],
         ..follow("orders")
     };
@@ -82,7 +82,7 @@ async fn a_stream_of_all_partitions_goes_on_with_those_that_are_added() {
         partitions: vec![PartitionStart {
             partition: 4,
             start: None,
-            end_offset: None,
+            ..Default::default()
         }],
         ..rest
     };

@@ -191,7 +191,7 @@ async fn several_partitions_come_each_from_its_own_start_and_in_order() {
     let from = |partition, position: Option<Position>| PartitionStart {
         partition,
         start: position.and_then(start),
-        end_offset: None,
+        ..Default::default()
     };
     let latest = Position::Boundary(Boundary::Latest.into());
     let request = ConsumeRequest {
@@ -304,6 +304,7 @@ async fn a_start_outside_of_the_log_fails_or_goes_where_it_is_told() {
             from_offset: from,
             to_offset: to,
             damaged: false,
+            ..Default::default()
         };
         assert_eq!(reader.news().await.expect("open"), Some(Event::Gap(gap)));
         if to < 4 {

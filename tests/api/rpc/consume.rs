@@ -167,12 +167,12 @@ async fn each_partition_starts_where_it_is_told() {
             PartitionStart {
                 partition: 1,
                 start: at(Position::Offset(2)),
-                end_offset: None,
+                ..Default::default()
             },
             PartitionStart {
                 partition: 0,
                 start: None,
-                end_offset: None,
+                ..Default::default()
             },
         ],
         ..request()
@@ -236,7 +236,7 @@ async fn all_that_is_wrong_with_a_request_is_told_at_once() {
     let twice = PartitionStart {
         partition: 0,
         start: None,
-        end_offset: None,
+        ..Default::default()
     };
     let wrong = ConsumeRequest {
         partitions: vec![twice, twice],

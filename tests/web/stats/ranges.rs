@@ -12,6 +12,7 @@ fn request(ranges: &[(i64, Option<i64>)], follow: bool) -> v1::ConsumeRequest {
                 partition,
                 start: Some(v1::StartPosition::at(start)),
                 end_offset,
+                ..Default::default()
             });
     v1::ConsumeRequest {
         topic: "orders".to_owned(),

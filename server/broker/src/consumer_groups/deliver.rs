@@ -178,6 +178,9 @@ impl ConsumerGroupCaller {
                     unsent.add(&lease, 0, 0);
                     delivery.exceeded = Some(exceeded);
                 }
+                Err(error) if error.is_hole() => {
+                    unsent.compacted(&lease, self.holes_of(&lease, deadline).boxed().await);
+                }
                 Err(error) => {
                     response.throttles = unsent.unread(&lease, &error).into_iter().collect();
                 }
@@ -194,6 +197,21 @@ impl ConsumerGroupCaller {
         });
         let bytes = |it: &GroupRecords| it.encoded_len() + delivery.records[&it.lease_id].len();
         budget.shrink_to(response.leases.iter().map(bytes).sum());
+    }
+
+    /// The offsets of a lease that are in holes, as far as they are found in time. Its first is known to be one.
+    async fn holes_of(&self, lease: &GroupLease, deadline: Instant) -> Vec<i64> {
+        let (first, rest) = lease.offsets.split_at_checked(1).unwrap_or_default();
+        let (id, mut holes) = (
+            PartitionId::new(lease.topic_id, lease.partition),
+            first.to_vec(),
+        );
+        let _ = timeout_at(
+            deadline,
+            self.reader.find_holes(&lease.topic, id, rest, &mut holes),
+        )
+        .await;
+        holes
     }
 
     /// Counts the charges that the quotas have allowed, and gives the rest back. Returns a quota that has refused one.

@@ -1,7 +1,7 @@
 //! Leased records that a gateway cannot send, and gives back to their queue.
 
 use kelda_proto::{
-    internal::v1::{DamagedRange, GroupLease, LogStart, MemberStream},
+    internal::v1::{CompactedRecords, DamagedRange, GroupLease, LogStart, MemberStream},
     v1::{GroupRecords, GroupThrottle, OffsetRange, SettleAction, Settlement, ThrottleReason},
 };
 
@@ -16,6 +16,7 @@ pub(super) struct Release {
     pub(super) settlements: Vec<Settlement>,
     pub(super) log_starts: Vec<LogStart>,
     pub(super) damaged: Vec<DamagedRange>,
+    pub(super) compacted: Vec<CompactedRecords>,
 }
 
 impl Release {
@@ -65,6 +66,16 @@ impl Release {
                 duration_ms: Some(delay_ms),
                 ..Settlement::default()
             }));
+    }
+
+    /// A lease with records that compaction has removed. The queue drops these, and leases the others again.
+    pub(super) fn compacted(&mut self, lease: &GroupLease, offsets: Vec<i64>) {
+        self.add(lease, 0, 0);
+        self.compacted.push(CompactedRecords {
+            topic_id: lease.topic_id,
+            partition: lease.partition,
+            offsets,
+        });
     }
 
     /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.

@@ -133,6 +133,7 @@ impl From<Release> for GroupSubmit {
             requests: vec![v1::SubscribeRequest { message }],
             log_starts: release.log_starts,
             damaged: release.damaged,
+            compacted: release.compacted,
             ..Self::default()
         }
     }

@@ -26,16 +26,19 @@ impl LocalReader {
         let (mut range, damage) = match self.probe(from).await? {
             Attempt::Read(batches) => return Ok(batches),
             Attempt::Lost(range) => (range, Damage::Missing),
-            Attempt::Failed(damage) => (self.hole_around(from).await?, damage),
+            Attempt::Failed(damage) => (self.damage_around(from).await?, damage),
         };
         for _ in (0..PROBES_MAX).take_while(|_| Instant::now() < deadline) {
             range.end = match self.probe(range.end).await {
                 Ok(Attempt::Lost(next)) => next.end,
-                Ok(Attempt::Failed(_)) => self.hole_around(range.end).await?.end,
+                Ok(Attempt::Failed(_)) => self.damage_around(range.end).await?.end,
                 Ok(Attempt::Read(_)) | Err(_) => break,
             };
         }
-        let start = range.start.max(self.bounds().log_start);
+        let view = self.view();
+        // The base may have the first records of a damaged batch.
+        let floor = Some(view.keep_from.offset).filter(|it| *it <= from);
+        let start = range.start.max(floor.unwrap_or(view.log_start));
         self.check_retained(from)?;
         Err(self.log.damaged(start.into()..range.end.into(), damage))
     }
@@ -44,8 +47,11 @@ impl LocalReader {
         self.attempt(at, Offset(at.0 + 1), 0).await
     }
 
-    /// The batch that has an offset; if its row is lost, all offsets between the nearest readable rows.
-    async fn hole_around(&self, at: Offset) -> Result<Range<Offset>, Error> {
+    /// The carry or batch that has an offset; if its row is lost, all offsets between the nearest readable rows.
+    async fn damage_around(&self, at: Offset) -> Result<Range<Offset>, Error> {
+        if let Some(row) = self.log.carry_at(at) {
+            return Ok(Offset(row.start_offset)..Offset(row.end_offset));
+        }
         // First, so that records which come meanwhile do not count as lost.
         let end = self.bounds().end;
         let Bracket { before, after } = self.bracket(Search::Contains(at)).await?;
@@ -81,6 +87,7 @@ impl PartitionReader {
             from_offset: wanted.start.into(),
             to_offset: end.into(),
             damaged: true,
+            ..ConsumeGap::default()
         })
     }
 }

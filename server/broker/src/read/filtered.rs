@@ -18,7 +18,9 @@ use super::{
     PartitionReader, Reader, Source, records::MESSAGE_OVERHEAD_MAX, remote::offset,
     scan::sent_bytes,
 };
-use crate::{Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may};
+use crate::{
+    Bounds, Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may,
+};
 
 /// A fetch scans at least so long for its first match, even if it is not to wait.
 const SEARCH_TIME_MIN: Duration = Duration::from_millis(250);
@@ -151,7 +153,7 @@ impl PartitionReader {
     async fn scan(&self, scan: Scan) -> Result<Scanned, Error> {
         let remote = match self.source() {
             Source::Here(local) => match self.reader.scan_here(&local, self.id(), &scan).await {
-                Err(Error::NotLeader { .. }) => self.go_on_there().await?,
+                Err(error) if local.is_for_leader(&error) => self.go_on_there().await?,
                 scanned => return scanned,
             },
             Source::There(remote) => remote,
@@ -174,6 +176,7 @@ impl PartitionReader {
         let started = Instant::now();
         let from = self.find_start(call.start, call.skip_damaged).await?;
         let (mut next, mut gap, first_end) = (from, None, self.bounds().end);
+        let tombstone_horizon = self.bounds().tombstone_horizon;
         let (matches, permit) = loop {
             let permit = budget.reserve(self.memory_for(call.bytes_max)).await;
             let wanted = Amount {
@@ -181,10 +184,13 @@ impl PartitionReader {
                 bytes: permit.limit(call.bytes_max) as u64,
             };
             let rest = next..Offset(u64::MAX);
-            let matches = match self
+            let read = self
                 .read_filtered(filter, rest.clone(), wanted, throttle)
-                .await
-            {
+                .await;
+            if !matches!(read, Err(Error::OffsetOutOfRange { .. })) {
+                self.check_deletions(next, call.tombstone_horizon)?;
+            }
+            let matches = match read {
                 Err(error) if call.skip_damaged => {
                     let skipped = gap.insert(self.skip_damaged(rest, error)?);
                     break (Matches::none_before(offset(skipped.to_offset)), permit);
@@ -217,7 +223,10 @@ impl PartitionReader {
             gap,
             batches: Vec::new(),
             permit,
-            bounds: self.bounds(),
+            bounds: Bounds {
+                tombstone_horizon,
+                ..self.bounds()
+            },
             topic_id: self.topic.id,
         };
         Ok((fetched, matches))

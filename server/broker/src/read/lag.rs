@@ -38,11 +38,11 @@ impl Reader {
             .collect();
         let logs = self.ask_logs(Source::Leader, asked, wait_max).await;
         for (id, position) in positions {
-            self.fit_lag(position, logs.get(&id), false);
+            self.fit_lag(position, logs.get(&id), None);
         }
     }
 
-    /// The bounds of the logs, and the append times at these positions, as far as they come in time.
+    /// The bounds of the logs, and the append times and holes from these positions on, as far as they come in time.
     pub(crate) async fn ask_logs(
         &self,
         source: Source,
@@ -66,19 +66,28 @@ impl Reader {
             .await
     }
 
-    /// Completes a position with the answer of its log. A queue must have counted its lost records before.
+    /// Completes a position with the answer of its log. A queue names its first unread offset, and must have counted its
+    /// lost records before.
     pub(crate) fn fit_lag(
         &self,
         position: &mut GroupPosition,
         log: Option<&ReadResponse>,
-        is_queue: bool,
+        unread: Option<i64>,
     ) {
         // A queue knows better since when a scheduled record is due.
         let known_ms = position.lag_ms.take().filter(|_| position.lag_records > 0);
         let Some(log) = log else { return };
         // Its records before the start of the log are leased, or back from the dead letters.
-        let start = if is_queue { 0 } else { log.log_start_offset };
+        let start = if unread.is_some() {
+            0
+        } else {
+            log.log_start_offset
+        };
         fit(position, start..log.end_offset);
+        // The consumer group may have passed some of the holes since the question.
+        let passed = (unread.unwrap_or(position.offset) - log.offset).max(0);
+        let holes = (log.hole_count.cast_signed() - passed).max(0);
+        position.lag_records = (position.lag_records - holes).max(0);
         let now_ms = self.path.raft_groups.peers().clocks().now_ms();
         position.lag_ms = known_ms.or(Some(
             log.append_time_ms
@@ -109,7 +118,9 @@ impl Reader {
         let directory = self.path.lookup.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
         let partition = handle.partition(id.number).ok()?;
+        let view = partition.log().ok()?.raft_group.view();
         (partition.raft_group.is_quiet()
+            && view.log_start == view.trimmed_before
             && handle.is_replica(id.number, self.path.raft_groups.node()))
         .then(|| Arc::clone(partition))
     }

@@ -7,12 +7,10 @@ use futures::FutureExt as _;
 use kelda_admission::Client;
 use kelda_consensus::PartitionView;
 use kelda_proto::{
-    batch,
     internal::v1::{BatchHeader, PartitionCommand, partition_command},
-    limits::DECOMPRESSED_BYTES_MAX,
     v1,
 };
-use kelda_storage::{BatchRead, Bracket, Damage, EntryHead, EntryKind, Search};
+use kelda_storage::{BatchRead, Damage};
 use kelda_types::{LogIndex, Offset, OffsetRow};
 use prost::Message;
 use tokio::sync::watch;
@@ -23,17 +21,14 @@ use crate::{
     log::{self, Log, Stopped},
 };
 
-/// Headers of entries that a search by time reads in one go, and holds in memory.
-const SEARCH_HEADS: usize = 64;
-
 /// Reads one partition from its replica on this node. Clones are independent readers.
 #[derive(Clone)]
 pub(crate) struct LocalReader {
     pub(super) log: Arc<Log>,
     view: watch::Receiver<PartitionView>,
     stopped: watch::Receiver<Stopped>,
-    decompression: Decompression,
-    client: Arc<Client>,
+    pub(super) decompression: Decompression,
+    pub(super) client: Arc<Client>,
 }
 
 /// What one read of the storage has found at an offset.
@@ -62,6 +57,37 @@ impl LocalReader {
         log::bounds(&self.view.borrow())
     }
 
+    pub(super) fn view(&self) -> PartitionView {
+        *self.view.borrow()
+    }
+
+    /// The first offset that is read from appended batches, and not from the base.
+    pub(super) fn appended_from(&self) -> Offset {
+        self.view.borrow().keep_from.offset
+    }
+
+    /// As [`LocalReader::bounds`], with a log start that only a trim moves.
+    pub(super) fn replicated_bounds(&self) -> Bounds {
+        let view = self.view.borrow();
+        Bounds {
+            log_start: view.trimmed_before,
+            ..log::bounds(&view)
+        }
+    }
+
+    /// Whether the replica had this log start only for lack of its base.
+    pub(super) fn lacks_before(&self, log_start: Offset) -> bool {
+        log_start > self.view.borrow().trimmed_before
+    }
+
+    /// Whether the leader may serve a read that has failed here.
+    pub(super) fn is_for_leader(&self, error: &Error) -> bool {
+        match error {
+            Error::OffsetOutOfRange { log_start, .. } => self.lacks_before(*log_start),
+            other => matches!(other, Error::NotLeader { .. }),
+        }
+    }
+
     /// How old at most is what is known of the end.
     pub(crate) fn age(&self) -> Duration {
         self.log.raft_group.group().age()
@@ -77,15 +103,15 @@ impl LocalReader {
                 let wanted = u64::try_from(offset).map(Offset);
                 match wanted {
                     Ok(wanted) if bounds.log_start <= wanted && wanted <= bounds.end => Ok(wanted),
-                    _ => Err(self.out_of_range(offset)),
+                    _ => Err(out_of_range(offset, bounds)),
                 }
             }
-            Start::Timestamp(timestamp_ms) => self.offset_at_time(timestamp_ms).await,
+            Start::Timestamp(timestamp_ms) => self.offset_at_time(timestamp_ms).boxed().await,
         }
     }
 
     /// Committed batches from the one that holds `from`, while they begin below `to`; about `bytes_max` of them, but
-    /// at least one if there is one.
+    /// at least one if there is one. All are sparse, or none is.
     pub(crate) async fn read(
         &self,
         from: Offset,
@@ -105,19 +131,26 @@ impl LocalReader {
         to: Offset,
         bytes_max: usize,
     ) -> Result<Attempt, Error> {
-        let bounds = self.bounds();
-        if from < bounds.log_start {
-            return Err(self.out_of_range(from.into()));
+        let view = self.view();
+        if from < view.log_start {
+            return Err(out_of_range(from.into(), log::bounds(&view)));
         }
-        let to = to.min(bounds.end);
+        let to = to.min(view.end);
         if from >= to {
             return Ok(Attempt::Read(Vec::new()));
+        }
+        if from < view.keep_from.offset {
+            return self.attempt_base(from, to, bytes_max).boxed().await;
         }
         let store = self.log.raft_group.store();
         let damage = match store.read_batches(from, to, bytes_max).await {
             Ok(batches) if continuous(from, &batches) => {
                 // Their checksums are right, so all replicas have the same.
                 return decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed));
+            }
+            // A new base or a trim has overtaken the read.
+            _ if self.log.carry_at(from).is_some() || from < self.appended_from() => {
+                return self.attempt_base(from, to, bytes_max).boxed().await;
             }
             Ok(_) => Damage::Missing,
             Err(error) => error
@@ -131,8 +164,9 @@ impl LocalReader {
 
     /// Fails if retention has overtaken a read, or the replica is being deleted: then missing records are no damage.
     pub(super) fn check_retained(&self, from: Offset) -> Result<(), Error> {
-        if self.bounds().log_start > from {
-            return Err(self.out_of_range(from.into()));
+        let bounds = self.bounds();
+        if bounds.log_start > from {
+            return Err(out_of_range(from.into(), bounds));
         }
         self.log.gone().map_or(Ok(()), Err)
     }
@@ -156,179 +190,17 @@ impl LocalReader {
             }),
         }
     }
+}
 
-    /// Offset of the first record at or behind a time.
-    ///
-    /// The rows know the highest timestamp up to them, so the first that is late enough names the batch, unless the
-    /// record it owes that to was deleted. From there on the headers of the entries name the next batch to look into.
-    async fn offset_at_time(&self, timestamp_ms: i64) -> Result<Offset, Error> {
-        let bounds = self.bounds();
-        let since = self.log.raft_group.timestamp_since(timestamp_ms);
-        let mut from = self.first_possible(since).await?;
-        while from < bounds.end {
-            // One batch.
-            let behind = Offset(from.0.saturating_add(1));
-            let read = self.read(from, behind, 0).await;
-            match read {
-                Ok(batches) => {
-                    let Some(last) = batches.last() else { break };
-                    let next = last.end_offset();
-                    if let Some(found) = self.first_in(batches, from, timestamp_ms).await? {
-                        return Ok(found);
-                    }
-                    match self.next_batch_at_time(next, timestamp_ms).await? {
-                        Some(base) => from = base,
-                        None => break,
-                    }
-                }
-                Err(Error::OffsetOutOfRange { .. }) => {}
-                Err(error) => return Err(error),
-            }
-            // Retention may have overtaken the search, which then goes on with what is still there.
-            from = from.max(self.bounds().log_start);
-        }
-        Ok(bounds.end)
-    }
-
-    /// Where the first batch begins, from offset `from` on, whose header says that a record of it is late enough. It
-    /// stops before headers and rows that cannot be read, so that the caller meets their damage.
-    async fn next_batch_at_time(
-        &self,
-        from: Offset,
-        timestamp_ms: i64,
-    ) -> Result<Option<Offset>, Error> {
-        let row = self.find(Search::Contains(from)).await?;
-        let Some(row) = row.filter(|row| row.base_offset <= from) else {
-            return Ok(Some(from));
-        };
-        let store = self.log.raft_group.store();
-        let mut next = (row.index, row.part);
-        loop {
-            let heads = match store
-                .read_heads(next.0, LogIndex(u64::MAX), SEARCH_HEADS)
-                .await
-            {
-                Err(error) if error.is_corrupt() => {
-                    let (index, part) = next;
-                    let unread = self.first_possible(Search::Part { index, part }).await?;
-                    return Ok(Some(unread.max(from)));
-                }
-                heads => heads.map_err(|error| self.log.storage_error(&error))?,
-            };
-            if heads.is_empty() {
-                // Behind the end of the log, or overtaken by retention: the batch that is first now will do.
-                return Ok(self
-                    .find(Search::Contains(from))
-                    .await?
-                    .and_then(|row| (row.base_offset > from).then_some(row.base_offset)));
-            }
-            for head in heads {
-                // A header may describe very many batches.
-                tokio::task::yield_now().await;
-                let index = head.id.index;
-                for part in late_parts(&head, timestamp_ms) {
-                    if (index, part) < next {
-                        continue;
-                    }
-                    let search = Search::Part { index, part };
-                    let Some(row) = self.find(search).await? else {
-                        return Ok(Some(self.first_possible(search).await?.max(from)));
-                    };
-                    next = (row.index, row.part);
-                    if next == (index, part) {
-                        return Ok(Some(row.base_offset.max(from)));
-                    }
-                    // A batch that was refused has no row: the search goes on with the one behind it.
-                }
-                next = next.max((LogIndex(index.0.saturating_add(1)), 0));
-            }
-        }
-    }
-
-    /// When the first record from an offset on was appended.
-    pub(crate) async fn append_time_ms(&self, from: Offset) -> Result<Option<i64>, Error> {
-        let Bounds { log_start, end, .. } = self.bounds();
-        if from.max(log_start) >= end {
-            return Ok(None);
-        }
-        let search = Search::Contains(from.max(log_start));
-        if let Some(row) = self.find(search).await? {
-            return Ok(Some(row.append_time_ms));
-        }
-        // A consumer group that stands at damage must still show its lag.
-        let Bracket { before, after } = self.bracket(search).await?;
-        Ok(after.or(before).map(|row| row.append_time_ms))
-    }
-
-    /// `None` also if the row is damaged.
-    async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
-        match self.log.raft_group.store().find(search).await {
-            Err(error) if error.is_corrupt() => Ok(None),
-            found => found.map_err(|error| self.log.storage_error(&error)),
-        }
-    }
-
-    pub(super) async fn bracket(&self, search: Search) -> Result<Bracket, Error> {
-        let found = self.log.raft_group.store().bracket(search).await;
-        found.map_err(|error| self.log.storage_error(&error))
-    }
-
-    /// Offset of the first batch that matches, or whose row is lost and may have matched; otherwise the end.
-    async fn first_possible(&self, search: Search) -> Result<Offset, Error> {
-        // It spares the commit that a bracket waits for.
-        if let Some(row) = self.find(search).await? {
-            return Ok(row.base_offset.max(self.bounds().log_start));
-        }
-        let before = self.bracket(search).await?.before;
-        let offset = before.map_or(Offset(0), |row| row.end_offset());
-        Ok(offset.max(self.bounds().log_start))
-    }
-
-    /// Offset of the first record that is late enough. The first batch may begin before `from`, with records that
-    /// are deleted.
-    async fn first_in(
-        &self,
-        batches: Vec<ReadBatch>,
-        from: Offset,
-        timestamp_ms: i64,
-    ) -> Result<Option<Offset>, Error> {
-        let search = move || {
-            for read in batches {
-                let packed = read.packed();
-                let skipped = from.0.saturating_sub(read.base_offset.0);
-                let position = batch::position_at_time(
-                    &packed,
-                    u32::try_from(skipped).unwrap_or(u32::MAX),
-                    read.append_time_ms,
-                    timestamp_ms,
-                    DECOMPRESSED_BYTES_MAX,
-                )?;
-                if let Some(position) = position {
-                    return Ok(Some(Offset(read.base_offset.0 + u64::from(position))));
-                }
-            }
-            Ok::<_, batch::Error>(None)
-        };
-        let found = self.decompression.run(&self.client, search).await?;
-        found.map_err(|_| self.log.corrupt(Damage::Changed))
-    }
-
-    fn out_of_range(&self, offset: i64) -> Error {
-        let Bounds { log_start, end, .. } = self.bounds();
-        Error::OffsetOutOfRange {
-            offset,
-            log_start,
-            end,
-        }
+fn out_of_range(offset: i64, Bounds { log_start, end, .. }: Bounds) -> Error {
+    Error::OffsetOutOfRange {
+        offset,
+        log_start,
+        end,
     }
 }
 
 impl ReadBatch {
-    /// Offset behind the last record.
-    pub fn end_offset(&self) -> Offset {
-        Offset(self.base_offset.0 + u64::from(self.record_count))
-    }
-
     /// Whether consecutive batches keep at most a sixteenth more memory alive than they have bytes.
     pub fn fill_buffers(batches: &[Self]) -> bool {
         let mut runs = batches.chunk_by(|a, b| a.records.as_ptr_range().end == b.records.as_ptr());
@@ -406,25 +278,14 @@ fn decode(reads: Vec<BatchRead>) -> Option<Attempt> {
             crc32c: part.crc32c,
             records: part.bytes,
             buffer_bytes,
+            sparse: None,
         });
         entry = Some((index, headers));
     }
     Some(Attempt::Read(batches))
 }
 
-/// The batches of an entry whose headers say that they have a record at or behind a time.
-fn late_parts(head: &EntryHead, timestamp_ms: i64) -> Vec<u32> {
-    let batches = match head.kind {
-        EntryKind::Command => batch_headers(head.header.clone()).unwrap_or_default(),
-        EntryKind::Blank | EntryKind::Membership => Vec::new(),
-    };
-    let late = (0..)
-        .zip(batches)
-        .filter(|(_, batch)| batch.max_timestamp_ms >= timestamp_ms);
-    late.map(|(part, _)| part).collect()
-}
-
-fn batch_headers(header: Bytes) -> Option<Vec<BatchHeader>> {
+pub(super) fn batch_headers(header: Bytes) -> Option<Vec<BatchHeader>> {
     match PartitionCommand::decode(header).ok()?.command? {
         partition_command::Command::Append(append) => Some(append.batches),
         _ => None,
@@ -469,6 +330,7 @@ mod tests {
             crc32c: 0,
             records: entry.slice(range),
             buffer_bytes: Some(entry.len()),
+            sparse: None,
         });
         assert!(ReadBatch::fill_buffers(&batches));
         assert!(!ReadBatch::fill_buffers(&batches[1..]));

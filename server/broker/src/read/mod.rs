@@ -1,5 +1,6 @@
 //! Readers of partitions, wherever they are led: from the replica here, or from the leader.
 
+mod base;
 mod damage;
 pub(super) mod each;
 mod filtered;
@@ -9,9 +10,12 @@ pub(super) mod local;
 mod nearby;
 pub(super) mod offsets;
 pub(super) mod pages;
+mod pick;
 pub(super) mod records;
 pub(super) mod remote;
 mod scan;
+pub(super) mod sparse;
+mod times;
 
 use std::{
     collections::HashSet,
@@ -212,11 +216,13 @@ impl Reader {
             .path
             .router
             .place_of(&topic.name, Some(topic.id), number);
-        let source = match place.await? {
-            Place::Here(partition) => Source::Here(self.local_reader(partition.log()?)),
-            Place::There(..) | Place::Nowhere => {
-                Source::There(RemoteReader::open(self.clone(), topic, number).await?)
-            }
+        let local = match place.await? {
+            Place::Here(partition) => Some(self.local_reader(partition.log()?)),
+            Place::There(..) | Place::Nowhere => None,
+        };
+        let source = match local.filter(|it| !it.lacks_before(it.bounds().log_start)) {
+            Some(local) => Source::Here(local),
+            None => Source::There(RemoteReader::open(self.clone(), topic, number).await?),
         };
         Ok(PartitionReader {
             reader: self.clone(),
@@ -302,6 +308,12 @@ impl Reader {
                 }
                 read => (read?, None),
             };
+            let bounds = reader.bounds();
+            reader.check_deletions(from, call.tombstone_horizon)?;
+            // The records may be older than this horizon, which would hide their deletion.
+            if bounds.tombstone_horizon > known.tombstone_horizon {
+                continue;
+            }
             let bytes: usize = batches.iter().map(|batch| batch.records.len()).sum();
             // A read that stopped before the end was full, even if the last batch did not fit.
             let is_all = batches.last().map_or(from, ReadBatch::end_offset) >= known.end;
@@ -313,7 +325,7 @@ impl Reader {
                     gap,
                     batches,
                     permit,
-                    bounds: reader.bounds(),
+                    bounds,
                     topic_id: topic.id,
                 });
             }
@@ -350,7 +362,7 @@ impl PartitionReader {
     /// What there is to read, as far as the reader has seen.
     pub fn bounds(&self) -> Bounds {
         match self.source() {
-            Source::Here(reader) => reader.bounds(),
+            Source::Here(reader) => reader.replicated_bounds(),
             Source::There(reader) => reader.bounds(),
         }
     }
@@ -369,7 +381,9 @@ impl PartitionReader {
         consume_budget().await;
         match self.source() {
             Source::Here(reader) => match reader.resolve(start).await {
-                Err(Error::NotLeader { .. }) => self.go_on_there().await?.resolve(start).await,
+                Err(error) if reader.is_for_leader(&error) => {
+                    self.go_on_there().await?.resolve(start).await
+                }
                 resolved => resolved,
             },
             Source::There(reader) => reader.resolve(start).await,
@@ -392,7 +406,7 @@ impl PartitionReader {
     ) -> Result<Vec<ReadBatch>, Error> {
         match self.source() {
             Source::Here(reader) => match reader.read(from, to, bytes_max).await {
-                Err(Error::NotLeader { .. }) => {
+                Err(error) if reader.is_for_leader(&error) => {
                     let reader = self.go_on_there().await?;
                     reader.read(from, to, bytes_max).await
                 }
@@ -405,13 +419,11 @@ impl PartitionReader {
     /// Waits until there is more. Safe to cancel.
     pub async fn wait(&self, more: More) -> Result<Bounds, Error> {
         // Very many may wait at a time, most of them here: boxed, what asks another node does not make them all larger.
-        let moved = async |error| match error {
-            Error::NotLeader { .. } => self.go_on_there().await?.wait(more).await,
-            error => Err(error),
-        };
+        let moved = async || self.go_on_there().await?.wait(more).await;
         match self.source() {
             Source::Here(mut reader) => match reader.wait(more).await {
-                Err(error) => moved(error).boxed().await,
+                Err(Error::NotLeader { .. }) => moved().boxed().await,
+                Ok(bounds) if reader.lacks_before(bounds.log_start) => moved().boxed().await,
                 waited => waited,
             },
             Source::There(reader) => async move { reader.wait(more).await }.boxed().await,
@@ -423,7 +435,7 @@ impl PartitionReader {
         source.clone()
     }
 
-    /// Reads from the leader from now on: the replica here was moved away.
+    /// Reads from the leader from now on: the replica here was moved away, or lacks its base.
     async fn go_on_there(&self) -> Result<RemoteReader, Error> {
         let reader = RemoteReader::open(self.reader.clone(), &self.topic, self.number).await?;
         let mut source = self.source.locked();

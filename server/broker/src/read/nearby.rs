@@ -1,5 +1,6 @@
 //! Reads for consumer groups. Committed records are the same on every replica, so those that this node has do not cross the network
-//! again. Only a deletion reaches a follower a moment later than its leader.
+//! again. Only a deletion reaches a follower a moment later than its leader. A compacted topic is read from its leader:
+//! a follower that is behind may still have a value whose tombstone is gone.
 
 use std::sync::Arc;
 
@@ -68,7 +69,10 @@ impl Reader {
     fn replica_in_touch(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {
         let directory = self.path.lookup.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
-        let partition = handle.partition(id.number).ok()?;
+        let partition = handle
+            .partition(id.number)
+            .ok()
+            .filter(|_| !handle.config.compact)?;
         partition.raft_group.leader_in_touch()?;
         handle
             .is_replica(id.number, self.path.raft_groups.node())

@@ -11,18 +11,20 @@ use std::{
 use futures::FutureExt as _;
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
-    internal::v1::ReadResponse,
-    v1::{Compression, RecordBatch, StoredBatch},
+    internal::v1::read_request::Question,
+    v1::{Compression, StartPosition},
 };
 use kelda_storage::Damage;
-use kelda_types::lock::Locked as _;
+use kelda_types::{Offset, lock::Locked as _};
 
 use super::{
     Reader,
-    records::{BatchRecords, PageRecord},
-    remote::offset,
+    base::BaseVersion,
+    local::LocalReader,
+    records::PageRecord,
+    remote::{offset, read_batches},
 };
-use crate::Error;
+use crate::{Error, ReadBatch};
 
 /// Memory of the cache: two of the largest batches.
 const CACHE_BYTES: usize = 36 << 20;
@@ -30,6 +32,8 @@ const CACHE_BYTES: usize = 36 << 20;
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// A page ends with the batch that takes it beyond this.
 pub(super) const PAGE_BYTES: usize = 256 << 10;
+/// A carry of up to so many stored bytes is unpacked on the spot for the read of a key: a change of threads would take as long.
+const INLINE_CARRY_BYTES: usize = 32 << 10;
 /// Memory of a page beside its records, about.
 const PAGE_EXTRA_BYTES: usize = 256;
 /// How long a page is used on a node that has no replica, and so does not hear when records are deleted.
@@ -37,15 +41,25 @@ const UNCHECKED: Duration = Duration::from_secs(1);
 
 /// See the module. Do not keep one while waiting: only the cache is bounded.
 pub struct Page {
+    /// Offset of the first record, or of the hole before it.
     base_offset: i64,
     /// Encoded records, one after the other.
     bytes: Vec<u8>,
     rows: Vec<Row>,
     /// The log start when it was read, and that time.
     log_start: (i64, Instant),
+    version: BaseVersion,
+}
+
+/// The batches of a page, with the state of the log from which they were read.
+pub(super) struct Packed {
+    batches: Vec<ReadBatch>,
+    log: Range<Offset>,
+    version: BaseVersion,
 }
 
 struct Row {
+    offset: i64,
     bytes: Range<u32>,
     append_time_ms: i64,
     has_timestamp: bool,
@@ -63,19 +77,54 @@ struct Cache {
     bytes: usize,
 }
 
+impl Packed {
+    /// With 0 for `bytes_max`, it reads only the batch that holds `at`.
+    pub(super) async fn read(
+        local: &LocalReader,
+        at: Offset,
+        bytes_max: usize,
+    ) -> Result<Self, Error> {
+        let bounds = local.bounds();
+        let to = if bytes_max == 0 {
+            Offset(at.0 + 1)
+        } else {
+            bounds.end
+        };
+        let (batches, version) = local.read_versioned(at, to, bytes_max).await?;
+        Ok(Self {
+            batches,
+            log: bounds.log_start..bounds.end,
+            version,
+        })
+    }
+}
+
 impl Page {
-    /// Its records from an offset on; none if it lacks that one.
+    /// Its records from an offset on, which may be in a hole; none if the page does not cover that offset.
     pub fn records_from(&self, offset: i64) -> impl Iterator<Item = PageRecord<'_>> {
-        let first = usize::try_from(offset.saturating_sub(self.base_offset)).ok();
-        let rows = first
-            .and_then(|first| self.rows.get(first..))
-            .unwrap_or_default();
-        rows.iter().zip(offset..).map(|(row, offset)| PageRecord {
-            offset,
+        let first = match usize::try_from(offset.saturating_sub(self.base_offset)) {
+            Ok(dense) if self.rows.get(dense).is_some_and(|it| it.offset == offset) => dense,
+            Ok(_) => self.rows.partition_point(|it| it.offset < offset),
+            Err(_) => self.rows.len(),
+        };
+        self.rows[first..].iter().map(|row| PageRecord {
+            offset: row.offset,
             encoded: &self.bytes[row.bytes.start as usize..row.bytes.end as usize],
             append_time_ms: row.append_time_ms,
             has_timestamp: row.has_timestamp,
         })
+    }
+
+    /// The record that has exactly this offset.
+    pub fn record_at(&self, offset: i64) -> Option<PageRecord<'_>> {
+        self.records_from(offset)
+            .next()
+            .filter(|it| it.offset == offset)
+    }
+
+    /// Whether no pass has removed any of its records from an offset on.
+    fn is_current(&self, at: i64, now: BaseVersion) -> bool {
+        offset(at) >= now.end || self.version == now
     }
 
     pub(super) fn has(&self, offset: i64) -> bool {
@@ -91,12 +140,19 @@ impl Page {
     }
 
     /// `None` if the batches cannot be decoded.
-    pub(super) fn unpack(read: &ReadResponse) -> Option<Self> {
+    pub(super) fn unpack(read: &Packed) -> Option<Self> {
+        let first = read.batches.first()?;
+        let base_offset = match first.sparse {
+            Some(_) => first.base_offset,
+            // The base may have replaced the first records of the batch.
+            None => first.base_offset.max(read.version.end),
+        };
         let mut page = Self {
-            base_offset: read.batches.first()?.base_offset,
-            bytes: Vec::with_capacity(packed(read).map(|it| it.records.len()).sum()),
+            base_offset: base_offset.into(),
+            version: read.version,
+            bytes: Vec::with_capacity(read.batches.iter().map(|it| it.records.len()).sum()),
             rows: Vec::new(),
-            log_start: (read.log_start_offset, Instant::now()),
+            log_start: (read.log.start.into(), Instant::now()),
         };
         for batch in &read.batches {
             if page.memory() < PAGE_BYTES {
@@ -108,18 +164,13 @@ impl Page {
         Some(page)
     }
 
-    fn add(&mut self, stored: &StoredBatch) -> Option<()> {
-        let batch = stored.batch.as_ref()?;
-        let mut records = BatchRecords::new(
-            stored.base_offset,
-            stored.append_time_ms,
-            batch.compression,
-            &batch.records,
-        )?;
+    fn add(&mut self, batch: &ReadBatch) -> Option<()> {
+        let mut records = batch.records_from(self.base_offset)?;
         while let Some(record) = records.next_record().ok()? {
             let start = self.bytes.len() as u32;
             self.bytes.extend_from_slice(record.encoded);
             self.rows.push(Row {
+                offset: record.offset,
                 bytes: start..self.bytes.len() as u32,
                 append_time_ms: record.append_time_ms,
                 has_timestamp: record.has_timestamp,
@@ -129,14 +180,8 @@ impl Page {
     }
 }
 
-fn packed(read: &ReadResponse) -> impl Iterator<Item = &RecordBatch> {
-    read.batches
-        .iter()
-        .filter_map(|stored| stored.batch.as_ref())
-}
-
 impl Pages {
-    pub(super) fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
+    fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
         let cache = self.0.locked();
         let (_, page) = cache
             .pages
@@ -148,6 +193,18 @@ impl Pages {
     pub(super) fn add(&self, id: PartitionId, page: &Arc<Page>) {
         let mut cache = self.0.locked();
         cache.bytes += page.memory();
+        // The pages of an earlier base begin elsewhere, and would hide parts of this one.
+        if offset(page.base_offset) < page.version.end
+            && let Some(last) = page.rows.last()
+        {
+            let within = cache
+                .pages
+                .range((id, page.base_offset)..=(id, last.offset));
+            let outdated = within.filter(|(_, it)| it.version != page.version);
+            for key in outdated.map(|(key, _)| *key).collect::<Vec<_>>() {
+                cache.pages.remove(&key);
+            }
+        }
         cache.pages.insert((id, page.base_offset), Arc::clone(page));
         cache.order.push_back((id, Arc::clone(page)));
         while let Some((_, oldest)) = cache.order.front()
@@ -173,7 +230,7 @@ impl Reader {
         *self.path.pages.0.locked() = Cache::default();
     }
 
-    /// A page that has the record at an offset, wherever the partition is led.
+    /// A page that has the record or the hole at an offset, wherever the partition is led.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if the log has no such record, and those of any read.
@@ -183,16 +240,54 @@ impl Reader {
         id: PartitionId,
         at: i64,
     ) -> Result<Arc<Page>, Error> {
-        let cached = self.path.pages.get(id, at);
-        if let Some(page) = cached.filter(|page| self.is_still_there(topic, id, page, at)) {
+        if let Some(page) = self.cached(topic, id, at).await? {
             return Ok(page);
         }
         let read = self.fetch_nearby(topic, id, at, PAGE_BYTES).boxed().await?;
-        if read.batches.is_empty() {
-            return Err(out_of_range(at, &read));
+        let read = Packed {
+            log: offset(read.log_start_offset)..offset(read.end_offset),
+            version: BaseVersion::from(&read),
+            batches: read_batches(read)?,
+        };
+        self.unpack((topic, id), at, read, 0).await
+    }
+
+    /// As [`Reader::page`], for one record of the replica here.
+    pub(crate) async fn page_here(
+        &self,
+        local: &LocalReader,
+        id: PartitionId,
+        at: i64,
+    ) -> Result<Arc<Page>, Error> {
+        if let Some(page) = self.cached_here(local, id, at)? {
+            return Ok(page);
         }
-        let is_plain = packed(&read)
-            .all(|it| it.compression() == Compression::None && it.records.len() <= PAGE_BYTES);
+        let read = Packed::read(local, offset(at), 0).boxed().await?;
+        self.unpack((&local.log.topic, id), at, read, INLINE_CARRY_BYTES)
+            .await
+    }
+
+    /// Adds the page to the cache.
+    async fn unpack(
+        &self,
+        (topic, id): (&str, PartitionId),
+        at: i64,
+        read: Packed,
+        inline_carry_bytes: usize,
+    ) -> Result<Arc<Page>, Error> {
+        if read.batches.is_empty() {
+            return Err(Error::OffsetOutOfRange {
+                offset: at,
+                log_start: read.log.start,
+                end: read.log.end,
+            });
+        }
+        let is_quick = read.batches.iter().all(|it| match it.sparse {
+            Some(_) => it.records.len() <= inline_carry_bytes,
+            None => {
+                it.compression == i32::from(Compression::None) && it.records.len() <= PAGE_BYTES
+            }
+        });
         let path = Arc::clone(&self.path);
         // It is kept also if the caller gives up meanwhile, or one with little time would never get it.
         let unpack = move || {
@@ -200,7 +295,7 @@ impl Reader {
             path.pages.add(id, &page);
             Some(page)
         };
-        let page = if is_plain {
+        let page = if is_quick {
             unpack()
         } else {
             self.decompress(unpack).await?
@@ -212,70 +307,61 @@ impl Reader {
         })
     }
 
-    /// What `take` makes of the records at these ascending offsets. Fails as [`Reader::page`].
-    pub(crate) async fn pick<T>(
+    pub(super) fn cached_here(
+        &self,
+        local: &LocalReader,
+        id: PartitionId,
+        at: i64,
+    ) -> Result<Option<Arc<Page>>, Error> {
+        local.check_retained(offset(at))?;
+        let page = self.path.pages.get(id, at);
+        Ok(page.filter(|it| it.is_current(at, local.log.base_version())))
+    }
+
+    /// The cached page of an offset, unless a trim or a pass has outdated it.
+    async fn cached(
         &self,
         topic: &str,
         id: PartitionId,
-        offsets: &[i64],
-        take: fn(PageRecord<'_>) -> T,
-    ) -> Result<Vec<T>, Error> {
-        let mut picked = Vec::with_capacity(offsets.len());
-        self.pick_each(topic, id, offsets, |record| picked.push(take(record)))
-            .await?;
-        Ok(picked)
-    }
-
-    /// As [`Reader::pick`], for a caller that keeps the first records if the others fail or take too long.
-    pub(crate) async fn pick_each(
-        &self,
-        topic: &str,
-        id: PartitionId,
-        mut offsets: &[i64],
-        mut take: impl FnMut(PageRecord<'_>),
-    ) -> Result<(), Error> {
-        while let [first, ..] = offsets {
-            let page = self.page(topic, id, *first).await?;
-            while let [next, rest @ ..] = offsets
-                && let Some(record) = page.records_from(*next).next()
-            {
-                take(record);
-                offsets = rest;
-            }
-        }
-        Ok(())
-    }
-
-    fn is_still_there(&self, topic: &str, id: PartitionId, page: &Page, at: i64) -> bool {
+        at: i64,
+    ) -> Result<Option<Arc<Page>>, Error> {
+        let find = || {
+            self.path
+                .pages
+                .get(id, at)
+                .filter(|it| at >= it.log_start.0)
+        };
         let directory = self.path.lookup.directory();
         let Ok(handle) = directory.topic_of(topic, Some(id.topic)) else {
-            return false;
+            return Ok(None);
         };
-        let (log_start, read) = page.log_start;
-        at >= log_start
-            && match handle.partition(id.number).and_then(|it| it.log()) {
-                Ok(log) => at >= log.bounds().log_start.into(),
-                Err(_) => read.elapsed() < UNCHECKED,
-            }
-    }
-}
-
-fn out_of_range(at: i64, read: &ReadResponse) -> Error {
-    Error::OffsetOutOfRange {
-        offset: at,
-        log_start: offset(read.log_start_offset),
-        end: offset(read.end_offset),
+        let (log_start, version) = if handle.config.compact && find().is_some() {
+            // Only the leader knows for sure that the tombstones of these values are still there.
+            let question = Question::Start(StartPosition::default());
+            let log = self.ask_log(topic, id, question).boxed().await?;
+            (log.log_start_offset, BaseVersion::from(&log))
+        } else if let Ok(log) = handle.partition(id.number).and_then(|it| it.log()) {
+            let view = log.raft_group.view();
+            (view.log_start.into(), BaseVersion::from(&view))
+        } else {
+            return Ok(find().filter(|it| it.read_at().elapsed() < UNCHECKED));
+        };
+        Ok(find().filter(|it| at >= log_start && it.is_current(at, version)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::{batch::pack, v1::LogRecord};
+    use kelda_proto::{
+        batch::pack,
+        v1::{LogRecord, StoredBatch},
+    };
 
     use super::*;
 
     fn page(offsets: Range<i64>, bytes: usize) -> Arc<Page> {
-        let row = |_| Row {
+        let row = |offset| Row {
+            offset,
             bytes: 0..0,
             append_time_ms: 0,
             has_timestamp: false,
@@ -285,6 +371,7 @@ mod tests {
             bytes: vec![0; bytes],
             rows: offsets.map(row).collect(),
             log_start: (0, Instant::now()),
+            version: BaseVersion::default(),
         })
     }
 
@@ -343,10 +430,14 @@ mod tests {
             base_offset,
             append_time_ms: 100 * base_offset,
             batch: Some(batch.clone()),
-        };
-        let read = ReadResponse {
-            batches: [4, 6, 8].map(stored).into(),
             ..Default::default()
+        };
+        let read = Packed {
+            batches: [4, 6, 8]
+                .map(|it| ReadBatch::from_stored(stored(it)).unwrap())
+                .into(),
+            log: Offset(0)..Offset(10),
+            version: BaseVersion::default(),
         };
         let page = Page::unpack(&read).unwrap();
         let times = page

@@ -10,7 +10,7 @@ use kelda_proto::{
 };
 use prost::encoding::encoded_len_varint;
 
-use super::scan;
+use super::{scan, sparse::Places};
 use crate::ReadBatch;
 
 /// Most bytes that a front end may add to the records of one message.
@@ -45,8 +45,7 @@ pub struct PageRecord<'a> {
 /// The records of a stored batch, which is decompressed while they are read.
 pub struct BatchRecords<'a> {
     records: Records<'a>,
-    next_offset: i64,
-    append_time_ms: i64,
+    places: Places<'a>,
 }
 
 impl PageRecord<'_> {
@@ -74,36 +73,17 @@ impl<'a> From<&'a ScannedRecord> for PageRecord<'a> {
 impl ReadBatch {
     /// Its records from an offset on; all of them if it begins later. `None` if the batch cannot be decoded.
     pub fn records_from(&self, offset: i64) -> Option<BatchRecords<'_>> {
-        let base_offset = self.base_offset.into();
-        let mut all = BatchRecords::new(
-            base_offset,
-            self.append_time_ms,
-            self.compression,
-            &self.records,
-        )?;
-        all.next_offset = offset.max(base_offset);
-        let passed = usize::try_from(all.next_offset - base_offset).ok()?;
-        all.records.pass_over(passed).ok()?;
-        Some(all)
+        let compression = Compression::try_from(self.compression).ok()?;
+        let mut records = Records::new(compression, &self.records, &Rules::default()).ok()?;
+        let mut places = self.places();
+        records
+            .pass_over(usize::try_from(places.skip_to(offset)).ok()?)
+            .ok()?;
+        Some(BatchRecords { records, places })
     }
 }
 
-impl<'a> BatchRecords<'a> {
-    /// `None` if the batch cannot be decoded.
-    pub(super) fn new(
-        base_offset: i64,
-        append_time_ms: i64,
-        compression: i32,
-        records: &'a [u8],
-    ) -> Option<Self> {
-        let compression = Compression::try_from(compression).ok()?;
-        Some(Self {
-            records: Records::new(compression, records, &Rules::default()).ok()?,
-            next_offset: base_offset,
-            append_time_ms,
-        })
-    }
-
+impl BatchRecords<'_> {
     /// The next record. It borrows the buffer of the decompression, so this is no iterator.
     ///
     /// # Errors
@@ -113,12 +93,11 @@ impl<'a> BatchRecords<'a> {
         let Some((encoded, timestamp_ms)) = self.records.next_record()? else {
             return Ok(None);
         };
-        let offset = self.next_offset;
-        self.next_offset += 1;
+        let (offset, append_time_ms) = self.places.advance();
         Ok(Some(PageRecord {
             offset,
             encoded,
-            append_time_ms: self.append_time_ms,
+            append_time_ms,
             has_timestamp: timestamp_ms.is_some(),
         }))
     }

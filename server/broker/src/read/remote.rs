@@ -62,11 +62,7 @@ impl RemoteReader {
             number,
             is_long_poll: false,
             seen: Arc::new(Mutex::new(Seen {
-                bounds: Bounds {
-                    log_start: Offset(0),
-                    end: Offset(0),
-                    end_bytes: 0,
-                },
+                bounds: Bounds::default(),
                 updated: Instant::now(),
             })),
         };
@@ -103,22 +99,22 @@ impl RemoteReader {
         };
         let response = self.reader.read_at_leader(&request).await;
         let mut seen = self.seen();
-        let end_bytes = seen.bounds.end_bytes;
-        let (log_start, end, end_bytes) = match &response {
-            Ok(it) => (
-                offset(it.log_start_offset),
-                offset(it.end_offset),
-                it.end_bytes,
-            ),
-            Err(Error::OffsetOutOfRange { log_start, end, .. }) => (*log_start, *end, end_bytes),
+        seen.bounds = match &response {
+            Ok(it) => Bounds {
+                log_start: offset(it.log_start_offset),
+                end: offset(it.end_offset),
+                end_bytes: it.end_bytes,
+                // The response to a clone may be older than a read that is about to be checked.
+                tombstone_horizon: offset(it.tombstone_horizon).max(seen.bounds.tombstone_horizon),
+            },
+            &Err(Error::OffsetOutOfRange { log_start, end, .. }) => Bounds {
+                log_start,
+                end,
+                ..seen.bounds
+            },
             Err(_) => return response,
         };
         seen.updated = Instant::now();
-        seen.bounds = Bounds {
-            log_start,
-            end,
-            end_bytes,
-        };
         drop(seen);
         response
     }
@@ -238,7 +234,7 @@ impl Reader {
             return Ok(ReadResponse::default());
         };
         let mut reader = self.local_reader(log);
-        let mut response = ReadResponse::default();
+        let (mut response, mut version) = (ReadResponse::default(), None);
         match &request.question {
             Some(Question::Start(start)) => {
                 response.offset = reader.resolve(from_position(start)).await?.into();
@@ -260,8 +256,11 @@ impl Reader {
             Some(Question::Fetch(fetch)) => {
                 let from = reader.resolve(Start::Offset(fetch.offset)).await?;
                 let bytes_max = fetch.bytes_max.unsigned_abs() as usize;
-                let batches = reader.read(from, Offset(u64::MAX), bytes_max).await?;
-                response.batches = batches.iter().map(stored_batch).collect();
+                let (batches, base) = reader
+                    .read_versioned(from, Offset(u64::MAX), bytes_max)
+                    .await?;
+                response.batches = batches.iter().map(ReadBatch::stored).collect();
+                version = Some(base);
             }
             Some(Question::Wait(wait)) => {
                 let more = More {
@@ -275,7 +274,10 @@ impl Reader {
                 }
             }
             Some(Question::AppendTimeOffset(from)) => {
-                response.append_time_ms = reader.append_time_ms(offset(*from)).await?;
+                let from = offset(*from).max(reader.bounds().log_start);
+                response.offset = from.into();
+                response.append_time_ms = reader.append_time_ms(from).await?;
+                response.hole_count = log.hole_count(from).boxed().await;
                 response.size_bytes = log.raft_group.stored_bytes();
             }
             Some(Question::Scan(scan)) => {
@@ -284,6 +286,9 @@ impl Reader {
             }
             None => return Err(Error::invalid("question", "must be given")),
         }
+        let version = version.unwrap_or_else(|| log.base_version());
+        response.compacted_offset = version.end.into();
+        response.tombstone_horizon = version.tombstone_horizon.into();
         let bounds = reader.bounds();
         response.log_start_offset = bounds.log_start.into();
         response.end_offset = bounds.end.into();
@@ -367,31 +372,14 @@ pub(crate) fn from_position(start: &v1::StartPosition) -> Start {
     }
 }
 
-pub(super) fn stored_batch(batch: &ReadBatch) -> v1::StoredBatch {
-    v1::StoredBatch {
-        base_offset: batch.base_offset.into(),
-        append_time_ms: batch.append_time_ms,
-        batch: Some(batch.packed()),
-    }
-}
-
 pub(super) fn read_batches(response: ReadResponse) -> Result<Vec<ReadBatch>, Error> {
     // Leaving one out would hide its records.
-    let batches: Option<_> = response.batches.into_iter().map(read_batch).collect();
+    let batches: Option<_> = response
+        .batches
+        .into_iter()
+        .map(ReadBatch::from_stored)
+        .collect();
     batches.ok_or_else(|| Error::Internal {
-        detail: "the partition's leader sent an empty batch".to_owned(),
-    })
-}
-
-fn read_batch(stored: v1::StoredBatch) -> Option<ReadBatch> {
-    let batch = stored.batch?;
-    Some(ReadBatch {
-        buffer_bytes: None,
-        base_offset: offset(stored.base_offset),
-        append_time_ms: stored.append_time_ms,
-        compression: batch.compression,
-        record_count: batch.record_count.unsigned_abs(),
-        crc32c: batch.crc32c,
-        records: batch.records,
+        detail: "the partition's leader sent a malformed batch".to_owned(),
     })
 }

@@ -15,7 +15,7 @@ use kelda_cel::{Filter, Record};
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
     batch::framed_len,
-    internal::v1::{ReadResponse, Scan, Scanned, ScannedRecord, read_request::Question},
+    internal::v1::{Scan, Scanned, ScannedRecord, read_request::Question},
 };
 use kelda_storage::Damage;
 use tokio::time::timeout;
@@ -23,9 +23,9 @@ use tokio::time::timeout;
 use super::{
     Reader,
     local::LocalReader,
-    pages::{PAGE_BYTES, Page},
+    pages::{PAGE_BYTES, Packed, Page},
     records::{PageRecord, RECORD_OVERHEAD_MAX},
-    remote::{offset, stored_batch},
+    remote::offset,
 };
 use crate::{Error, Start, timing::CATCH_UP_TIMEOUT};
 
@@ -51,7 +51,7 @@ struct Scanning {
 enum Input {
     /// A slice that waits for its turn must not keep a page that the cache has dropped.
     Cached(Weak<Page>),
-    Read(Box<ReadResponse>),
+    Read(Packed),
 }
 
 /// Most bytes that an encoded record takes in a message.
@@ -144,17 +144,10 @@ impl Reader {
     }
 
     async fn input(&self, local: &LocalReader, id: PartitionId, at: i64) -> Result<Input, Error> {
-        local.check_retained(offset(at))?;
-        if let Some(page) = self.path.pages.get(id, at) {
-            return Ok(Input::Cached(Arc::downgrade(&page)));
-        }
-        let bounds = local.bounds();
-        let batches = local.read(offset(at), bounds.end, PAGE_BYTES).await?;
-        Ok(Input::Read(Box::new(ReadResponse {
-            log_start_offset: bounds.log_start.into(),
-            batches: batches.iter().map(stored_batch).collect(),
-            ..ReadResponse::default()
-        })))
+        Ok(match self.cached_here(local, id, at)? {
+            Some(page) => Input::Cached(Arc::downgrade(&page)),
+            None => Input::Read(Packed::read(local, offset(at), PAGE_BYTES).await?),
+        })
     }
 
     /// `None` if the batches cannot be decoded.
@@ -182,6 +175,11 @@ impl Scanning {
     fn judge(&mut self, page: &Page) {
         let mut fuel = 0;
         for record in page.records_from(self.found.next_offset) {
+            // The scan ends in a hole.
+            if record.offset >= self.scan.end_offset {
+                (self.found.next_offset, self.is_over) = (self.scan.end_offset, true);
+                return;
+            }
             let view = Record {
                 encoded: record.encoded,
                 partition: self.id.number.0.into(),

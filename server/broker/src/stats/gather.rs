@@ -133,6 +133,8 @@ impl Stats {
                         end_offset: bounds.end.into(),
                         end_bytes: bounds.end_bytes.cast_signed(),
                         size_bytes: log.raft_group.stored_bytes().cast_signed(),
+                        compacted_offset: log.base_version().end.into(),
+                        hole_count: log.hole_count(bounds.log_start).await.cast_signed(),
                     });
                 }
             }

@@ -187,12 +187,49 @@ impl Stats {
         let named = request.topics.iter().filter_map(|it| catalog.topic(it));
         let topics = named.map(|it| (it.id, self.topic_past(it, &found, wall_ms)));
         let topics: BTreeMap<_, _> = topics.collect();
-        let logs = found.logs;
+        let deadline = Instant::now() + NODE_TIMEOUT;
         for (group, past) in batch.iter().zip(pasts) {
+            let logs = self
+                .logs_without_holes(group, catalog, &found.logs, deadline)
+                .await;
             let history = &mut tables[group.table].history;
             history.add(wall_ms, (group.outline.as_ref(), past), &logs, &topics);
             tables[group.table].add(group, catalog, &logs);
         }
+    }
+
+    /// The logs of a consumer group, each shortened by the holes that lie ahead of it. Those not counted in time stay.
+    async fn logs_without_holes(
+        &self,
+        group: &Decoded,
+        catalog: &Catalog,
+        all: &Logs,
+        deadline: Instant,
+    ) -> Logs {
+        let Some(outline) = &group.outline else {
+            return Logs::new();
+        };
+        let log_of = |id: PartitionId| Some((id, *all.get(&id)?));
+        let mut logs: Logs = outline.needed().filter_map(|it| log_of(it.0)).collect();
+        let mut within_base = Vec::new();
+        for (id, log) in logs.iter_mut().filter(|(_, it)| it.hole_count > 0) {
+            let position = outline.unread_position(*id);
+            if position.offset <= log.start_offset {
+                log.end_offset -= log.hole_count;
+            } else if position.offset < log.compacted_offset {
+                within_base.push((*id, position));
+            }
+        }
+        if !within_base.is_empty()
+            && let Some(left) = deadline.checked_duration_since(Instant::now())
+        {
+            for (id, read) in Box::pin(self.consumer_groups.ask_logs(within_base, left)).await {
+                logs.entry(id)
+                    .and_modify(|it| it.end_offset -= read.hole_count.cast_signed());
+            }
+        }
+        logs.extend(group.dead_letter_topic(catalog).and_then(|it| log_of(it.1)));
+        logs
     }
 }
 

@@ -1,7 +1,7 @@
 //! Figures for dashboards. The node that is called asks every node about the things that it leads, and adds the answers up.
 //!
-//! Nothing here goes through the router or confirms a leader, because that would wake Raft groups. So for a moment two nodes
-//! may answer for one partition, or none. Start reading at [`Stats::cluster`]; `lag.rs` measures the consumer groups.
+//! Only the lag within a base goes through the router or confirms a leader, because that wakes Raft groups. So for a moment two
+//! nodes may answer for one partition, or none. Start reading at [`Stats::cluster`]; `lag.rs` measures the consumer groups.
 
 mod gather;
 mod history;
@@ -207,7 +207,10 @@ fn topic_stats(topic: &Topic, found: &Gathered, visible: &Visibility) -> v1::Top
             sum.missing_partition_count += 1;
             continue;
         };
-        add(&mut sum.records, log.end_offset - log.start_offset);
+        add(
+            &mut sum.records,
+            (log.end_offset - log.start_offset).saturating_sub(log.hole_count),
+        );
         add(&mut sum.size_bytes, log.size_bytes);
         add(&mut sum.produced_records, log.end_offset);
         add(&mut sum.produced_bytes, log.end_bytes);

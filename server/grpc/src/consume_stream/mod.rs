@@ -5,6 +5,7 @@
 //! is read or thousands. The channel to the connection holds one message while the next is read; a slow client fills
 //! it, and reading stops.
 
+mod deliver;
 mod pieces;
 mod plan;
 mod read;
@@ -24,8 +25,8 @@ use kelda_broker::{
     Bounds, Cost, Error, More, PartitionReader, Proof, Reader, Throttle, Throttled, may,
 };
 use kelda_proto::v1::{
-    ConsumeEnd, ConsumeGap, ConsumeHeartbeat, ConsumePartitionsAdded, ConsumeRecords,
-    ConsumeRequest, ConsumeResponse, ConsumeStarted, PartitionPosition, consume_response::Event,
+    ConsumeEnd, ConsumeGap, ConsumeHeartbeat, ConsumePartitionsAdded, ConsumeRequest,
+    ConsumeResponse, ConsumeStarted, PartitionPosition, consume_response::Event,
 };
 use kelda_telemetry::{StreamTrace, Trace};
 use kelda_types::Offset;
@@ -37,12 +38,11 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
     convert,
     encoded::Encoded,
-    records::Outgoing,
     status::{status, unread},
 };
 
@@ -68,12 +68,14 @@ pub(super) async fn events(
     proof: &Proof<may::Consume>,
     (reader, throttle): (Reader, Throttle),
     stopping: CancellationToken,
-    (request, is_legacy): (ConsumeRequest, bool),
+    (request, is_legacy): (Request<ConsumeRequest>, bool),
     answer: Arc<Answer>,
     share: Share,
     unread_timeout: Duration,
 ) -> Result<BoxStream<'static, Result<Bytes, Status>>, Error> {
-    let mut plan = Plan::check(request)?;
+    let accepts_holes = is_legacy || deliver::accepts_holes(request.metadata());
+    let mut plan = Plan::check(request.into_inner())?;
+    plan.announces_holes &= !accepts_holes;
     plan.format = plan.format.on_port(is_legacy);
     let named: Vec<_> = plan.partitions.keys().copied().collect();
     share.fit(plan.partition_count(&reader.catalog()))?;
@@ -176,6 +178,8 @@ struct Partition {
     end: Offset,
     /// Where the stream leaves the partition; `None` with `follow`.
     stop_at: Option<Offset>,
+    /// The reader knows that the tombstones before this offset are gone.
+    tombstone_horizon: Offset,
 }
 
 impl Stream {
@@ -209,7 +213,7 @@ impl Stream {
 
     /// Adds a partition at its start.
     fn add(&mut self, reader: PartitionReader, start: Result<Offset, Error>) -> Result<(), Error> {
-        let end = reader.bounds().end;
+        let bounds = reader.bounds();
         let position = match start {
             Ok(position) => position,
             Err(error) => {
@@ -227,16 +231,22 @@ impl Stream {
                     partition,
                     from_offset: offset,
                     to_offset: convert::offset(position),
-                    damaged: false,
+                    ..ConsumeGap::default()
                 });
                 position
             }
         };
-        let stop_at = self.plan.stop_at(reader.partition(), end);
+        let saved = self.plan.horizons.get(&reader.partition()).copied();
+        // Otherwise its first read makes a gap of that.
+        if !self.plan.allows_gaps() {
+            reader.check_deletions(position, saved)?;
+        }
+        let stop_at = self.plan.stop_at(reader.partition(), bounds.end);
         self.partitions.push(Partition {
             reader,
             position,
-            end: end.max(position),
+            end: bounds.end.max(position),
+            tombstone_horizon: saved.unwrap_or(bounds.tombstone_horizon),
             stop_at,
         });
         self.schedule(self.partitions.len() - 1);
@@ -402,29 +412,6 @@ impl Stream {
         Ok(())
     }
 
-    async fn deliver_records(&mut self, index: usize, message: Outgoing) -> Result<(), Stopped> {
-        let partition = &mut self.partitions[index];
-        partition.position = message.next_offset;
-        partition.end = partition.reader.bounds().end.max(message.next_offset);
-        if message.records.is_empty() && message.batches.is_empty() {
-            return Ok(());
-        }
-        let records = ConsumeRecords {
-            partition: partition.reader.partition().0,
-            records: Vec::new(),
-            batches: Vec::new(),
-            schema_version: self.reader.schema_version(&self.plan.topic),
-            throttled_ms: self.throttled.take_ms(),
-            next_offset: convert::offset(partition.position),
-            end_offset: convert::offset(partition.end),
-            end_age_ms: convert::milliseconds(partition.reader.age()),
-        };
-        // Only heartbeats tell how far the partitions without matches are.
-        let replaces_heartbeat = self.plan.filter.is_empty();
-        self.deliver(pieces::encode(records, message), replaces_heartbeat)
-            .await
-    }
-
     async fn heartbeat(&mut self) -> Result<(), Stopped> {
         let turn = self.plan.turn(self.told, self.partitions.len());
         let told = turn.end;
@@ -480,12 +467,15 @@ impl Stream {
 }
 
 fn position(partition: &mut Partition) -> PartitionPosition {
-    partition.end = partition.end.max(partition.reader.bounds().end);
+    let bounds = partition.reader.bounds();
+    partition.end = partition.end.max(bounds.end);
     PartitionPosition {
         partition: partition.reader.partition().0,
         next_offset: convert::offset(partition.position),
         end_offset: convert::offset(partition.end),
         end_age_ms: convert::milliseconds(partition.reader.age()),
+        tombstone_horizon: convert::offset(partition.tombstone_horizon),
+        log_start_offset: convert::offset(bounds.log_start),
     }
 }
 

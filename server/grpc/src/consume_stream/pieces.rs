@@ -96,6 +96,7 @@ mod tests {
                 crc32c: number.into(),
                 records: vec![number; *length].into(),
             }),
+            ..StoredBatch::default()
         };
         Outgoing {
             batches: lengths.iter().zip(0..).map(stored).collect(),

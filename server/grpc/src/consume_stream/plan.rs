@@ -25,6 +25,11 @@ pub(super) struct Plan {
     pub(super) partitions: BTreeMap<PartitionNumber, Start>,
     /// Those of them that have an end of their own.
     ends: BTreeMap<PartitionNumber, Offset>,
+    /// Those of them whose tombstone horizon the client has saved.
+    pub(super) horizons: BTreeMap<PartitionNumber, Offset>,
+    pub(super) checks_deletions: bool,
+    /// Whether a gap goes before each hole.
+    pub(super) announces_holes: bool,
     /// Whether the others are read, too.
     pub(super) all: bool,
     /// Where to start in the others.
@@ -50,7 +55,7 @@ impl Plan {
         checks.few("partitions", request.partitions.len())?;
         let all = request.all_partitions || request.partitions.is_empty();
         let ends = check_ends(&mut checks, &request);
-        let mut partitions = BTreeMap::new();
+        let (mut partitions, mut horizons) = (BTreeMap::new(), BTreeMap::new());
         for (index, partition) in request.partitions.into_iter().enumerate() {
             let number = PartitionNumber(partition.partition);
             if partitions.contains_key(&number) {
@@ -64,16 +69,13 @@ impl Plan {
                 }),
             };
             partitions.insert(number, own);
-        }
-        let heartbeat_ms = match request.heartbeat_interval_ms {
-            0 => HEARTBEAT_MS_DEFAULT,
-            given @ HEARTBEAT_MS_MIN..=HEARTBEAT_MS_MAX => given,
-            _ => {
-                let rule = format!("must be 0, or {HEARTBEAT_MS_MIN} to {HEARTBEAT_MS_MAX}");
-                checks.fail("heartbeat_interval_ms", rule);
-                HEARTBEAT_MS_DEFAULT
+            match convert::horizon(partition.tombstone_horizon, own) {
+                Ok(Some(saved)) if request.check_deletions => _ = horizons.insert(number, saved),
+                Ok(_) => {}
+                Err(it) => checks.fail(format!("partitions[{index}].{}", it.field), it.message),
             }
-        };
+        }
+        let heartbeat = check_heartbeat(&mut checks, request.heartbeat_interval_ms);
         let bytes_max = checks.number(
             "message_bytes_max",
             request.message_bytes_max,
@@ -81,6 +83,7 @@ impl Plan {
             convert::most(MESSAGE_BYTES_MAX),
         );
         let format = checks.take(convert::format(request.format));
+        let format = format.sparse_if(request.sparse_batches);
         let policy = OutOfRangePolicy::try_from(request.on_out_of_range).unwrap_or_else(|_| {
             checks.fail("on_out_of_range", "must be FAIL, EARLIEST or LATEST");
             OutOfRangePolicy::Fail
@@ -91,6 +94,9 @@ impl Plan {
             topic_id: request.topic_id.map(TopicId),
             partitions,
             ends,
+            horizons,
+            checks_deletions: request.check_deletions,
+            announces_holes: format == Format::Batches && request.filter.is_empty(),
             all,
             start,
             follow: request.follow,
@@ -98,7 +104,7 @@ impl Plan {
             policy,
             skip_damaged: request.skip_damaged,
             filter: request.filter.into(),
-            heartbeat: Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs())),
+            heartbeat,
             bytes_max: convert::size(bytes_max),
         })
     }
@@ -136,6 +142,13 @@ impl Plan {
         start..partitions.min(start.saturating_add(most))
     }
 
+    pub(super) fn allows_gaps(&self) -> bool {
+        matches!(
+            self.policy,
+            OutOfRangePolicy::Earliest | OutOfRangePolicy::Latest
+        )
+    }
+
     /// Where to go on when the position is outside the log, or `error` if the client wants to hear of it.
     pub(super) fn when_out_of_range(
         &self,
@@ -169,6 +182,19 @@ fn in_partition(partition: i32, error: Error) -> Error {
         .with("log_start_offset", &log_start)
         .with("end_offset", &end);
     Error::Remote(Box::new(reply))
+}
+
+fn check_heartbeat(checks: &mut Checks, interval_ms: i32) -> Duration {
+    let interval_ms = match interval_ms {
+        0 => HEARTBEAT_MS_DEFAULT,
+        given @ HEARTBEAT_MS_MIN..=HEARTBEAT_MS_MAX => given,
+        _ => {
+            let rule = format!("must be 0, or {HEARTBEAT_MS_MIN} to {HEARTBEAT_MS_MAX}");
+            checks.fail("heartbeat_interval_ms", rule);
+            HEARTBEAT_MS_DEFAULT
+        }
+    };
+    Duration::from_millis(u64::from(interval_ms.unsigned_abs()))
 }
 
 fn check_ends(checks: &mut Checks, request: &ConsumeRequest) -> BTreeMap<PartitionNumber, Offset> {

@@ -19,7 +19,8 @@ use crate::{
 pub(crate) struct Read {
     pub(crate) partition: PartitionReader,
     pub(crate) wanted: Wanted,
-    pub(crate) to: Offset,
+    /// That of a reader that must not miss a deletion.
+    pub(crate) tombstone_horizon: Option<Offset>,
     /// Empty: none.
     pub(crate) filter: Arc<str>,
     /// A member of a consumer group reads from the nearest replica, and plain records from the cache of pages.
@@ -40,13 +41,17 @@ impl Read {
             wanted: Wanted {
                 format: stream.plan.format,
                 from: partition.position,
+                to,
                 field: CONSUMED_RECORDS,
                 bytes_max: stream.plan.bytes_max,
                 in_all: READ_BYTES_DEFAULT,
                 // The end may lie within a batch.
                 records_max: to.0 - partition.position.0,
             },
-            to,
+            tombstone_horizon: stream
+                .plan
+                .checks_deletions
+                .then_some(partition.tombstone_horizon),
             filter: Arc::clone(&stream.plan.filter),
             is_for_member: false,
             throttled: Arc::clone(&stream.throttled),
@@ -78,7 +83,12 @@ impl Read {
                 in_all: if room.is_lean() { 0 } else { wanted.in_all },
                 ..wanted
             };
-            let outgoing = self.read(wanted).await?;
+            let outgoing = self.read(wanted).await;
+            // Also at damage, since a skip may pass a dropped tombstone too.
+            if !matches!(outgoing, Err(Error::OffsetOutOfRange { .. })) {
+                partition.check_deletions(wanted.from, self.tombstone_horizon)?;
+            }
+            let outgoing = outgoing?;
             let bytes = outgoing.iter().map(Outgoing::bytes).sum();
             if let Some(larger) = wanted.format.larger_room(bytes, reserved) {
                 room_min = larger;
@@ -111,7 +121,7 @@ impl Read {
             };
             let reading = self.partition.read_filtered(
                 &self.filter,
-                wanted.from..self.to,
+                wanted.from..wanted.to,
                 size,
                 &self.throttle,
             );
@@ -126,7 +136,7 @@ impl Read {
         let batches = match (self.is_for_member, wanted.format) {
             (false, _) => {
                 self.partition
-                    .read(wanted.from, self.to, wanted.bytes_max)
+                    .read(wanted.from, wanted.to, wanted.bytes_max)
                     .await?
             }
             (true, Format::Batches) => self.partition.read_nearby(from, wanted.bytes_max).await?,

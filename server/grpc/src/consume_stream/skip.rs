@@ -1,6 +1,6 @@
-//! How a stream goes on when its next records are deleted or damaged.
+//! How a stream goes on when its next records are deleted or damaged, or it has missed deletions.
 
-use kelda_broker::Error;
+use kelda_broker::{Error, TableError};
 use kelda_proto::v1::ConsumeGap;
 use kelda_types::Offset;
 
@@ -20,7 +20,17 @@ impl Partition {
                     partition,
                     from_offset: convert::offset(self.position),
                     to_offset: convert::offset(next),
-                    damaged: false,
+                    ..ConsumeGap::default()
+                }
+            }
+            Error::Table(TableError::DeletionsMissed { horizon, .. }) if plan.allows_gaps() => {
+                self.tombstone_horizon = horizon;
+                ConsumeGap {
+                    partition: self.reader.partition().0,
+                    from_offset: convert::offset(self.position),
+                    to_offset: convert::offset(self.position),
+                    tombstone_horizon: Some(convert::offset(horizon)),
+                    ..ConsumeGap::default()
                 }
             }
             _ if plan.skip_damaged => {

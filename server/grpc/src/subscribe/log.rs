@@ -284,6 +284,7 @@ impl LogFeed {
             let wanted = Wanted {
                 format: self.format,
                 from: self.partitions[&key].position.unwrap_or_default(),
+                to: Offset(u64::MAX),
                 field: CONSUMED_RECORDS,
                 bytes_max: credit.bytes.min(READ_BYTES_DEFAULT as i64) as usize,
                 in_all: 0,
@@ -292,7 +293,7 @@ impl LogFeed {
             let read = Read {
                 partition,
                 wanted,
-                to: Offset(u64::MAX),
+                tombstone_horizon: None,
                 filter: Arc::clone(&self.filtering.filter),
                 is_for_member: true,
                 throttled,
@@ -424,7 +425,7 @@ impl LogFeed {
             if message.amount.records == 0 {
                 continue;
             }
-            let first_offset = message.matches.first().copied().unwrap_or(from);
+            let first_offset = message.first_offset.unwrap_or(from);
             let end = message.matches.last().map_or(next_offset, |it| it + 1);
             partition.headway.sent(first_offset, end);
             let event = GroupRecords {

@@ -44,6 +44,7 @@ fn batches() -> (Vec<new::StoredBatch>, Vec<old::StoredBatch>) {
                 crc32c: 4,
                 records: vec![8; 300].into(),
             }),
+            ..Default::default()
         };
         let old = old::StoredBatch {
             base_offset: 1,
@@ -128,6 +129,7 @@ fn streamed_batches_have_the_old_compressions_and_keep_their_length() {
         end_age_ms: 4,
         throttled_ms: 5,
         schema_version: 6,
+        ..Default::default()
     }));
     let expected = old::consume_response::Event::Records(old::consume_response::Records {
         partition: 1,

@@ -21,6 +21,8 @@ pub enum Judged {
     Matched(Vec<Found>),
     /// So many do not match.
     Unmatched(i64),
+    /// Compaction has removed so many.
+    Hole(i64),
     /// The filter failed on this record, for this reason.
     Failed(Found, String),
 }
@@ -29,7 +31,7 @@ impl Judged {
     fn count(&self) -> i64 {
         match self {
             Self::Matched(found) => found.len() as i64,
-            Self::Unmatched(count) => *count,
+            Self::Unmatched(count) | Self::Hole(count) => *count,
             Self::Failed(..) => 1,
         }
     }
@@ -105,6 +107,7 @@ impl ConsumerGroup {
                     self.forget_damage(id, from..from + count);
                     self.skip_to(id, from + count, RecordState::Filtered);
                 }
+                Judged::Hole(count) => self.skip_to(id, from + count, RecordState::Passed),
                 Judged::Failed(found, cause) => {
                     self.admit(id, from, &[*found]);
                     self.fail_if_read((id, from), cause);
@@ -134,6 +137,7 @@ impl ConsumerGroup {
             match run {
                 Judged::Matched(found) => self.evict_unread(deletion, from, found),
                 Judged::Unmatched(_) => self.skip_to(id, end, RecordState::Filtered),
+                Judged::Hole(_) => self.skip_to(id, end, RecordState::Passed),
                 Judged::Failed(found, cause) => {
                     self.evict_unread(deletion, from, &[*found]);
                     // A retry delivers a dead letter of any other reason without the filter.

@@ -1,6 +1,7 @@
 //! Lost records: a log has deleted them before the consumer group was done with them. Each is counted once.
 //!
 //! Damaged records leave the same way, as do those that a filter passes over. Their `cause` is `Damaged` or `Filtered`.
+//! That of a hole is `Passed`, and nothing counts it.
 
 use std::ops::Range;
 
@@ -108,6 +109,20 @@ impl ConsumerGroup {
         self.note_unread(id);
     }
 
+    /// Compaction has removed these records, in a pass that began before the queue came to them. They count as holes, as if the
+    /// pass had ended earlier. Only those that the queue has tried are lost.
+    pub fn drop_compacted(&mut self, id: PartitionId, offsets: &[i64]) {
+        for at in offsets.iter().map(|offset| (id, *offset)) {
+            let cause = match self.queue.state(at) {
+                None | Some(State::Leased { .. } | State::Unread) => continue,
+                Some(_) if !self.queue.record(at).needs_log() => continue,
+                Some(_) if self.queue.record(at).attempts > 0 => RecordState::Lost,
+                Some(_) => RecordState::Passed,
+            };
+            self.lose_record(at, cause);
+        }
+    }
+
     /// The dead-letter topic has deleted the bytes of the records that came back from before this offset.
     pub(super) fn lose_letters(&mut self, log_start: i64) {
         let gone = self
@@ -125,7 +140,7 @@ impl ConsumerGroup {
     }
 
     pub(super) fn lose(&mut self, id: PartitionId, offsets: Range<i64>, cause: RecordState) {
-        if offsets.is_empty() {
+        if offsets.is_empty() || cause == RecordState::Passed {
             return;
         }
         let count = offsets.end - offsets.start;

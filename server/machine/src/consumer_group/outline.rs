@@ -111,6 +111,11 @@ impl Outline {
             .map(|(id, it)| (*id, self.group.position_with(*id, it.stored.summary)))
     }
 
+    /// As [`ConsumerGroup::unread_position`].
+    pub fn unread_position(&self, id: PartitionId) -> GroupPosition {
+        self.group.unread_position(id)
+    }
+
     /// The topic of each partition.
     pub fn topics(&self) -> impl Iterator<Item = &str> {
         self.group.partitions().map(|(_, topic)| topic)

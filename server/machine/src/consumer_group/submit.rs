@@ -107,6 +107,12 @@ impl ConsumerGroup {
             let id = PartitionId::new(start.topic_id, start.partition);
             self.observe(id, start.offset..start.offset);
         }
+        for gone in &submit.compacted {
+            self.drop_compacted(
+                PartitionId::new(gone.topic_id, gone.partition),
+                &gone.offsets,
+            );
+        }
         for unpaid in &submit.unpaid {
             self.charge(&unpaid.topic, unpaid.size_bytes);
         }

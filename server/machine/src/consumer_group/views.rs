@@ -151,6 +151,11 @@ impl ConsumerGroup {
         self.position_with(id, self.queue.summary(id))
     }
 
+    /// As [`ConsumerGroup::position`], without the records that a queue has read.
+    pub fn unread_position(&self, id: PartitionId) -> GroupPosition {
+        self.position_with(id, None)
+    }
+
     /// The committed offset of one of its partitions, in the mode LOG. Without one, the first offset that it has lost, so that
     /// the next owner hears of the gap.
     pub fn committed(&self, id: PartitionId) -> Option<i64> {

@@ -90,6 +90,7 @@ impl Running {
                 end: offset(log.end_offset),
             });
         }
+        let compacted_offset = log.compacted_offset;
         let logs = Logs::from([(id, log)]);
         let mut described = self
             .call(|group, _| {
@@ -98,7 +99,11 @@ impl Running {
             })
             .await?;
         if described.state() == RecordState::Done {
-            described.set_state(self.done_or_filtered(id, record).boxed().await);
+            described.set_state(
+                self.done_or_filtered(id, record, compacted_offset)
+                    .boxed()
+                    .await,
+            );
         }
         // The caller may go on to list or retry it.
         if described.state() == RecordState::DeadLetter {
@@ -113,7 +118,7 @@ impl Running {
             state
                 .group
                 .partitions()
-                .map(|(id, _)| (id, state.group.position(id)))
+                .map(|(id, _)| (id, state.group.unread_position(id)))
                 .collect()
         });
         let logs = self
@@ -140,8 +145,8 @@ impl Running {
         logs: &Logs,
     ) -> GroupPosition {
         let mut position = group.position(id);
-        self.reader
-            .fit_lag(&mut position, logs.get(&id), group.is_queue());
+        let unread = group.is_queue().then(|| group.unread_position(id).offset);
+        self.reader.fit_lag(&mut position, logs.get(&id), unread);
         position.offset = group.committed(id).unwrap_or(position.offset);
         position
     }

@@ -32,6 +32,7 @@ pub(super) async fn evict(running: &Running, mut deletion: Deletion, deadline: I
             is_unfinished: evicted.is_err(),
             is_blocked: offset < state.group.held_from(&deletion),
             working_offset: None,
+            unread_offset: None,
         };
         hold.working_offset = gets_on(&deletion, &hold).then_some(offset);
         hold
@@ -90,7 +91,11 @@ async fn find_evicted(
     // A filter that is not applied must not keep the disks from being freed, so it fails on each record. A retry applies it.
     if let Some(cause) = why_unjudged(running, &filter, deletion, from).boxed().await {
         let found = find_all(running, log, from).await?.into_iter();
-        let failed = found.map(|it| Judged::Failed(it, cause.clone()));
+        let fail = |it| Judged::Failed(it, cause.clone());
+        let failed = found.flat_map(|run| match run {
+            Judged::Matched(found) => found.into_iter().map(fail).collect(),
+            hole => vec![hole],
+        });
         return Ok((filter, failed.collect()));
     }
     let (found, _) = find(running, log, from, &filter, i64::MAX).await?;

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{
-    filter::judged,
+    filter::{judged, unfiltered},
     running::{Running, State},
 };
 use crate::{Error, More, PageRecord, PartitionReader, consumer_groups::key_hash};
@@ -253,8 +253,7 @@ pub(super) async fn find(
         let unmatched_bytes = scanned.scanned_bytes.saturating_sub(found_bytes.sum());
         return Ok((judged(scanned, from), unmatched_bytes));
     }
-    let all = find_all(running, (id, topic), from).await?;
-    Ok((vec![Judged::Matched(all)], 0))
+    Ok((find_all(running, (id, topic), from).await?, 0))
 }
 
 /// As [`find`], without a filter.
@@ -262,10 +261,10 @@ pub(super) async fn find_all(
     running: &Running,
     (id, topic): (PartitionId, &str),
     from: i64,
-) -> Result<Vec<Found>, Error> {
+) -> Result<Vec<Judged>, Error> {
     let page = running.reader.page(topic, id, from).await?;
     let records = page.records_from(from).take(READ_RECORDS_MAX);
-    Ok(records.map(found).collect())
+    Ok(unfiltered(records, from))
 }
 
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
@@ -391,6 +390,18 @@ async fn write_dead_letters(running: &Running, id: PartitionId, mut dead: Vec<De
             if dead.len() < count && !tell(running, |group| group.skips_damaged()) {
                 sleep(RETRY).await;
             }
+        }
+        Err(error) if error.is_hole() => {
+            let (offsets, mut holes) =
+                (Vec::from_iter(dead.iter().map(|it| it.offset)), Vec::new());
+            let topic = dead.first().map_or("", |it| &it.topic);
+            running
+                .reader
+                .find_holes(topic, id, &offsets, &mut holes)
+                .boxed()
+                .await;
+            tell(running, |group| group.drop_compacted(id, &holes));
+            running.commit().await;
         }
         Err(error) => {
             if tell(running, |group| unless_deleted(group, id, &error)).is_some() {

@@ -16,7 +16,7 @@ use super::{
     feed::found,
     running::{Running, State},
 };
-use crate::{Error, Reader, consumer_groups::redact::unquote_filter};
+use crate::{Error, PageRecord, Reader, consumer_groups::redact::unquote_filter};
 
 impl Running {
     /// As [`Running::change`]. `work` also hears whether `filter` means the same as the one that the consumer group has by then.
@@ -106,13 +106,23 @@ impl Running {
         }
     }
 
-    /// The state of a record that the history has as done, since it does not store those that did not match.
+    /// The state of a record that the history has as done, since it stores neither holes nor those that did not match.
     pub(super) async fn done_or_filtered(
         &self,
         id: PartitionId,
         record: &DescribeRecordRequest,
+        compacted_offset: i64,
     ) -> RecordState {
         let at = record.offset;
+        if at < compacted_offset
+            && self
+                .reader
+                .pick(&record.topic, id, &[at], |_| ())
+                .await
+                .is_err()
+        {
+            return RecordState::Passed;
+        }
         let Some(filter) =
             self.with_state(|state, _| state.group.filter_of(id, at).map(str::to_owned))
         else {
@@ -153,7 +163,25 @@ pub(super) async fn check_filter(
     Ok(())
 }
 
-/// All records of a scan that began at offset `next`.
+/// The records of a read that began at offset `next`, and the holes before them.
+pub(super) fn unfiltered<'a>(
+    records: impl Iterator<Item = PageRecord<'a>>,
+    mut next: i64,
+) -> Vec<Judged> {
+    let (mut runs, mut run) = (Vec::new(), Vec::with_capacity(records.size_hint().0));
+    for record in records {
+        if record.offset > next {
+            runs.extend((!run.is_empty()).then(|| Judged::Matched(std::mem::take(&mut run))));
+            runs.push(Judged::Hole(record.offset - next));
+        }
+        next = record.offset + 1;
+        run.push(found(record));
+    }
+    runs.push(Judged::Matched(run));
+    runs
+}
+
+/// All records of a scan that began at offset `next`. A scan does not tell holes from records that do not match.
 pub(super) fn judged(scanned: Scanned, mut next: i64) -> Vec<Judged> {
     let mut runs = Vec::new();
     for record in scanned.records {

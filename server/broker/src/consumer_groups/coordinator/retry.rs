@@ -76,7 +76,9 @@ impl Running {
         };
         let other = match other {
             // Nobody can tell, and the dead letter may be the only copy.
-            Err(error) if error.deleted().is_some() || error.is_corrupt() => return Ok(false),
+            Err(error) if error.deleted().is_some() || error.is_hole() || error.is_corrupt() => {
+                return Ok(false);
+            }
             other => other?,
         };
         let end_offset = letter.range.unwrap_or_default().end_offset;

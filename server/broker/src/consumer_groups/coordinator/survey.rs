@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Coordinator, Tenure, context::CoordinatorContext, describe::LAG_TIMEOUT, stalls};
 use crate::{
+    ConsumerGroups,
     consumer_groups::dead_letters::topic_name,
     directory::lookup::TopicLookup,
     read::lag::{Logs, Source},
@@ -102,6 +103,20 @@ pub(crate) fn coordinated_tables(lookup: &TopicLookup) -> Vec<(PartitionNumber, 
         .collect()
 }
 
+impl ConsumerGroups {
+    /// Asks logs about these positions as a survey does.
+    pub(crate) async fn ask_logs(
+        &self,
+        positions: Vec<(PartitionId, GroupPosition)>,
+        wait_max: Duration,
+    ) -> Logs {
+        self.coordinators
+            .reader
+            .ask_logs(Source::QuietReplica, positions, wait_max)
+            .await
+    }
+}
+
 /// Those that this node holds.
 pub(super) fn tenures(lookup: &TopicLookup) -> Vec<(PartitionNumber, Arc<Tenure>)> {
     let directory = lookup.directory();
@@ -162,9 +177,14 @@ async fn inspect(
     let runs = tenure.running.locked().contains_key(name);
     if !runs && !outline.must_run() {
         let mut positions: Vec<_> = outline.positions().collect();
+        let asked = Vec::from_iter(
+            positions
+                .iter()
+                .map(|(id, _)| (*id, outline.unread_position(*id))),
+        );
         let logs = context
             .reader
-            .ask_logs(Source::QuietReplica, positions.clone(), LAG_TIMEOUT)
+            .ask_logs(Source::QuietReplica, asked, LAG_TIMEOUT)
             .await;
         let has_lost = |(id, needed): (PartitionId, Option<i64>)| {
             logs.get(&id)
@@ -172,9 +192,10 @@ async fn inspect(
         };
         if !outline.needed().any(has_lost) {
             for (id, position) in &mut positions {
-                context
-                    .reader
-                    .fit_lag(position, logs.get(id), outline.is_queue());
+                let unread = outline
+                    .is_queue()
+                    .then(|| outline.unread_position(*id).offset);
+                context.reader.fit_lag(position, logs.get(id), unread);
             }
             return Some((0, positions, logs));
         }

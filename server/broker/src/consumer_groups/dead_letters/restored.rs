@@ -58,9 +58,17 @@ async fn owns_offset(reader: &Reader, id: PartitionId, letter: &DeadLetter) -> R
         Err(error) if error.reason() == ErrorReason::OffsetOutOfRange => return Ok(false),
         page => page?,
     };
-    let found = page.records_from(offset).next().map(|it| it.decode());
-    let both = found.as_ref().zip(letter.record.as_ref());
-    Ok(both.is_some_and(|(it, own)| is_same_record(it, own)))
+    let is_own = |it: LogRecord| {
+        letter
+            .record
+            .as_ref()
+            .is_some_and(|own| is_same_record(&it, own))
+    };
+    // A hole has nothing to deliver either.
+    Ok(page
+        .record_at(offset)
+        .map(|it| it.decode())
+        .is_none_or(is_own))
 }
 
 /// Whether they have all in common that a dead letter keeps.
