@@ -44,9 +44,9 @@ test("the requests, responses and errors of every method fit it", () =>
 
 test("the responses of the plain routes fit it", async () => {
   const name = newName();
-  await caller(byTheDocument).call("CreateTopic", { name }, {});
+  await caller(byTheDocument).call("CreateTopic", { name, config: { keyIndex: true } }, {});
   async function route(method, template, query, body) {
-    const address = `${url}${template.replace(/\{\w+\}/, name)}?${query}`;
+    const address = `${url}${template.replace(/\{\w+\}/g, name)}?${query}`;
     const response = await fetch(address, { method, body, headers: authorization(adminToken) });
     const [type] = response.headers.get("content-type").split(";");
     const shared = document.paths[template][method].responses[200].$ref?.split("/").slice(1);
@@ -58,4 +58,8 @@ test("the responses of the plain routes fit it", async () => {
   await route("get", "/topics/{topic}", "max=1");
   const { records } = await route("post", "/groups/{group}/receive", `topic=${name}&wait=20s`);
   await route("post", "/groups/{group}/ack", new URLSearchParams({ receipt: records[0].receipt }));
+  await route("put", "/topics/{topic}/keys/{key}", "ttl=1h", "value");
+  await route("get", "/topics/{topic}/keys", "max=1");
+  await route("get", "/topics/{topic}/revisions/{key}", "");
+  await route("delete", "/topics/{topic}/keys/{key}", "");
 });

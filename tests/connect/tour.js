@@ -234,6 +234,29 @@ async function schemas({ call, refused }, name) {
   await refused("GetSchema", { topic }, "not_found", "SCHEMA_NOT_FOUND");
 }
 
+async function tables({ call, refused, eventually }, name) {
+  const [topic, config] = [`${name}-table`, { compact: true, keyIndex: true }];
+  await call("CreateTopic", { name: topic, config }, { topic: { config } });
+  // The empty key and revision 0 must not pass for absent ones.
+  const [key, { value, headers }] = [{ topic, key: "" }, RECORD];
+  await call("PutKey", { ...key, ifAbsent: true }, { revision: "0" });
+  await call("PutKey", { ...key, value, headers, ifRevision: "0" }, { revision: "1" });
+  await refused("DeleteKey", { ...key, ifRevision: "0" }, "aborted", "REVISION_MISMATCH");
+  await call("CompactTopic", { topic }, { partitions: [{ endOffset: "2" }] });
+  await eventually(
+    "DescribeTable",
+    { topic },
+    { partitions: [{ compactedRecords: "1", keyCount: "1" }] },
+  );
+  const entry = { value, headers, revision: "1" };
+  const { topicId } = await call("GetKey", key, { entry });
+  await call("ListKeys", { topic }, { entries: [entry] });
+  await call("ListKeyRevisions", key, { entries: [entry] });
+  await call("WatchKeys", key, [{ topicId }], { first: true });
+  await call("DeleteKey", { ...key, ifRevision: "1" }, { revision: "2" });
+  await refused("GetKey", key, "not_found", "KEY_NOT_FOUND");
+}
+
 export async function tour(caller, topic) {
   const parts = [
     records,
@@ -246,6 +269,7 @@ export async function tour(caller, topic) {
     access,
     changes,
     schemas,
+    tables,
   ];
   for (const part of parts) await part(caller, topic);
   assert.equal(caller.uncalled.size, 0, `tour.js lacks ${[...caller.uncalled]}`);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::HeaderName;
+use http::{HeaderName, Method};
 use tower_http::cors::{self, CorsLayer};
 
 use crate::BrowserConfig;
@@ -18,7 +18,7 @@ const EXPOSED_HEADERS: [HeaderName; 3] = [
 pub fn cors(browsers: &BrowserConfig) -> CorsLayer {
     CorsLayer::new()
         .allow_origin(browsers.allowed_origins.clone())
-        .allow_methods([http::Method::POST, http::Method::GET])
+        .allow_methods([Method::POST, Method::GET, Method::PUT, Method::DELETE])
         // To a browser, `*` covers every header but `authorization`.
         .allow_headers(cors::AllowHeaders::mirror_request())
         .expose_headers(EXPOSED_HEADERS)

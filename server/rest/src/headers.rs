@@ -11,7 +11,7 @@ use crate::{
     query::{Query, invalid},
 };
 
-const KEY_HEADER: &str = "kelda-key";
+pub(crate) const KEY_HEADER: &str = "kelda-key";
 const HEADER_PREFIX: &str = "kelda-header-";
 /// Every reader of the topic would see them.
 const SECRET_HEADERS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];

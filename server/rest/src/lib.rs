@@ -3,7 +3,7 @@
 //! Each route becomes a gRPC call on the client stack, with the caller's credentials. So permissions, quotas and budgets hold as
 //! for gRPC, and this crate keeps no state and decides nothing about records.
 //!
-//! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value` and `queue` make the calls. For
+//! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value`, `keys` and `queue` make the calls. For
 //! typed topics, `lines` splits a body and `decoder` asks for ProtoJSON. `events` and `handshake` have CloudEvents, and `status`
 //! chooses the HTTP status of an error.
 
@@ -12,7 +12,9 @@ mod decoder;
 mod events;
 mod handshake;
 mod headers;
+mod keys;
 mod lines;
+mod output;
 mod produce;
 mod query;
 mod queue;
@@ -35,15 +37,29 @@ use tonic::body::Body;
 pub use self::handshake::{AllowedSender, SENDER_HEADER};
 use self::{call::Caller, route::Operation};
 
-/// The routes as a fragment of an OpenAPI document.
-pub const OPENAPI: &str = include_str!("openapi.json");
-
 /// Response headers that the scripts of an allowed origin may read.
-pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER, value::ERROR_HEADER];
+pub const EXPOSED_HEADERS: &[&str] = &[
+    read::POSITION_HEADER,
+    value::ERROR_HEADER,
+    "etag",
+    keys::REVISION_HEADER,
+    keys::EXPIRY_HEADER,
+];
 
 /// Names the message type of a topic from memory, so that untyped topics cost no further call. It checks no permission, so a
 /// response must not reveal its answer.
 pub type TypeOf = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
+
+/// The routes as a fragment of an OpenAPI document.
+pub fn openapi() -> serde_json::Value {
+    let [mut routes, keys] = [
+        include_str!("openapi.json"),
+        include_str!("keys/openapi.json"),
+    ]
+    .map(|it| serde_json::from_str(it).expect("a test reads it"));
+    kelda_connect::openapi::merge(&mut routes, keys);
+    routes
+}
 
 /// Whether a path belongs to these routes.
 pub fn serves(path: &str) -> bool {
@@ -92,6 +108,9 @@ async fn run(operation: Operation, caller: Caller, body: Body) -> Response<Body>
         Operation::Produce(produce) => produce.run(caller, body).await,
         Operation::Read(read) => Box::pin(read.run(caller)).await,
         Operation::Value(get) => get.run(caller, body).await,
+        Operation::GetKey(get) => Box::pin(get.run(caller, body)).await,
+        Operation::WriteKey(write) => Box::pin(write.run(caller, body)).await,
+        Operation::Entries(entries) => Box::pin(entries.run(caller)).await,
         Operation::Receive(receive) => receive.run(caller, body).await,
         Operation::Settle(request) => queue::settle(caller, request, body).await,
         Operation::Handshake(handshake) => Box::pin(handshake.run(caller)).await,

@@ -41,7 +41,7 @@ pub(crate) fn records(
 }
 
 /// Windows PowerShell saves files so. No protobuf message begins with one of these marks.
-fn from_utf16(body: &[u8]) -> Option<String> {
+pub(crate) fn from_utf16(body: &[u8]) -> Option<String> {
     let (pairs, odd) = body.as_chunks::<2>();
     let unit = match (pairs.first()?, odd) {
         ([0xff, 0xfe], []) => u16::from_le_bytes,

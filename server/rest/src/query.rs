@@ -30,6 +30,8 @@ impl Query {
             let Some(name) = known.iter().find(|it| **it == name) else {
                 let cause = if query.contains("filter=") && query.contains("&&") {
                     "unknown parameter; write the && of a filter as %26%26".to_owned()
+                } else if known.is_empty() {
+                    "unknown parameter; this route takes none".to_owned()
                 } else {
                     format!("unknown parameter; this route takes {}", known.join(", "))
                 };
@@ -70,9 +72,16 @@ impl Query {
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<Option<T>, Status> {
+        self.bytes(name)?
+            .map(|it| parsed(name, &it, parse))
+            .transpose()
+    }
+
+    /// The same, for a parameter that need not be text.
+    pub(crate) fn bytes(&self, name: &str) -> Result<Option<Bytes>, Status> {
         let mut values = self.values(name);
         match (values.next(), values.next()) {
-            (value, None) => value.map(|it| parsed(name, it, parse)).transpose(),
+            (value, None) => Ok(value.cloned()),
             _ => Err(invalid(name, "give it only once")),
         }
     }

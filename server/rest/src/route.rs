@@ -8,20 +8,22 @@ use tonic::{Status, body::Body};
 
 use crate::{
     handshake::{Handshake, SENDER_HEADER},
+    keys::{self, Entries, GetKey, WriteKey},
     produce::{self, Produce},
     queue::{self, Receive},
     read::Read,
     value::GetValue,
 };
 
-/// One more than any route has.
+/// One more than any route has, apart from the slashes of a key.
 const SEGMENTS_MAX: usize = 5;
-const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/OFFSET, or /groups/GROUP/ with receive, ack, \
+const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/OFFSET, /topics/TOPIC/ with keys, keys/KEY, \
+                      revisions/KEY or watch, or /groups/GROUP/ with receive, ack, \
                       nack, extend, release or reject; to list or create topics, POST JSON to \
                       /kelda.v1.TopicService/ListTopics or CreateTopic; /openapi.json lists all calls";
 
 pub(crate) const TOPIC_METHODS: &str = "GET, HEAD, POST, OPTIONS";
-const VALUE_METHODS: &str = "GET, HEAD, OPTIONS";
+pub(crate) const READ_METHODS: &str = "GET, HEAD, OPTIONS";
 const GROUP_METHODS: &str = "POST, OPTIONS";
 
 /// A checked request.
@@ -30,6 +32,9 @@ pub(crate) enum Operation {
     Produce(Box<Produce>),
     Read(Read),
     Value(GetValue),
+    GetKey(GetKey),
+    WriteKey(WriteKey),
+    Entries(Entries),
     Receive(Receive),
     Settle(SettleRequest),
     Handshake(Handshake),
@@ -70,13 +75,16 @@ impl Operation {
                 }
                 None => options(TOPIC_METHODS),
             },
-            ["topics", _, _, _] if is_options => options(VALUE_METHODS),
+            ["topics", topic, kind @ ("keys" | "revisions" | "watch"), ..] => {
+                keys::parse(topic, kind, head)?
+            }
+            ["topics", _, _, _] if is_options => options(READ_METHODS),
             ["topics", topic] => {
                 require(is_get, TOPIC_METHODS)?;
                 Self::Read(Read::parse(topic, query, &head.headers, now_ms)?)
             }
             ["topics", topic, partition, offset] => {
-                require(is_get, VALUE_METHODS)?;
+                require(is_get, READ_METHODS)?;
                 Self::Value(GetValue::parse(
                     [topic, partition, offset],
                     query,

@@ -2,6 +2,8 @@
 //!
 //! Connect prescribes a status for each gRPC code. The routes use it wherever it keeps that rule.
 
+use std::str::FromStr;
+
 use http::{HeaderValue, Response, StatusCode, header};
 use kelda_connect::{error_response, http_status, refusal};
 use kelda_proto::{errors::metadata, rpc, v1::ErrorReason};
@@ -43,9 +45,16 @@ pub(crate) fn reason(status: &Status) -> ErrorReason {
     ErrorReason::of(&details(status))
 }
 
-/// The limit that a refusal for size names.
-pub(crate) fn limit_bytes(status: &Status) -> Option<usize> {
-    metadata(&details(status)).get("limit_bytes")?.parse().ok()
+/// The delay that the response to this error suggests.
+pub(crate) fn retry_seconds(status: &Status) -> Option<u64> {
+    let response = response(status);
+    let delay = response.headers().get(header::RETRY_AFTER)?;
+    delay.to_str().ok()?.parse().ok()
+}
+
+/// A number in the metadata of an error.
+pub(crate) fn number<T: FromStr>(status: &Status, name: &str) -> Option<T> {
+    metadata(&details(status)).get(name)?.parse().ok()
 }
 
 /// For a body in a content coding that the routes cannot decode.
@@ -82,6 +91,7 @@ fn of(status: &Status) -> StatusCode {
         _ if accepted(status).is_some() => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ErrorReason::TooManyRecords => StatusCode::PAYLOAD_TOO_LARGE,
         ErrorReason::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorReason::DeletionsMissed => StatusCode::GONE,
         // No replica has these records. Other damage may be repaired.
         ErrorReason::CorruptData if metadata(&details(status)).contains_key("to_offset") => {
             StatusCode::GONE

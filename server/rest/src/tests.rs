@@ -2,7 +2,6 @@
 
 use http::Request;
 use kelda_proto::v1::{GroupMode, SettleAction, StartPosition};
-use serde_json::Value;
 
 use crate::{
     queue::Receive,
@@ -329,7 +328,7 @@ fn a_wrong_path_or_method_has_its_status() {
 #[test]
 fn the_openapi_document_and_the_manual_have_every_parameter() {
     let manual = include_str!("../../../docs/use/http.md");
-    let document: Value = serde_json::from_str(crate::OPENAPI).unwrap();
+    let document = crate::openapi();
     let mut operations = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {
@@ -350,12 +349,13 @@ fn the_openapi_document_and_the_manual_have_every_parameter() {
                 path.replace(['{', '}'], "")
             );
             let message = refusal(&request);
-            assert_eq!(message.split_once("takes ").unwrap().1, names.join(", "));
+            let taken = message.split_once("takes ").unwrap().1;
+            assert_eq!(taken.trim_start_matches("none"), names.join(", "));
             for name in names {
                 assert!(manual.contains(&format!("`{name}`")), "{name}");
             }
             operations += 1;
         }
     }
-    assert_eq!(operations, 9);
+    assert_eq!(operations, 16);
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use kelda_connect::error_response;
-use kelda_proto::v1::{GetRecordRequest, GetRecordResponse, LogRecord};
+use kelda_proto::v1::{ConsumedRecord, GetRecordRequest, GetRecordResponse, LogRecord};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use tonic::{Code, Status, body::Body};
 
@@ -25,6 +25,12 @@ const BINARY: &str = "application/octet-stream";
 #[derive(Debug)]
 pub(crate) struct GetValue {
     request: GetRecordRequest,
+    form: Form,
+}
+
+/// The form in which a client asks for the value of a typed topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Form {
     is_raw: bool,
     emits_defaults: bool,
 }
@@ -35,7 +41,7 @@ impl GetValue {
         query: &str,
         headers: &HeaderMap,
     ) -> Result<Self, Status> {
-        let query = Query::parse(query, &["raw", "emit_defaults"])?;
+        let form = Form::parse(query, headers)?;
         Ok(Self {
             request: GetRecordRequest {
                 topic: topic.to_owned(),
@@ -43,23 +49,46 @@ impl GetValue {
                 offset: parsed("offset", offset.as_bytes(), count)?,
                 topic_id: None,
             },
+            form,
+        })
+    }
+
+    pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
+        let found: GetRecordResponse =
+            match caller.clone().unary(GET_RECORD, &self.request, body).await {
+                Err(status) if status.code() == Code::OutOfRange => {
+                    let mut response = error_response(&status);
+                    *response.status_mut() = StatusCode::NOT_FOUND;
+                    return Ok(response);
+                }
+                outcome => decode(outcome?.single().await?)?,
+            };
+        let (topic, consumed) = (&self.request.topic, found.record.ok_or_else(unexpected)?);
+        self.form
+            .respond(caller, topic, found.schema_version, consumed)
+            .await
+    }
+}
+
+impl Form {
+    pub(crate) fn parse(query: &str, headers: &HeaderMap) -> Result<Self, Status> {
+        let query = Query::parse(query, &["raw", "emit_defaults"])?;
+        Ok(Self {
             is_raw: query.flag("raw")? || BINARY_TYPES.iter().any(|it| accepts(headers, it)),
             emits_defaults: query.flag("emit_defaults")?,
         })
     }
 
-    pub(crate) async fn run(self, caller: Caller, body: Body) -> Result<Response<Body>, Status> {
-        let mut decoder = Decoder::new(caller.clone(), self.emits_defaults);
-        let found: GetRecordResponse = match caller.unary(GET_RECORD, &self.request, body).await {
-            Err(status) if status.code() == Code::OutOfRange => {
-                let mut response = error_response(&status);
-                *response.status_mut() = StatusCode::NOT_FOUND;
-                return Ok(response);
-            }
-            outcome => decode(outcome?.single().await?)?,
-        };
-        let (topic, consumed) = (&self.request.topic, found.record.ok_or_else(unexpected)?);
-        let (consumed, decoded) = if !self.is_raw && may_be_typed(topic, found.schema_version) {
+    /// Responds with the bare value of a record.
+    pub(crate) async fn respond(
+        self,
+        caller: Caller,
+        topic: &str,
+        schema_version: i32,
+        consumed: ConsumedRecord,
+    ) -> Result<Response<Body>, Status> {
+        let mut decoder = Decoder::new(caller, self.emits_defaults);
+        let (consumed, decoded) = if !self.is_raw && may_be_typed(topic, schema_version) {
             Box::pin(decoder.first_of(topic, &[consumed], |it| Ok(it.clone())))
                 .await?
                 .remove(0)
@@ -67,7 +96,7 @@ impl GetValue {
             (consumed, None)
         };
         let record = consumed.record.ok_or_else(unexpected)?;
-        Ok(respond(record, decoded.as_ref(), found.schema_version != 0))
+        Ok(respond(record, decoded.as_ref(), schema_version != 0))
     }
 }
 

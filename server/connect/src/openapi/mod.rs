@@ -84,7 +84,7 @@ fn described(mut object: Value, description: &str) -> Value {
 }
 
 /// Joins objects and arrays. Any other value of `from` replaces that of `into`.
-fn merge(into: &mut Value, from: Value) {
+pub fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {

@@ -3,7 +3,7 @@
 use prost::Message as _;
 use prost_reflect::DescriptorPool;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::reflection;
 
@@ -27,7 +27,7 @@ pub(super) fn openapi() -> String {
     let file = public_files(kelda_proto::DESCRIPTORS).collect();
     let pool =
         DescriptorPool::from_file_descriptor_set(FileDescriptorSet { file }).expect(COMPILED);
-    let mut routes: Value = serde_json::from_str(kelda_rest::OPENAPI).expect("a test reads it");
+    let mut routes = kelda_rest::openapi();
     // That of the contract: the node's own version is not for callers without credentials.
     routes["info"] = json!({ "title": "Kelda", "version": "v1" });
     kelda_connect::openapi::document(&pool, routes).to_string()

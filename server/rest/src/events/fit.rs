@@ -27,7 +27,10 @@ impl Fit {
 
     /// Lowers the limits after a refusal for size, since a topic may have its own. False if another attempt cannot help.
     pub(crate) fn narrow(&mut self, refusal: &Status) -> bool {
-        match (status::reason(refusal), status::limit_bytes(refusal)) {
+        match (
+            status::reason(refusal),
+            status::number::<usize>(refusal, "limit_bytes"),
+        ) {
             (ErrorReason::RecordTooLarge, Some(limit)) if limit < self.record_bytes_max => {
                 self.record_bytes_max = limit;
             }

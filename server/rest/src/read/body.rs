@@ -1,6 +1,6 @@
 //! The body of a read. It has no task: it takes a message only when the connection asks for bytes, and dropping it cancels the call.
 
-use std::{time::Duration, vec};
+use std::vec;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
@@ -11,16 +11,12 @@ use kelda_proto::v1::{ConsumeResponse, PartitionPosition, consume_response::Even
 use prost::Message;
 use tonic::{Status, body::Body};
 
-use super::writer::{Format, Writer};
+use super::writer::Writer;
 use crate::{
     call::decode,
     decoder::{Decoder, may_be_typed},
+    output::{ABORT_DELAY, CHUNK_BYTES, Format},
 };
-
-/// A chunk ends with the record that fills it. Small records are many times larger as JSON, so a message may make many chunks.
-const CHUNK_BYTES: usize = 32 << 10;
-/// An abort discards whatever the connection has not written yet, so the line with the error gets a head start.
-const ABORT_DELAY: Duration = Duration::from_millis(250);
 
 /// `ConsumeResponse` with its records still encoded: decoded, they may take thirty times the memory.
 #[derive(Message)]

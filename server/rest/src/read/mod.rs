@@ -7,8 +7,7 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::{HeaderMap, HeaderValue, Response, header};
-use http_body_util::Full;
+use http::{HeaderMap, Response};
 use kelda_connect::Messages;
 use kelda_proto::{
     position,
@@ -20,12 +19,12 @@ use kelda_proto::{
 use kelda_types::parse::text::clean;
 use tonic::{Status, body::Body};
 
-use self::writer::{Format, Writer};
+use self::writer::Writer;
 use crate::{
-    call::{Caller, accepts, decode, response, unexpected},
+    call::{Caller, decode, unexpected},
     decoder::Decoder,
+    output::Style,
     query::{Query, count, parsed, start_or_age},
-    status,
 };
 
 /// Says where a response starts, for a client that gets no record.
@@ -45,15 +44,11 @@ const PARAMETERS: &[&str] = &[
     "raw",
     "emit_defaults",
 ];
-const FORMATS: [(&str, Format); 2] = [("json", Format::Lines), ("sse", Format::Events)];
 const POLICIES: [(&str, OutOfRangePolicy); 3] = [
     ("fail", OutOfRangePolicy::Fail),
     ("earliest", OutOfRangePolicy::Earliest),
     ("latest", OutOfRangePolicy::Latest),
 ];
-const EVENT_STREAM: &str = "text/event-stream";
-/// Python's `requests` reads text that names no charset as Latin-1.
-const EVENT_STREAM_UTF8: &str = "text/event-stream; charset=utf-8";
 /// A client that stops reading keeps a few such messages in memory.
 const MESSAGE_BYTES_MAX: i32 = 64 << 10;
 
@@ -63,10 +58,7 @@ pub(crate) struct Read {
     pub(crate) request: ConsumeRequest,
     last: Option<i64>,
     records_max: u64,
-    format: Format,
-    content_type: &'static str,
-    /// Whether the client asks as an `EventSource` does.
-    is_event_source: bool,
+    style: Style,
     /// The position in `Last-Event-ID`.
     last_id: Option<String>,
     is_raw: bool,
@@ -97,15 +89,6 @@ impl Read {
             last = None;
         }
         let start = start.unwrap_or_else(|| Start::Everywhere(StartPosition::earliest()));
-        let (format, content_type) = match (
-            query.choice("format", &FORMATS)?,
-            accepts(headers, EVENT_STREAM),
-        ) {
-            (Some(Format::Events), _) | (None, true) => (Format::Events, EVENT_STREAM_UTF8),
-            // A browser would save the lines to a file instead of showing them.
-            _ if accepts(headers, "text/html") => (Format::Lines, "text/plain; charset=utf-8"),
-            _ => (Format::Lines, "application/x-ndjson"),
-        };
         Ok(Self {
             request: ConsumeRequest {
                 topic: topic.to_owned(),
@@ -121,28 +104,17 @@ impl Read {
             },
             last,
             records_max: query.get("max", count)?.unwrap_or(u64::MAX),
-            format,
-            content_type,
-            is_event_source: format == Format::Events && accepts(headers, EVENT_STREAM),
+            style: Style::parse(&query, headers)?,
             last_id: last_id.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()),
             is_raw: query.flag("raw")?,
             emits_defaults: query.flag("emit_defaults")?,
         })
     }
 
-    /// Any status but 200 closes an `EventSource` for good, so it gets an error that may pass as an event, and reconnects.
     pub(crate) async fn run(mut self, caller: Caller) -> Result<Response<Body>, Status> {
-        let (is_event_source, last_id) = (self.is_event_source, self.last_id.take());
-        match self.start(caller).await {
-            Err(status) if is_event_source && status::is_passing(&status) => {
-                let refusal = status::response(&status);
-                let delay = refusal.headers().get(header::RETRY_AFTER);
-                let seconds = delay.and_then(|it| it.to_str().ok()?.parse().ok());
-                let event = writer::refusal(&status, last_id.as_deref(), seconds);
-                Ok(response(EVENT_STREAM_UTF8, Body::new(Full::new(event))))
-            }
-            outcome => outcome,
-        }
+        let (style, last_id) = (self.style, self.last_id.take());
+        let started = self.start(caller).await;
+        started.or_else(|status| style.refuse(status, last_id.as_deref()))
     }
 
     /// Responds once the stream has started, so that an early error has its HTTP status.
@@ -152,12 +124,10 @@ impl Read {
         }
         let decoder = (!self.is_raw).then(|| Decoder::new(caller.clone(), self.emits_defaults));
         let (messages, started) = open(caller, &self.request).await?;
-        let writer = Writer::new(self.format, &self.request, &started);
+        let writer = Writer::new(self.style.format, &self.request, &started);
         let position = writer.short_position();
-        let mut response = response(
-            self.content_type,
-            body::new(messages, writer, decoder, self.records_max),
-        );
+        let body = body::new(messages, writer, decoder, self.records_max);
+        let mut response = self.style.response(body);
         let headers = response.headers_mut();
         if let Some(position) = position {
             headers.insert(
@@ -165,8 +135,6 @@ impl Read {
                 position.try_into().expect("a position is ASCII"),
             );
         }
-        // Otherwise nginx holds records back until its buffer is full.
-        headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
         Ok(response)
     }
 

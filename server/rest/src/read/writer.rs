@@ -1,9 +1,8 @@
 //! Writes the events of a read as text, each with the position that resumes after it.
 
-use std::{collections::BTreeMap, mem};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kelda_connect::error_json;
 use kelda_proto::{
     position,
     v1::{
@@ -11,28 +10,17 @@ use kelda_proto::{
         start_position::Position,
     },
 };
-use serde::Serialize;
 use serde_json::json;
 use tonic::Status;
 
 use crate::{
-    call::write_line,
+    output::{Format, Output},
     record::{Decoded, Located},
 };
 
 /// A position of more partitions would dwarf the records. It is then an event of its own, once per as many events as it has
 /// partitions.
 const SHORT_POSITION_PARTITIONS_MAX: usize = 100;
-/// An `EventSource` keeps its delay for all later reconnects, so a long one would outlast its cause.
-const RETRY_SECONDS_MAX: u64 = 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
-    /// One JSON object a line.
-    Lines,
-    /// Server-sent events.
-    Events,
-}
 
 pub(super) struct Writer {
     output: Output,
@@ -43,31 +31,6 @@ pub(super) struct Writer {
     offsets: BTreeMap<u32, u64>,
     /// Records, gaps and scans since the last position.
     unmarked: usize,
-}
-
-struct Output {
-    format: Format,
-    text: Vec<u8>,
-}
-
-#[derive(Serialize)]
-struct Line<'a, T> {
-    #[serde(flatten)]
-    fields: &'a T,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    position: Option<&'a str>,
-}
-
-/// The only event of a stream that could not start. It repeats the client's position, which an event without one may clear.
-pub(super) fn refusal(status: &Status, position: Option<&str>, seconds: Option<u64>) -> Bytes {
-    let retry_ms = 1000 * seconds.unwrap_or(1).clamp(1, RETRY_SECONDS_MAX);
-    let mut output = Output {
-        format: Format::Events,
-        text: format!("retry: {retry_ms}\n").into_bytes(),
-    };
-    let fields = json!({ "error": error_json(status) });
-    output.event(Some("error"), &fields, position);
-    output.text.into()
 }
 
 impl Writer {
@@ -87,10 +50,7 @@ impl Writer {
             (it.partition.cast_unsigned(), offset.cast_unsigned())
         });
         let mut writer = Self {
-            output: Output {
-                format,
-                text: Vec::new(),
-            },
+            output: Output::new(format),
             follows: request.follow,
             is_filtered: started.filtered,
             topic: request.topic.clone(),
@@ -116,13 +76,12 @@ impl Writer {
         self.output.text.len()
     }
 
-    /// Takes the text without its spare capacity, which no budget would count.
     pub(super) fn take(&mut self) -> Bytes {
         // An `EventSource` resumes at its last id, and would get the records after it again.
         if self.format() == Format::Events && !self.is_short() && self.unmarked > 0 {
             self.mark("position");
         }
-        mem::take(&mut self.output.text).into_boxed_slice().into()
+        self.output.take()
     }
 
     /// The position, if it is short enough for every record and for a header.
@@ -168,14 +127,11 @@ impl Writer {
         }
     }
 
-    /// Keeps proxies from closing an idle stream.
     pub(super) fn heartbeat(&mut self) {
-        match self.format() {
-            _ if self.unmarked > 0 => self.mark("position"),
-            Format::Events => self.output.text.extend(b":\n\n"),
-            // JSON may begin with spaces, whereas an empty line breaks a loop that parses each line.
-            Format::Lines if self.follows => self.output.text.push(b' '),
-            Format::Lines => {}
+        if self.unmarked > 0 {
+            self.mark("position");
+        } else if self.follows || self.format() == Format::Events {
+            self.output.heartbeat();
         }
     }
 
@@ -186,8 +142,8 @@ impl Writer {
     }
 
     pub(super) fn error(&mut self, status: &Status) {
-        let (fields, position) = (json!({ "error": error_json(status) }), self.position());
-        self.output.event(Some("error"), &fields, Some(&position));
+        let position = self.position();
+        self.output.error(status, Some(&position));
     }
 
     /// Returns the position for the event that is written next, if that gets one.
@@ -216,23 +172,6 @@ impl Writer {
 
     fn position(&self) -> String {
         position::text(self.topic_id, &self.offsets)
-    }
-}
-
-impl Output {
-    fn event(&mut self, name: Option<&str>, fields: &impl Serialize, position: Option<&str>) {
-        let line = Line { fields, position };
-        if self.format == Format::Lines {
-            return write_line(&mut self.text, &line);
-        }
-        for (label, value) in [("event: ", name), ("id: ", position)] {
-            if let Some(value) = value {
-                self.text.extend([label, value, "\n"].concat().bytes());
-            }
-        }
-        self.text.extend(b"data: ");
-        write_line(&mut self.text, &line);
-        self.text.push(b'\n');
     }
 }
 
