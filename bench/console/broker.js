@@ -57,6 +57,10 @@ export async function startBroker() {
 export async function fill({ call, produce }, { topics, groups }) {
   await each(topics, (number) => call("TopicService/CreateTopic", { name: `topic-${number}` }));
   await each(groups, (number) => produce(`topic-${number}`, 100));
+  await call("TopicService/CreateTopic", { name: "topic-table", config: { keyIndex: true } });
+  await each(100, (number) =>
+    call("TableService/PutKey", { topic: "topic-table", key: btoa(number), ...RECORD }),
+  );
   const [group, topic] = ["group-0", "topic-0"];
   const receive = { group, topics: { names: [topic] }, recordsMax: 50, waitMsMax: 30_000 };
   const { leases } = await call("GroupService/Receive", receive);

@@ -8,6 +8,7 @@ const VIEWS = [
   ["topics", "#/topics", "tbody", /topic-1/],
   ["one topic", "#/topics/topic-1", "tbody", /in sync/],
   ["records", "#/records/topic-1", "tbody", /note/],
+  ["keys", "#/topics/topic-table/table", "tbody", /note/],
   ["consumer groups", "#/groups", "tbody", /group-1/],
   ["one consumer group", "#/groups/group-0", "tbody", /topic-0/],
   ["queues with dead letters", "#/dead-letters", "tbody", /group-0/],

@@ -12,7 +12,9 @@ const ADVICE = {
   ORIGIN_NOT_ALLOWED:
     "Let the proxy pass the Host header on, or name this origin in --allowed-origins.",
   QUOTA_EXCEEDED: "Wait a moment, or raise the quota under Access.",
+  RECORD_COMPACTED: "Search for the newest record of its key.",
   REPLICAS_FULL: "Free disk space on these nodes, or trim a topic.",
+  REVISION_MISMATCH: "Cancel, and look at the present value.",
   TOPIC_REPLACED: "Reload the page to see the new topic of this name.",
   already_exists: "Choose another name.",
   data_loss: "Look for damaged replicas under Cluster.",

@@ -69,6 +69,15 @@ test("only a change that may delete records asks for the name", () => {
     assert(!keepsLess(before, { ...before, ...change }));
 });
 
+test("compaction asks for the name, and its durations count only while it is on", () => {
+  const table = { ...before, compact: "on" };
+  const shorter = { ...table, tombstoneRetentionMs: "1h" };
+  assert.equal(changes(before, shorter).flags.join(" "), "--tombstone-retention 1h --compact=true");
+  assert.deepEqual(changes(before, { ...shorter, compact: "" }).flags, []);
+  assert(keepsLess(before, table) && keepsLess(table, shorter));
+  assert(!keepsLess(table, before) && !keepsLess(table, { ...table, retentionMs: "" }));
+});
+
 test("a rate needs two whole, recent measurements of one topic", () => {
   const first = measure(undefined, { topicId: "1", producedRecords: "9007199254740993" }, 0);
   const second = { topicId: "1", producedRecords: "9007199254740999", producedBytes: "50" };

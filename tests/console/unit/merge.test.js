@@ -89,6 +89,27 @@ test("a page of 1,000 partitions takes few calls and few records", () => {
   }
 });
 
+test("a page crosses a hole of a billion offsets in few rounds of bounded size", () => {
+  for (const backward of [false, true]) {
+    const offsetOf = (index) => BigInt(index + (index < (backward ? 9990 : 10) ? 0 : 1e9));
+    const log = Array.from({ length: 10_000 }, (_, time) => ({
+      partition: 0,
+      time,
+      offset: offsetOf(time),
+    }));
+    const merge = new Merge([{ partition: 0, from: 0n, to: offsetOf(10_000) }], { backward });
+    for (let rounds = 0; merge.wanted().length; rounds++) {
+      assert(rounds < 80 && merge.recordsMax < 2000);
+      const [range] = merge.wanted();
+      const rows = log.filter((it) => range.from <= it.offset && it.offset < range.to);
+      if (rows.length > merge.recordsMax) merge.narrow();
+      else
+        merge.add([{ ...range, rows, count: rows.length, time: rows.at(backward ? 0 : -1)?.time }]);
+    }
+    assert.deepEqual(merge.rows, (backward ? log.toReversed() : log).slice(0, 50));
+  }
+});
+
 test("a tail skips only beyond its budget, and in the busiest partitions", () => {
   const ranges = [900n, 0n, 10n, 500n].map((to, partition) => ({ partition, from: 0n, to }));
   const starts = (count) =>

@@ -1,6 +1,22 @@
 // Makes a record of the texts of a form.
 
 import { toBase64 } from "../../core/parse.js";
+import { hex } from "../../values/bytes.js";
+
+export const COMMAND_LENGTH_MAX = 8000;
+
+// A page over plain HTTP has no crypto.randomUUID.
+const randomKey = () => hex(crypto.getRandomValues(new Uint8Array(16))).replaceAll(" ", "");
+
+/** For one form. A second try after a lost answer has the same key, and so stores nothing twice. */
+export function idempotencyKeys() {
+  let attempt = { content: "", key: "" };
+  return (/** @type {Values} */ values) => {
+    const content = JSON.stringify(values);
+    if (content !== attempt.content) attempt = { content, key: randomKey() };
+    return attempt.key;
+  };
+}
 
 /** @param {Values} values @returns {v1.LogRecordJson} */
 export function draft({ key, value, encoding, headers }) {
@@ -20,7 +36,7 @@ function header(line) {
 }
 
 /** @param {string} text @param {string} encoding */
-function encode(text, encoding) {
+export function encode(text, encoding) {
   if (encoding === "tombstone") return undefined;
   if (encoding === "hex") {
     const digits = text.replace(/\b0x|[\s,:]/g, "");

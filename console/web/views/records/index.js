@@ -52,7 +52,13 @@ export default function (view) {
       return fill(body, empty("No records", "This topic holds the state of consumer groups."));
     const { topic = {} } = await call("TopicService/GetTopic", { name }, { signal });
     const decode = topic.schema || name.endsWith(".dlq") ? decoder(name) : undefined;
-    const whole = { topic: name, topicId: topic.id, partitions: [], decode };
+    const whole = {
+      topic: name,
+      topicId: topic.id,
+      partitions: [],
+      decode,
+      isCompacted: topic.config?.compact,
+    };
     const jsonNames = topic.schema ? await jsonNamesOf(name, signal) : new Map();
     const { element, refresh } = topicExplorer(view, whole, jsonNames);
     const produce = async () => (await produceRecord(topic)) && refresh();

@@ -8,6 +8,8 @@
 
 export const PAGE_RECORDS = 50;
 const ROUND_RECORDS_MAX = 20_000;
+/** A round may read so many more records than it has asked for. */
+const EXCESS_RECORDS_MAX = 1000;
 
 /** @param {Range[]} ranges */
 export const total = (ranges) => ranges.reduce((sum, it) => sum + it.to - it.from, 0n);
@@ -23,7 +25,14 @@ export class Merge {
   /** The best page so far. It is final once `wanted` returns nothing. @type {Row[]} */
   rows = [];
   #roundRecords = PAGE_RECORDS * 2;
-  /** `from` and `to` are the unread offsets; `time` is that of the record that was read last. */
+  /** The records that each window of this round should have. */
+  #windowRecords = 0;
+  /** A round that finds more records must be abandoned for `narrow`. */
+  recordsMax = 0;
+  /**
+   * `from` and `to` are the unread offsets; `time` is that of the record that was read last.
+   * `stretch` widens the windows where compaction has left holes.
+   */
   #lanes;
 
   /** @param {Range[]} ranges @param {{backward: boolean, searches: boolean}} options */
@@ -35,7 +44,7 @@ export class Merge {
     this.#lanes = new Map(
       ranges.map((it) => [
         it.partition,
-        { ...it, time, found: /** @type {Row[]} */ ([]), taken: 0 },
+        { ...it, time, stretch: 1n, found: /** @type {Row[]} */ ([]), taken: 0 },
       ]),
     );
   }
@@ -48,21 +57,32 @@ export class Merge {
         it.from < it.to && it.taken === it.found.length && (!last || this.#precedes(it, last)),
     );
     const share = Math.ceil(this.#roundRecords / Math.max(lanes.length, 1));
-    const size = BigInt(this.options.searches ? share : Math.min(share, PAGE_RECORDS));
-    return lanes.map(({ partition, from, to }) =>
+    this.#windowRecords = this.options.searches ? share : Math.min(share, PAGE_RECORDS);
+    this.recordsMax = 2 * this.#windowRecords * lanes.length + EXCESS_RECORDS_MAX;
+    const size = BigInt(this.#windowRecords);
+    return lanes.map(({ partition, from, to, stretch }) =>
       this.options.backward
-        ? { partition, from: clamp(to - size, { from, to }), to }
-        : { partition, from, to: clamp(from + size, { from, to }) },
+        ? { partition, from: clamp(to - size * stretch, { from, to }), to }
+        : { partition, from, to: clamp(from + size * stretch, { from, to }) },
     );
   }
 
-  /** Takes what one round has read, with the rows in ascending order. @param {(Range & {rows: Row[], time?: number})[]} windows */
+  /** Says that a stretched window has reached beyond its holes. */
+  narrow() {
+    for (const lane of this.#lanes.values()) lane.stretch = lane.stretch / 8n || 1n;
+  }
+
+  /**
+   * Takes what one round has read, with the rows in ascending order.
+   * @param {(Range & {rows: Row[], time?: number, count?: number})[]} windows `count` is that of all records, if it is known.
+   */
   add(windows) {
-    for (const { partition, from, to, rows, time } of windows) {
+    for (const { partition, from, to, rows, time, count = Infinity } of windows) {
       const lane = this.#lanes.get(partition);
       if (!lane) continue;
       if (this.options.backward) lane.to = clamp(from, lane);
       else lane.from = clamp(to, lane);
+      if (2 * count < this.#windowRecords) lane.stretch *= 4n;
       lane.time = time ?? lane.time;
       lane.found.push(...(this.options.backward ? rows.toReversed() : rows));
     }

@@ -1,11 +1,10 @@
 // The dialog that appends one record.
 
 import { call, formDialog, kelda, parseDuration, quote, toBase64 } from "../../kit.js";
-import { hex, jsonLine } from "../../values/bytes.js";
+import { jsonLine } from "../../values/bytes.js";
 import { exactDuration, flag, operand, parsePartitions } from "../topics/input.js";
-import { draft } from "./draft.js";
+import { COMMAND_LENGTH_MAX, draft, idempotencyKeys } from "./draft.js";
 
-const COMMAND_LENGTH_MAX = 8000;
 const ENCODINGS = ["text", "JSON", "hex", "base64", "tombstone"];
 
 /** @param {string} [template] Of a typed topic. @returns {Field[]} */
@@ -41,7 +40,7 @@ const fields = (template) => [
 export async function produceRecord({ name = "", id: topicId, schema }) {
   const wanted = { topic: name, topicId, withTemplate: true };
   const template = schema && (await call("SchemaService/GetSchema", wanted)).jsonTemplate;
-  let attempt = { content: "", idempotencyKey: "" };
+  const keyOf = idempotencyKeys();
   return formDialog({
     title: `Produce to ${name}`,
     intro: schema && `The value is a ${schema.messageName}.`,
@@ -49,9 +48,6 @@ export async function produceRecord({ name = "", id: topicId, schema }) {
     submit: "Produce",
     command: (values) => command(name, values, Boolean(schema)),
     async run(values) {
-      // A second try after a lost answer has the same key, and so stores nothing twice.
-      const content = JSON.stringify(values);
-      if (content !== attempt.content) attempt = { content, idempotencyKey: randomKey() };
       const record = draft(values);
       if (values.delay.trim())
         record.deliverAtMs = String(BigInt(Date.now()) + parseDuration(values.delay));
@@ -60,7 +56,7 @@ export async function produceRecord({ name = "", id: topicId, schema }) {
         topic: name,
         topicId,
         partition,
-        idempotencyKey: attempt.idempotencyKey,
+        idempotencyKey: keyOf(values),
         jsonValues: values.encoding === "JSON",
         recordSet: { records: [record] },
       };
@@ -69,9 +65,6 @@ export async function produceRecord({ name = "", id: topicId, schema }) {
     },
   });
 }
-
-// A page over plain HTTP has no crypto.randomUUID.
-const randomKey = () => hex(crypto.getRandomValues(new Uint8Array(16))).replaceAll(" ", "");
 
 /** @param {string} topic @param {Values} values @param {boolean} isTyped */
 function command(topic, values, isTyped) {

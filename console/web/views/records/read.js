@@ -12,6 +12,7 @@ import { clamp, PAGE_RECORDS } from "./merge.js";
  * @typedef {object} Source
  * @property {string} topic
  * @property {string} [topicId]
+ * @property {boolean} [isCompacted]
  * @property {number[]} partitions None: all.
  * @property {import("./match.js").Match} [match]
  * @property {string} [filter] CEL, for the broker.
@@ -138,13 +139,16 @@ export async function findRanges(source, start, signal) {
 }
 
 /**
- * Reads windows of any number of partitions in one call.
+ * Reads windows of any number of partitions in one call. Returns nothing if they have more than `recordsMax` records.
  * @param {Source} source @param {Range[]} ranges
- * @param {{backward: boolean, gaps: Gap[], signal: AbortSignal}} options
+ * @param {{backward: boolean, gaps: Gap[], recordsMax: number, signal: AbortSignal}} options
  */
-export async function readWindows(source, ranges, { backward, gaps, signal }) {
-  /** @type {Map<number, Range & {rows: Row[], time?: number}>} */
-  const windows = new Map(ranges.map((it) => [it.partition, { ...it, rows: [] }]));
+export async function readWindows(source, ranges, { backward, gaps, recordsMax, signal }) {
+  // A filter hides how many records a window has.
+  const count = source.filter ? Infinity : 0;
+  let recordsLeft = recordsMax;
+  /** @type {Map<number, Range & {rows: Row[], time?: number, count: number}>} */
+  const windows = new Map(ranges.map((it) => [it.partition, { ...it, rows: [], count }]));
   const partitions = ranges.map(({ partition, from, to }) => ({
     partition,
     start: { offset: String(from) },
@@ -162,6 +166,8 @@ export async function readWindows(source, ranges, { backward, gaps, signal }) {
       if (whole.to > window.to) window.to = whole.to;
     }
     for (const consumed of batch?.records ?? []) {
+      if (--recordsLeft < 0) return undefined;
+      window.count += 1;
       const { record = {} } = consumed;
       if (!backward || window.time === undefined) window.time = Number(record.timestampMs ?? 0);
       if (source.match?.(record) === false) continue;

@@ -39,6 +39,8 @@ class Page {
   /** @type {RpcError[]} */
   failures = [];
   searched = 0n;
+  /** The searched offsets that are known to have no record. */
+  #holes = 0n;
   isDone = false;
 
   /** @param {Options["source"]} source @param {Range[]} ranges @param {boolean} backward */
@@ -51,7 +53,11 @@ class Page {
 
   /** @param {AbortSignal} signal @param {() => void} progressed */
   async load(signal, progressed) {
-    while (!this.isDone && this.searched < SEARCHED_MAX && this.failures.length < FAILURES_MAX) {
+    while (
+      !this.isDone &&
+      this.searched - this.#holes < SEARCHED_MAX &&
+      this.failures.length < FAILURES_MAX
+    ) {
       const wanted = this.merge.wanted();
       if (!wanted.length) break;
       await this.#read(wanted, signal);
@@ -67,7 +73,12 @@ class Page {
   async #read(ranges, signal) {
     const { backward } = this.merge.options;
     try {
-      this.merge.add(await readWindows(this.source, ranges, { backward, gaps: this.gaps, signal }));
+      const options = { backward, gaps: this.gaps, recordsMax: this.merge.recordsMax, signal };
+      const windows = await readWindows(this.source, ranges, options);
+      if (!windows) return this.merge.narrow();
+      this.merge.add(windows);
+      if (!this.source.filter)
+        this.#holes += windows.reduce((left, it) => left - big(it.count), total(ranges));
       this.searched += total(ranges);
     } catch (error) {
       if (!(error instanceof RpcError && error.reason === "FILTER_FAILED")) throw error;
@@ -123,7 +134,7 @@ export function pagedResults({ source, label, columns, signal }, start) {
     const { merge, isDone, searched, ranges } = current;
     const rest = merge.rest();
     const found = searches(source)
-      ? `${format.plural(merge.rows.length, "match", "matches")} · searched ${format.count(searched)} of ${format.plural(total(ranges), "record")}`
+      ? `${format.plural(merge.rows.length, "match", "matches")} · searched ${format.count(searched)} of ${format.plural(total(ranges), source.isCompacted ? "offset" : "record")}`
       : isDone &&
         `${format.plural(merge.rows.length, "record")}, ${start ? "oldest" : "newest"} first`;
     const onward = () => {

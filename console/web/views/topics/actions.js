@@ -2,7 +2,7 @@
 
 import { call, formDialog, h, kelda, navigate, notice } from "../../kit.js";
 import { operand } from "./input.js";
-import { changes, keepsLess, SETTINGS, valuesOf } from "./settings.js";
+import { COMPACTION, changes, keepsLess, LIMITS, valuesOf } from "./settings.js";
 import { readersAndLosses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
@@ -124,10 +124,10 @@ function fields(values) {
   const all = [
     { name: "partitions", label: "Partitions", placeholder: "1" },
     { name: "replicas", label: "Replicas", type: "select", options: replicas },
-    ...SETTINGS.map(({ name, label, preset, endless }) => ({
+    ...LIMITS.map(({ name, label, preset, endless }) => ({
       name,
       label,
-      placeholder: preset,
+      placeholder: name === "retentionMs" ? `${preset}; for a table, forever` : preset,
       hint: endless && `Such as ${name === "retentionMs" ? "12h" : "10GiB"}, or ${endless}.`,
     })),
     {
@@ -137,6 +137,24 @@ function fields(values) {
       half: false,
       hint: "Keep each record until all consumer groups have passed it, and no longer.",
     },
+    {
+      name: "compact",
+      label: "Compact",
+      type: "checkbox",
+      hint: "Delete the older records of each key.",
+    },
+    {
+      name: "keyIndex",
+      label: "Key index",
+      type: "checkbox",
+      hint: "Read and write by key. Fixes the number of partitions.",
+    },
+    ...COMPACTION.map(({ name, label, preset }) => ({
+      name,
+      label,
+      placeholder: preset,
+      when: (/** @type {Values} */ it) => it.compact,
+    })),
   ];
   return all.map((it) => ({ half: true, value: values[it.name], ...it }));
 }

@@ -24,7 +24,7 @@ import {
 import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
 import { measure, ratesOf } from "./rates.js";
-import { WINDOW_MS_DEFAULT } from "./settings.js";
+import { amountOf, COMPACTION, WINDOW } from "./settings.js";
 import { trimTopic } from "./trim.js";
 
 /** GetTopic and ListNodes cost more the more partitions there are, so an idle topic asks rarely. */
@@ -39,6 +39,7 @@ export function topicTabs(name, current) {
   const paths = {
     Details: ["topics", name],
     Records: ["records", name],
+    Table: ["topics", name, "table"],
     Schema: ["topics", name, "schema"],
   };
   return tabs(
@@ -160,7 +161,10 @@ function settingsCard({ id, name, createTime, config = {} }) {
       ["Retention", retention({ name, config })],
       ["Largest record", format.bytes(config.recordBytesMax)],
       ["Largest batch", format.bytes(config.batchBytesMax)],
-      ["Idempotency window", format.duration(config.idempotencyWindowMs ?? WINDOW_MS_DEFAULT)],
+      ...[WINDOW, ...(config.compact ? COMPACTION : [])].map((it) => [
+        it.label,
+        format.duration(amountOf(it, config)),
+      ]),
       createTime && ["Created", format.time(Date.parse(createTime))],
       ["Topic id", id],
     ]),

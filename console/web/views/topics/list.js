@@ -186,10 +186,12 @@ export const sum = (stats, text) =>
   !stats ? "–" : stats.missingPartitionCount ? `≥ ${text}` : text;
 
 /** @param {v1.TopicJson} topic @param {v1.TopicStatsJson} [stats] */
-export function marks({ name, restore, schema }, stats) {
+export function marks({ name, restore, schema, config }, stats) {
   const missing = stats?.missingPartitionCount ?? 0;
   return [
     isInternal(name) && badge("internal"),
+    config?.compact && badge("compacted", "info"),
+    config?.keyIndex && badge("key index", "info"),
     schema && badge(`schema v${schema.version}`, "info"),
     restore?.state === "RESTORE_STATE_RESTORING" && badge("restoring", "info"),
     restore?.state === "RESTORE_STATE_HELD" && badge("retention held", "warn"),

@@ -3,8 +3,22 @@
 import { big, parseBytes, parseDuration } from "../../core/parse.js";
 import { exactBytes, exactDuration, parseWhole } from "./input.js";
 
-/** `preset` is the default, and `endless` the word for -1. */
-export const SETTINGS = /** @type {const} */ ([
+/**
+ * `preset` is the default, and `endless` the word for -1.
+ * @typedef {Exclude<keyof v1.TopicConfigJson, (typeof SWITCHES)[number]["path"]>} Name
+ * @typedef {{name: Name, flag: string, label: string, preset: string, endless?: string}} Setting
+ */
+
+/** @type {Setting} */
+export const WINDOW = {
+  name: "idempotencyWindowMs",
+  flag: "idempotency-window",
+  label: "Idempotency window",
+  preset: "2m",
+};
+
+/** @type {Setting[]} */
+export const LIMITS = [
   { name: "retentionMs", flag: "retention", label: "Retention", preset: "7d", endless: "forever" },
   {
     name: "retentionBytes",
@@ -13,38 +27,40 @@ export const SETTINGS = /** @type {const} */ ([
     preset: "unlimited",
     endless: "unlimited",
   },
+  { name: "recordBytesMax", flag: "record-bytes-max", label: "Largest record", preset: "1MiB" },
+  { name: "batchBytesMax", flag: "batch-bytes-max", label: "Largest batch", preset: "1088KiB" },
+  WINDOW,
+];
+
+/** They apply only to a compacted topic. @type {Setting[]} */
+export const COMPACTION = [
+  { name: "compactAfterMs", flag: "compact-after", label: "Compact after", preset: "0s" },
+  { name: "compactWithinMs", flag: "compact-within", label: "Compact within", preset: "7d" },
   {
-    name: "recordBytesMax",
-    flag: "record-bytes-max",
-    label: "Largest record",
-    preset: "1MiB",
-    endless: "",
+    name: "tombstoneRetentionMs",
+    flag: "tombstone-retention",
+    label: "Keep tombstones",
+    preset: "1d",
   },
-  {
-    name: "batchBytesMax",
-    flag: "batch-bytes-max",
-    label: "Largest batch",
-    preset: "1088KiB",
-    endless: "",
-  },
-  {
-    name: "idempotencyWindowMs",
-    flag: "idempotency-window",
-    label: "Idempotency window",
-    preset: "2m",
-    endless: "",
-  },
+];
+
+const SETTINGS = [...LIMITS, ...COMPACTION];
+const SWITCHES = /** @type {const} */ ([
+  { name: "keep", path: "keepUntilSettled", flag: "keep-until-settled" },
+  { name: "compact", path: "compact", flag: "compact" },
+  { name: "keyIndex", path: "keyIndex", flag: "key-index" },
 ]);
 
-/** The broker leaves the default window out. */
-export const WINDOW_MS_DEFAULT = 120_000;
+/** The broker leaves some defaults out. @param {Setting} setting @param {v1.TopicConfigJson} config */
+export const amountOf = (setting, config) =>
+  big(config[setting.name] ?? read(setting, setting.preset));
 
-/** @param {(typeof SETTINGS)[number]} setting @param {bigint} amount */
-function write({ name, endless }, amount) {
+/** @param {Setting} setting @param {bigint} amount */
+function write({ name, endless = "" }, amount) {
   return amount < 0n ? endless : name.endsWith("Ms") ? exactDuration(amount) : exactBytes(amount);
 }
 
-/** @param {(typeof SETTINGS)[number]} setting @param {string} text */
+/** @param {Setting} setting @param {string} text */
 function read({ name, endless }, text) {
   if (endless && [endless, "-1"].includes(text.toLowerCase())) return -1n;
   return name.endsWith("Ms") ? parseDuration(text) : parseBytes(text);
@@ -52,12 +68,11 @@ function read({ name, endless }, text) {
 
 /** @param {v1.TopicJson} topic @returns {Values} */
 export function valuesOf({ partitionCount, replicationFactor, config = {} }) {
-  const all = { idempotencyWindowMs: WINDOW_MS_DEFAULT, ...config };
   return {
-    ...Object.fromEntries(SETTINGS.map((it) => [it.name, write(it, big(all[it.name]))])),
+    ...Object.fromEntries(SETTINGS.map((it) => [it.name, write(it, amountOf(it, config))])),
     partitions: String(partitionCount),
     replicas: String(replicationFactor),
-    keep: config.keepUntilSettled ? "on" : "",
+    ...Object.fromEntries(SWITCHES.map((it) => [it.name, config[it.path] ? "on" : ""])),
   };
 }
 
@@ -80,7 +95,7 @@ export function changes(before, values) {
     request.replicationFactor = Number(values.replicas);
     flags.push("--replication-factor", values.replicas);
   }
-  for (const setting of SETTINGS.filter((it) => isChanged(it.name))) {
+  for (const setting of (values.compact ? SETTINGS : LIMITS).filter((it) => isChanged(it.name))) {
     const text = values[setting.name].trim();
     paths.push(setting.name);
     if (text) {
@@ -89,21 +104,25 @@ export function changes(before, values) {
       flags.push(`--${setting.flag}`, write(setting, amount));
     } else flags.push("--reset", setting.flag);
   }
-  if (isChanged("keep")) {
-    request.config.keepUntilSettled = Boolean(values.keep);
-    paths.push("keepUntilSettled");
-    flags.push(`--keep-until-settled=${Boolean(values.keep)}`);
+  for (const { name, path, flag } of SWITCHES.filter((it) => isChanged(it.name))) {
+    request.config[path] = Boolean(values[name]);
+    paths.push(path);
+    flags.push(`--${flag}=${Boolean(values[name])}`);
   }
   return { request, flags, updateMask: paths.join(",") || undefined };
 }
 
 /** Whether the topic may then delete records that it keeps now. @param {Values} before @param {Values} values */
 export function keepsLess(before, values) {
-  const limit = (/** @type {Values} */ of, index = 0) => {
-    const setting = SETTINGS[index];
-    const amount = read(setting, of[setting.name].trim() || setting.preset);
+  /** @param {Values} of @param {Setting} setting */
+  const limit = (of, setting) => {
+    // A table keeps its records by default.
+    const preset = ((of.compact || of.keyIndex) && setting.endless) || setting.preset;
+    const amount = read(setting, of[setting.name].trim() || preset);
     return amount < 0n ? Infinity : amount;
   };
   if (before.keep || values.keep) return before.keep !== values.keep;
-  return [0, 1].some((index) => limit(values, index) < limit(before, index));
+  if (values.compact && !before.compact) return true;
+  const limits = [...LIMITS.filter((it) => it.endless), ...(values.compact ? COMPACTION : [])];
+  return limits.some((it) => limit(values, it) < limit(before, it));
 }

@@ -8,7 +8,7 @@ import { flag, operand, parsePartitions, parseTime, parseWhole } from "./input.j
 const HIDDEN = "(hidden)";
 
 /** @param {v1.TopicJson} topic */
-export function trimTopic({ name = "", id: topicId }) {
+export function trimTopic({ name = "", id: topicId, config }) {
   const target = { topic: name, topicId };
   /** @type {v1.DeleteRecordsRequestJson} */
   let previewed = target;
@@ -54,7 +54,15 @@ export function trimTopic({ name = "", id: topicId }) {
       const { partitions, summary } = await plan(target, values, signal);
       signal.throwIfAborted();
       previewed = { ...target, partitions };
-      return [h("strong", summary), await losses(previewed, signal)];
+      return [
+        h("strong", summary),
+        config?.compact &&
+          h(
+            "p",
+            "These counts include records that compaction has removed. A key is deleted with its newest record.",
+          ),
+        await losses(previewed, signal),
+      ];
     },
     async run() {
       await call("TopicService/DeleteRecords", previewed, { timeoutMs: 60_000 });
