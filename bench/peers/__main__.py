@@ -1,4 +1,4 @@
-"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes peers.json or clients.json of bench/results."""
+"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes peers.json, clients.json or tables.json."""
 
 import argparse
 import os
@@ -10,9 +10,10 @@ from pathlib import Path
 import libraries
 import report
 import runner
+import table_parts
 from loads import LOADS, SYSTEMS
 from programs import CLIENTS, HERE, TARGET
-from servers import KAFKA_SETTINGS, Servers
+from servers import KAFKA_SETTINGS, KAFKA_TABLE_SETTINGS, Servers
 
 # The data of one run is deleted before the next. No broker here writes faster than this.
 BYTES_PER_SECOND_MAX = 2e9
@@ -30,6 +31,9 @@ def parse_arguments() -> argparse.Namespace:
         nargs="*",
         help="measure the client libraries of these languages, or of all, in place of the cases",
     )
+    kind.add_argument("--tables", choices=table_parts.PARTS, nargs="*", help="measure these parts of tables, or all")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="of a table (default: 1,000,000)")
+    parser.add_argument("--earlier", type=Path, metavar="BINARY", help="the build beside which the part plain runs")
     parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
     parser.add_argument("--seconds", type=float, default=3, help="of each run; backlogs grow with it (default: 3)")
     parser.add_argument("--repeat", type=int, default=3, help="runs of each figure (default: 3)")
@@ -46,7 +50,13 @@ def parse_arguments() -> argparse.Namespace:
     if not arguments.disk.is_dir() or shutil.disk_usage(arguments.disk).free < needed:
         parser.error(f"--disk must be a directory with {needed / 1e9:.0f} GB of free space")
     systems = arguments.system or SYSTEMS
-    if arguments.libraries is None:
+    if arguments.tables is not None:
+        arguments.turns = [it for it in table_parts.PARTS if it in (arguments.tables or table_parts.PARTS)]
+        if arguments.system or not 1000 <= arguments.keys <= 2_000_000:
+            parser.error("--tables takes no --system, and 1,000 to 2,000,000 --keys")
+        if "plain" in arguments.turns and not (arguments.earlier and arguments.earlier.is_file()):
+            parser.error("the part plain needs a release build as --earlier; or name the other parts")
+    elif arguments.libraries is None:
         loads = [load for load in LOADS if load.case in (arguments.case or cases)]
         arguments.turns = [(load, system) for load in loads for system in load.systems if system in systems]
     else:
@@ -65,11 +75,15 @@ def main() -> int:
         del os.environ[name]
     # Unwinding ends the brokers and deletes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    has_cases = arguments.libraries is None
-    # The libraries are also measured with Kafka's defaults, so there only a topic asks for the fsync.
-    with Servers(arguments.kelda.resolve(), arguments.disk.resolve(), KAFKA_SETTINGS if has_cases else "") as servers:
+    run, kafka_settings = runner.run, KAFKA_SETTINGS
+    if arguments.tables is not None:
+        run, kafka_settings = table_parts.run, KAFKA_TABLE_SETTINGS
+    elif arguments.libraries is not None:
+        # The libraries are also measured with Kafka's defaults, so there only a topic asks for the fsync.
+        run, kafka_settings = libraries.run, ""
+    with Servers(arguments.kelda.resolve(), arguments.disk.resolve(), kafka_settings) as servers:
         storage_format = servers.storage_format()
-        measures, faults = runner.run(servers, arguments) if has_cases else libraries.run(servers, arguments)
+        measures, faults = run(servers, arguments)
     print(*map(report.line, measures), *(f"FAILED: {it}" for it in faults), sep="\n")
     if arguments.results != "-" and measures:
         report.write(arguments, storage_format, measures, faults)

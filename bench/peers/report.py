@@ -10,6 +10,7 @@ import statistics
 import subprocess
 from pathlib import Path
 
+from parts import earlier_runs
 from programs import HERE
 
 LANGUAGES = {"rust": "Rust", "go": "Go", "java": "Java", "python": "Python", "typescript": "TypeScript"}
@@ -21,6 +22,11 @@ PINS = {
         **KAFKA_PIN,
         "Makefile": r"(\w+-server)(?:/v2@v|=)([\d.]+)",
         "go/go.mod": r"/(franz-go|nats\.go|go-redis|amqp091-go)(?:/v9)? v([\d.]+)",
+    },
+    "tables": {
+        **KAFKA_PIN,
+        "Makefile": r"(nats-server)/v2@v([\d.]+)",
+        "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
     },
     "clients": {
         **KAFKA_PIN,
@@ -119,12 +125,14 @@ def describe_machine(disk):
 
 
 def write(arguments, storage_format, figures, faults):
-    """Replaces peers.json, or clients.json after a run of the libraries."""
-    name = "peers" if arguments.libraries is None else "clients"
+    """Replaces peers.json, or clients.json after a run of the libraries, or the measured parts of tables.json."""
+    name = "tables" if arguments.tables is not None else "peers" if arguments.libraries is None else "clients"
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "system"):
+    for option in ("case", "libraries", "tables", "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
+    if name == "tables":
+        words.append(f"--keys {arguments.keys}" + (" --earlier BINARY" if arguments.earlier else ""))
     words.append(f"--seconds {arguments.seconds:g} --repeat {arguments.repeat} --jvm-warm-ups {arguments.jvm_warm_ups}")
     pins = PINS[name].items()
     whole = {
@@ -139,4 +147,7 @@ def write(arguments, storage_format, figures, faults):
     }
     directory = Path(arguments.results)
     directory.mkdir(parents=True, exist_ok=True)
-    (directory / f"{name}.json").write_text(json.dumps(whole, indent=2) + "\n")
+    file = directory / f"{name}.json"
+    if name == "tables" and file.exists():
+        whole["earlier"] = earlier_runs(json.loads(file.read_text()), arguments.turns)
+    file.write_text(json.dumps(whole, indent=2) + "\n")

@@ -30,6 +30,8 @@ group.share.heartbeat.interval.ms=500
 socket.send.buffer.bytes=-1
 socket.receive.buffer.bytes=-1
 """
+# By default the cleaner looks for work every 15 s.
+KAFKA_TABLE_SETTINGS = f"{KAFKA_SETTINGS}log.cleaner.backoff.ms=50\n"
 
 Command = list[str | Path]
 
@@ -73,6 +75,10 @@ class Servers(contextlib.ExitStack):
                 subprocess.run(command, check=True, capture_output=True)
             yield server.address, TOPIC
 
+    def stop_kafka(self) -> None:
+        self.kafka = None
+        self.close()
+
     def storage_format(self) -> int:
         """The format that the binary writes, from the marker of a new data directory."""
         with tempfile.TemporaryDirectory(dir=self.disk) as directory:
@@ -90,8 +96,7 @@ class Servers(contextlib.ExitStack):
             self.kafka.delete(topic)
         except Exception:
             # The remains of a failed run must not slow the others down.
-            self.kafka = None
-            self.close()
+            self.stop_kafka()
             raise
 
     @contextlib.contextmanager

@@ -65,6 +65,17 @@ COMPARISONS = (
         row_bounds=PEER_BOUNDS,
     ),
     Case(
+        "tables",
+        "One partition with keys of 10 bytes and random values of 100, beside a compacted topic of Kafka and a bucket "
+        "of NATS KV, through their Go clients and with an fsync before each ack. Row 1 lasts for one whole pass, which "
+        "neither broker paces. Rows 3 and 4 spread evenly over all keys of a compacted table. The ack p99 is that of "
+        "1,000 records/s, with a pass at its default pace. A start follows `kill -9`, with a warm page cache. Resident "
+        "memory is the node's anonymous memory above that of an empty node. [README.md](README.md#tables) has the "
+        "method.",
+        also=".",
+        systems=("Kelda", "NATS", "Kafka", "earlier build"),
+    ),
+    Case(
         "regression",
         "The figures that tuning must not make worse, in turns with an earlier broker under the same client. A gain "
         "above 1 is an improvement. The node is killed right after a write to each partition.",

@@ -177,6 +177,23 @@ FEATURES = (
         },
     ),
     Section(
+        "tables",
+        "One partition with a million keys and values of 100 bytes. Kafka and NATS KV also fsync before each ack.",
+        {
+            "One producer during a pass of compaction, relative to Kafka": "while compacting: ratio",
+            "One reader of a compacted topic, relative to Kafka": "compacted topic: ratio",
+            "Gets of random keys by 200 callers": "gets by 200 callers: Kelda",
+            "The gets relative to NATS KV": "gets by 200 callers: ratio",
+            "Conditional writes by 200 callers": "conditional writers: Kelda",
+            "The writes relative to NATS KV": "conditional writers: ratio",
+            "Ack (p99) during a pass, relative to no pass": "beside none",
+            "Memory of an idle node with a key index": "at rest, 1,000,000 keys",
+            "The memory with ten million keys": "at rest, 10,000,000 keys",
+            "From a start after `kill -9` until keys are served": "served, 1,000,000 keys",
+            "The start with ten million keys": "served, 10,000,000 keys",
+        },
+    ),
+    Section(
         "http",
         "The rate of 200 producers of single records over HTTP/1.1, relative to gRPC.",
         {

@@ -93,14 +93,22 @@ func streamOf(number int) string { return streamNames()[number%*partitions] }
 
 func main() {
 	flag.Parse()
+	result := run()
+	pprof.StopCPUProfile()
+	load.OK(json.NewEncoder(os.Stdout).Encode(result))
+}
+
+func run() figures {
+	if open, step := tables[*systemName], steps[*stepName]; open != nil && step != nil && *address != "" {
+		*recordBytes = valueBytes
+		return step(open())
+	}
 	create, workload := systems[*systemName], workloads[*workloadName]
 	if create == nil || workload == nil || *address == "" {
-		log.Fatal("give -system, -workload and -address; see -help")
+		log.Fatal("give -system, -address, and -workload or -step; see -help")
 	}
 	if *recordBytes < 8 || *recordBytes > len(load.Value(0)) {
 		log.Fatal("-bytes must be 8 to 1024")
 	}
-	result := workload(create())
-	pprof.StopCPUProfile()
-	load.OK(json.NewEncoder(os.Stdout).Encode(result))
+	return workload(create())
 }

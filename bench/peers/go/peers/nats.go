@@ -14,8 +14,8 @@ type natsSystem struct{ streams []jetstream.Stream }
 
 type natsProducer struct{ client jetstream.JetStream }
 
-func natsClient() jetstream.JetStream {
-	return load.Must(jetstream.New(load.Must(nats.Connect(*address))))
+func natsClient(options ...jetstream.JetStreamOpt) jetstream.JetStream {
+	return load.Must(jetstream.New(load.Must(nats.Connect(*address)), options...))
 }
 
 func newNATS() system {
