@@ -55,6 +55,8 @@ pub const GROUP_REQUEST_BYTES_MAX: usize = MIB;
 pub const GROUP_REQUEST_ITEMS_MAX: usize = 20_000;
 /// Most batches of a `RestoreRecordsRequest`.
 pub const RESTORE_BATCHES_MAX: usize = 4096;
+/// Most records in the sparse batches of a `RestoreRecordsRequest`.
+pub const RESTORE_SPARSE_RECORDS_MAX: usize = 8 * BATCH_RECORDS_MAX;
 /// Most tokens, and most grants, in a request or a page.
 pub const ACCESS_PAGE_ITEMS_MAX: usize = 1000;
 /// Most versions of a topic's schema.

@@ -7,6 +7,7 @@
 
 mod codec;
 mod records;
+pub mod sparse;
 pub(crate) mod wire;
 
 use bytes::{Bytes, BytesMut};
@@ -18,8 +19,8 @@ use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 
 pub use codec::decompress;
 pub use records::{Records, scan};
-pub(crate) use wire::nested_items;
-pub use wire::{QueueFields, header_of, queue_fields, value_of};
+pub use wire::{QueueFields, header_of, queue_fields, timestamp_of, value_of};
+pub(crate) use wire::{nested_items, nested_numbers};
 
 /// What is wrong with a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

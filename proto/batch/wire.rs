@@ -19,6 +19,8 @@ pub(crate) const GROUP_START: u8 = 3;
 pub(crate) const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
+/// Field `LogRecord.timestamp_ms`.
+const TIMESTAMP: u32 = 4;
 /// Field `LogRecord.deliver_at_ms`.
 const DELIVER_AT: u32 = 5;
 /// Field `LogRecord.ttl_ms`.
@@ -48,6 +50,27 @@ pub(crate) fn nested_items(message: &[u8], path: &[u32]) -> Result<usize, Error>
     Ok(items)
 }
 
+/// Counts the varints at the end of a path of field numbers, packed or not.
+pub(crate) fn nested_numbers(message: &[u8], path: &[u32]) -> Result<usize, Error> {
+    let Some((wanted, rest)) = path.split_first() else {
+        return Ok(message.iter().filter(|byte| **byte < 0x80).count());
+    };
+    let mut numbers = 0;
+    let mut fields = Fields(message);
+    while !fields.is_empty() {
+        match fields.key()? {
+            (tag, BYTES) if tag == *wanted => {
+                numbers += nested_numbers(fields.bytes(BYTES)?, rest)?;
+            }
+            (tag, wire_type) => {
+                numbers += usize::from(tag == *wanted);
+                fields.skip(tag, wire_type, DEPTH_MAX)?;
+            }
+        }
+    }
+    Ok(numbers)
+}
+
 /// The value of the first header with this key in an encoded `LogRecord`, without decoding the rest of it.
 pub fn header_of<'a>(record: &'a [u8], key: &str) -> Option<&'a [u8]> {
     const HEADER: u32 = 3;
@@ -63,6 +86,18 @@ pub fn value_of(record: &[u8]) -> Option<&[u8]> {
     const VALUE: u32 = 2;
 
     values(record, VALUE).last()
+}
+
+/// As [`value_of`], for the timestamp.
+pub fn timestamp_of(record: &[u8]) -> Option<i64> {
+    let (mut fields, mut found) = (Fields(record), None);
+    while !fields.is_empty() {
+        match fields.key().ok()? {
+            (TIMESTAMP, VARINT) => found = Some(fields.varint().ok()? as i64),
+            (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX).ok()?,
+        }
+    }
+    found
 }
 
 /// The fields of a record that decide when a queue delivers it.
@@ -118,7 +153,6 @@ pub(super) fn scan_record(
     const KEY: u32 = 1;
     const VALUE: u32 = 2;
     const HEADER: u32 = 3;
-    const TIMESTAMP: u32 = 4;
 
     let (mut timestamp_ms, mut deliver_at_ms, mut ttl_ms) = (None, None, None);
     let mut headers = 0;

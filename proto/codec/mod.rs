@@ -13,10 +13,10 @@ use tonic::{
 use tonic_prost::ProstEncoder;
 
 use crate::{
-    batch::nested_items,
+    batch::{nested_items, nested_numbers},
     limits::{
         ACCESS_PAGE_ITEMS_MAX, DECODE_VALUES_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX,
-        PARTITIONS_MAX, RESTORE_BATCHES_MAX, SCHEMA_VERSIONS_MAX,
+        PARTITIONS_MAX, RESTORE_BATCHES_MAX, RESTORE_SPARSE_RECORDS_MAX, SCHEMA_VERSIONS_MAX,
     },
     v1::{
         AddGrantsRequest, BeginRestoreRequest, CheckPermissionRequest, CommitOffsetsRequest,
@@ -33,6 +33,7 @@ use crate::{
 const ITEMS_MAX: usize = 1 << 20;
 /// Paths of an update mask: many times as many as there are fields.
 const PATHS_MAX: usize = 1000;
+const MALFORMED: &str = "a field is malformed";
 
 /// A message that may refuse to be decoded.
 pub trait Guard: Message + Default {
@@ -65,7 +66,7 @@ fn check_items(
         Ok(items) if items > items_max => Err(refusal),
         Ok(_) => Ok(()),
         // The decoder would refuse it too, but only after it has allocated everything before the bad byte.
-        Err(_) => Err("a field is malformed"),
+        Err(_) => Err(MALFORMED),
     }
 }
 
@@ -235,7 +236,14 @@ impl Guard for RestoreRecordsRequest {
             &[5],
             RESTORE_BATCHES_MAX,
             "too many batches: send fewer at once",
-        )
+        )?;
+        // Holes and times of stored batches.
+        for path in [[5, 1, 4], [5, 1, 5]] {
+            if nested_numbers(encoded, &path).map_err(|_| MALFORMED)? > RESTORE_SPARSE_RECORDS_MAX {
+                return Err("too many records in sparse batches: send at most 524,288 at once");
+            }
+        }
+        Ok(())
     }
 }
 

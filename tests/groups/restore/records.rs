@@ -109,6 +109,7 @@ pub(super) fn batch(
         base_offset,
         append_time_ms,
         batch: Some(pack(records, v1::Compression::Zstd).expect("packed")),
+        ..Default::default()
     }
 }
 

@@ -5,7 +5,7 @@ use kelda_proto::internal::v1::{
     compaction_state::{Base, TombstoneAge},
     partition_command::{Carry, StartPass},
 };
-use kelda_types::LogIndex;
+use kelda_types::{COUNTER_MAX, LogIndex};
 
 use super::Partition;
 use crate::{Invalid, ensure};
@@ -14,7 +14,7 @@ use crate::{Invalid, ensure};
 pub(crate) const TOMBSTONE_AGES_MAX: usize = 32;
 
 impl Partition {
-    /// The state of its compaction, if a pass was ever begun.
+    /// The state of its compaction, if it ever had a pass or a restored carry.
     pub fn compaction(&self) -> Option<&CompactionState> {
         self.state.compaction.as_ref()
     }
@@ -69,33 +69,60 @@ impl Partition {
         carry: &Carry,
         part_bytes: &[u64],
     ) -> Option<CarryRow> {
-        let (state, &[bytes]) = (self.state.compaction.as_mut()?, part_bytes) else {
+        let &[bytes] = part_bytes else {
             return None;
         };
+        if carry.restored {
+            return self.restore_carry(index, carry, bytes);
+        }
+        let state = self.state.compaction.as_mut()?;
         state.carried_bytes = state.carried_bytes.saturating_add(bytes);
         let pass = state.pass.as_mut()?;
         if carry.pass != state.pass_count || !continues(carry, pass, self.state.log_start_offset) {
             return None;
         }
-        let row = CarryRow {
-            index: index.0,
-            start_offset: carry.start_offset.cast_unsigned(),
-            end_offset: carry.end_offset.cast_unsigned(),
-            records_before: pass.record_count,
-            record_count: carry.record_count,
-            bytes_before: pass.bytes,
-            append_time_ms: carry.append_time_ms,
-            max_timestamp_ms: carry.max_timestamp_ms,
-        };
-        pass.next_offset = carry.end_offset;
-        pass.record_count += u64::from(carry.record_count);
-        pass.bytes = pass.bytes.saturating_add(bytes);
-        pass.tombstone_horizon = pass.tombstone_horizon.max(carry.tombstone_horizon);
-        pass.has_new_tombstones |= carry.has_new_tombstones;
+        let row = extend(pass, index, carry, bytes);
         if let Some(base) = state.pass.take_if(|it| it.next_offset == it.end_offset) {
             update_ages(&mut state.tombstone_ages, &base, carry.time_ms);
             state.base = Some(base);
         }
+        Some(row)
+    }
+
+    /// Extends a log that consists only of its base. The base is in force from its first carry on, so no purge takes that.
+    fn restore_carry(&mut self, index: LogIndex, carry: &Carry, bytes: u64) -> Option<CarryRow> {
+        let base_end = self
+            .base()
+            .map_or(self.state.log_start_offset, |it| it.end_offset);
+        // Offset rows have no gap, so no batch may precede it, not even a trimmed one.
+        let is_valid = self.state.end_bytes == 0
+            && self.pass().is_none()
+            && [base_end, self.state.next_offset] == [carry.start_offset; 2]
+            && has_offsets(carry, COUNTER_MAX.cast_signed())
+            && carry.tombstone_horizon <= carry.end_offset;
+        let state = self.state.compaction.get_or_insert_default();
+        state.carried_bytes = state.carried_bytes.saturating_add(bytes);
+        if !is_valid {
+            return None;
+        }
+        let base = state.base.get_or_insert(Base {
+            first_index: index.0,
+            ..Base::default()
+        });
+        base.end_offset = carry.end_offset;
+        let row = extend(base, index, carry, bytes);
+        if carry.has_new_tombstones {
+            // Their old ages are not known, so all begin anew.
+            state.tombstone_ages = vec![TombstoneAge {
+                end_offset: carry.end_offset,
+                since_ms: carry.time_ms,
+            }];
+        }
+        if !carry.lost {
+            self.tick(carry.append_time_ms.max(0));
+            self.state.max_timestamp_ms = self.state.max_timestamp_ms.max(carry.max_timestamp_ms);
+        }
+        self.state.next_offset = carry.end_offset;
         Some(row)
     }
 
@@ -112,9 +139,35 @@ impl Partition {
 
 fn continues(carry: &Carry, pass: &Base, log_start: i64) -> bool {
     (pass.next_offset..=pass.next_offset.max(log_start)).contains(&carry.start_offset)
-        && (carry.start_offset + 1..=pass.end_offset).contains(&carry.end_offset)
-        && i64::from(carry.record_count) <= carry.end_offset - carry.start_offset
+        && has_offsets(carry, pass.end_offset)
         && carry.tombstone_horizon <= pass.tombstones_before
+}
+
+/// Whether a carry with a valid start has an offset for each record, and at least one.
+fn has_offsets(carry: &Carry, end_offset_max: i64) -> bool {
+    carry.start_offset < carry.end_offset
+        && carry.end_offset <= end_offset_max
+        && i64::from(carry.record_count) <= carry.end_offset - carry.start_offset
+}
+
+fn extend(base: &mut Base, index: LogIndex, carry: &Carry, bytes: u64) -> CarryRow {
+    let row = CarryRow {
+        index: index.0,
+        start_offset: carry.start_offset.cast_unsigned(),
+        end_offset: carry.end_offset.cast_unsigned(),
+        records_before: base.record_count,
+        // A stand-in keeps the count of the damaged carry, so that the states of all replicas stay equal.
+        record_count: if carry.lost { 0 } else { carry.record_count },
+        bytes_before: base.bytes,
+        append_time_ms: carry.append_time_ms,
+        max_timestamp_ms: carry.max_timestamp_ms,
+    };
+    base.next_offset = carry.end_offset;
+    base.record_count += u64::from(carry.record_count);
+    base.bytes = base.bytes.saturating_add(bytes);
+    base.tombstone_horizon = base.tombstone_horizon.max(carry.tombstone_horizon);
+    base.has_new_tombstones |= carry.has_new_tombstones;
+    row
 }
 
 fn update_ages(ages: &mut Vec<TombstoneAge>, base: &Base, now_ms: i64) {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kelda_proto::{
-    batch::{self, Rules},
+    batch::{self, Rules, sparse},
     internal::v1::{BatchHeader, partition_command::Append},
     limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX},
     v1::{Compression, RestoreRecordsRequest, RestoredBatch, StoredBatch, restored_batch::Content},
@@ -12,6 +12,7 @@ use kelda_proto::{
 use kelda_storage::Part;
 use kelda_types::Amount;
 
+use super::carries;
 use crate::{Error, produce::validate::refused_in};
 
 /// Offsets stay where JSON numbers are exact.
@@ -42,24 +43,24 @@ pub(super) fn check_request(request: &RestoreRecordsRequest) -> Result<Amount, E
         let offsets =
             offsets(batch).filter(|it| (0..it.end).contains(&it.start) && it.end < OFFSET_MAX);
         let offsets = offsets
-            .ok_or_else(|| invalid("must have records, at offsets from 0 and below 2^53"))?;
+            .ok_or_else(|| invalid("must have records, at offsets from 0 and below 2^53, and a hole and a time for each or for none"))?;
         if end
             .replace(offsets.end)
             .is_some_and(|end| end != offsets.start)
         {
             return Err(invalid("must begin where the one before it ends"));
         }
-        let count = offsets.end - offsets.start;
         match &batch.content {
             Some(Content::Stored(it)) if it.append_time_ms < 0 => {
                 return Err(invalid("must have an append time of 0 or more"));
             }
             Some(Content::Stored(it)) => {
                 // The count is not checked yet, and must not use a quota up.
-                records += count.cast_unsigned().min(BATCH_RECORDS_MAX as u64);
+                let count = it.batch.as_ref().map_or(0, |it| it.record_count);
+                records += u64::from(count.unsigned_abs()).min(BATCH_RECORDS_MAX as u64);
                 bytes += it.batch.as_ref().map_or(0, |it| it.records.len());
             }
-            _ => lost += count,
+            _ => lost += offsets.end - offsets.start,
         }
     }
     if lost >= LOST_RECORDS_MAX {
@@ -74,6 +75,7 @@ pub(super) fn check_request(request: &RestoreRecordsRequest) -> Result<Amount, E
             limit_bytes: BATCH_BYTES_MAX,
         });
     }
+    carries::check_request(request)?;
     Ok(Amount {
         records,
         bytes: bytes as u64,
@@ -82,11 +84,7 @@ pub(super) fn check_request(request: &RestoreRecordsRequest) -> Result<Amount, E
 
 pub(super) fn offsets(batch: &RestoredBatch) -> Option<Range<i64>> {
     Some(match batch.content.as_ref()? {
-        Content::Stored(it) => {
-            it.base_offset
-                ..it.base_offset
-                    .checked_add(it.batch.as_ref()?.record_count.into())?
-        }
+        Content::Stored(it) => it.base_offset..sparse::end_offset(it)?,
         Content::Lost(it) => it.start_offset..it.end_offset,
     })
 }

@@ -1,5 +1,6 @@
 //! Appends the records of a backup at their old offsets. Each batch names its offset, so no repeat or race can misplace it.
 
+mod carries;
 mod entries;
 
 use std::{sync::Arc, time::Duration};
@@ -10,14 +11,13 @@ use kelda_consensus::{
     ProposeError,
     peers::{CallError, PeerClient},
 };
+use kelda_machine::{catalog::Rejection, compaction::RestoredBase};
 use kelda_proto::{
-    internal::v1::{
-        PartitionCommand, RestoreRequest,
-        partition_command::{Append, Command},
-    },
-    v1::RestoreRecordsRequest,
+    internal::v1::{PartitionCommand, RestoreRequest, partition_command::Command},
+    v1::{RestoreRecordsRequest, RestoredBatch},
 };
 use kelda_storage::Part;
+use kelda_telemetry::clock;
 use kelda_types::{Amount, PartitionNumber, TopicId};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
@@ -106,7 +106,8 @@ impl Restorer {
                 "must be one whose restore is begun and not finished",
             ));
         }
-        let memory = bytes + (request.batches.len() * PERMIT_BYTES_MIN) as u64;
+        let list_bytes = carries::list_bytes(&request.batches);
+        let memory = bytes + (list_bytes + request.batches.len() * PERMIT_BYTES_MIN) as u64;
         let permit = Arc::new(
             producer
                 .capacity
@@ -123,6 +124,21 @@ impl Restorer {
 }
 
 impl Admitted<'_> {
+    async fn check<T: Send + 'static>(
+        &self,
+        producer: &Producer,
+        batches: &[RestoredBatch],
+        check: impl FnOnce(Vec<RestoredBatch>) -> Result<Vec<T>, Error> + Copy + Send + 'static,
+    ) -> Result<Vec<T>, Error> {
+        let mut checked = Vec::with_capacity(batches.len());
+        for some in batches.chunks(BATCHES_PER_TURN) {
+            let some = some.to_vec();
+            let checking = producer.decompression.run(self.client, move || check(some));
+            checked.extend(checking.await??);
+        }
+        Ok(checked)
+    }
+
     async fn append(&self, producer: &Producer, log: &Arc<Log>) -> Result<(), Error> {
         let request = self.request;
         let Some(first) = request
@@ -134,16 +150,14 @@ impl Admitted<'_> {
         else {
             return Ok(());
         };
-        let mut batches = Vec::with_capacity(request.batches.len());
-        for some in request.batches.chunks(BATCHES_PER_TURN) {
-            let some = some.to_vec();
-            batches.extend(
-                producer
-                    .decompression
-                    .run(self.client, move || entries::check_records(some))
-                    .await??,
-            );
-        }
+        let base = RestoredBase {
+            tombstone_horizon: request.tombstone_horizon,
+            time_ms: clock::now_ms(),
+        };
+        let (sparse, dense) = carries::split(&request.batches);
+        let carry = move |some| carries::check_records(some, base);
+        let mut carries = self.check(producer, sparse, carry).await?;
+        let batches = self.check(producer, dense, entries::check_records).await?;
         if end(log) == 0 && (1..=request.log_start_offset).contains(&first) {
             log.carry_out(Command::StartAt(first)).await?;
         }
@@ -155,10 +169,22 @@ impl Admitted<'_> {
             producer
                 .capacity
                 .check_free_space([&**log].into_iter(), self.bytes)?;
+            let view = log.raft_group.view();
+            let next = i64::from(view.end);
+            carries.retain(|(it, _)| it.start_offset >= next);
+            if !carries.is_empty() && view.keep_from.offset < view.end {
+                return Err(Error::invalid("batches", carries::ORDER_RULE));
+            }
+            let carries = carries
+                .into_iter()
+                .map(|(it, part)| (Command::Carry(it), vec![part]));
+            let appends = entries::entries(batches, next)
+                .into_iter()
+                .map(|(it, parts)| (Command::Append(it), parts));
             // A task, so that the permit lasts as long as the entries, also if the caller gives up.
             let committing = commit(
                 Arc::clone(log),
-                entries::entries(batches, end(log)),
+                carries.chain(appends).collect(),
                 Arc::clone(&self.permit),
             );
             tokio::spawn(committing)
@@ -223,17 +249,20 @@ fn end(log: &Log) -> i64 {
 
 async fn commit(
     log: Arc<Log>,
-    entries: Vec<(Append, Vec<Part>)>,
+    entries: Vec<(Command, Vec<Part>)>,
     _permit: Arc<OwnedSemaphorePermit>,
 ) -> Result<(), Error> {
     let committing = async {
         let mut proposals = Vec::with_capacity(entries.len());
         let (mut records, mut bytes) = (0, 0);
-        for (append, parts) in entries {
-            let counts = append.batches.iter().map(|it| i64::from(it.record_count));
-            records += counts.sum::<i64>();
+        for (command, parts) in entries {
+            records += match &command {
+                Command::Append(it) => it.batches.iter().map(|it| i64::from(it.record_count)).sum(),
+                Command::Carry(it) => i64::from(it.record_count),
+                _ => 0,
+            };
             bytes += parts.iter().map(|it| it.bytes.len() as i64).sum::<i64>();
-            let command = Some(Command::Append(append));
+            let command = Some(command);
             proposals.push(
                 log.raft_group
                     .propose(&PartitionCommand { command }, parts)
@@ -249,5 +278,10 @@ async fn commit(
     let committed = timeout(ROUTE_TIMEOUT, committing)
         .await
         .unwrap_or(Err(ProposeError::Indefinite));
-    committed.map_err(|error| unavailable((&log.topic, log.number), &error))
+    committed.map_err(|error| match error {
+        ProposeError::Rejected(Rejection::ProtocolTooNew { protocol }) => {
+            Error::NotUpgraded { protocol }
+        }
+        error => unavailable((&log.topic, log.number), &error),
+    })
 }

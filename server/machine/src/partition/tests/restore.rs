@@ -3,6 +3,7 @@
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
+use crate::compaction::RestoredBase;
 
 const DAY_MS: i64 = 86_400_000;
 const NOW_MS: i64 = 25_000 * DAY_MS;
@@ -47,4 +48,30 @@ proptest! {
         start_at(&mut partition, start);
         prop_assert!(Partition::from_snapshot(partition.snapshot()).is_ok());
     }
+}
+
+#[test]
+fn restored_carries_extend_only_a_log_that_ends_with_its_base() {
+    let base = RestoredBase {
+        tombstone_horizon: 25,
+        time_ms: NOW_MS,
+    };
+    let takes = |partition: &mut Partition, index, offsets| {
+        let command = Some(Command::Carry(base.lost(offsets)));
+        let effects = partition.apply(LogIndex(index), &PartitionCommand { command }, &[0]);
+        assert!(Partition::from_snapshot(partition.snapshot()).is_ok());
+        effects.carry_row.is_some()
+    };
+    let mut partition = Partition::new();
+    start_at(&mut partition, 10);
+    let sent = [20..30, 10..20, 10..20, 20..20, i64::MIN..30, 20..30];
+    let taken = (2..)
+        .zip(sent)
+        .filter(|(index, it)| takes(&mut partition, *index, it.clone()));
+    assert_eq!(Vec::from_iter(taken), [(3, 10..20), (7, 20..30)]);
+    partition.apply(LogIndex(8), &command(NOW_MS, vec![batch(1)]), &[10]);
+    assert!(!takes(&mut partition, 9, 30..40) && !takes(&mut partition, 10, 31..40));
+    let floor = partition.keep_from(Default::default());
+    assert_eq!((floor.index, floor.offset), (LogIndex(3), offset(30)));
+    assert_eq!(partition.base().unwrap().tombstone_horizon, 25);
 }
