@@ -59,6 +59,16 @@ pub enum Error {
         "topic {topic} belongs to an unfinished restore with other options: repeat that command, or delete the topic"
     )]
     OtherRestore { topic: String },
+    /// Passes have kept the copy of a partition from becoming a whole table.
+    #[error(
+        "compaction keeps overtaking the backup of partition {partition} of topic {topic}: raise --rate, or the topic's --tombstone-retention and --compact-after"
+    )]
+    Outrun { topic: String, partition: i32 },
+    /// An older node would drop the settings, and number the records wrongly.
+    #[error(
+        "topic {topic} is compacted or has a key index, which this cluster does not know: upgrade its nodes first"
+    )]
+    NoTables { topic: String },
     /// The cluster sent batches that do not continue the log, or have a wrong checksum.
     #[error(
         "partition {partition} of topic {topic} did not return a sound batch at offset {offset}: run the command again"

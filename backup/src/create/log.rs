@@ -3,7 +3,10 @@
 use std::ops::Range;
 
 use kelda_client::Client;
-use kelda_proto::v1::{self, RecordFormat, StartPosition};
+use kelda_proto::{
+    batch::sparse,
+    v1::{self, RecordFormat, StartPosition, StoredBatch},
+};
 
 use crate::{
     Error, Gap, GapCause,
@@ -37,6 +40,7 @@ impl Log<'_> {
             bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
             format: RecordFormat::Batches.into(),
             skip_damaged: true,
+            sparse_batches: true,
             ..Default::default()
         };
         let backups = self.client.backups();
@@ -50,12 +54,45 @@ impl Log<'_> {
         Ok(fetched)
     }
 
-    /// Whether a segment is a part of this log, and not of one that a recovery has cut off.
+    /// Whether a segment is a part of this log, and not of one that a recovery has cut off or a pass has rewritten.
     pub(super) async fn has(self, segment: &Segment) -> Result<bool, Error> {
         let fetched = self.fetch(segment.end_offset - 1, 1).await?;
+        if segment
+            .sparse
+            .is_some_and(|it| it.tombstone_horizon != fetched.tombstone_horizon)
+        {
+            return Ok(false);
+        }
         // If the cluster cannot read the batch, the segment has the only sound copy.
-        let last = fetched.batches.first();
-        Ok(last.is_none_or(|it| segment::fingerprint(it) == segment.last_batch))
+        let Some(mut last) = fetched.batches.into_iter().next() else {
+            return Ok(true);
+        };
+        if last.base_offset < segment.start_offset {
+            let pieces = self.cut(&last, &(segment.start_offset..segment.end_offset));
+            last = pieces?.pop().unwrap_or_default();
+        }
+        Ok(segment::fingerprint(&last) == segment.last_batch)
+    }
+
+    /// Whether the first readable batch within `offsets` is sparse.
+    pub(super) async fn is_compacted(self, mut offsets: Range<i64>) -> Result<bool, Error> {
+        while !offsets.is_empty() {
+            let fetched = self.fetch(offsets.start, 1).await?;
+            if let Some(first) = fetched.batches.first() {
+                return Ok(sparse::is_sparse(first));
+            }
+            offsets.start = fetched.next_offset;
+        }
+        Ok(false)
+    }
+
+    /// See [`sparse::cut`].
+    pub(super) fn cut(
+        self,
+        batch: &StoredBatch,
+        offsets: &Range<i64>,
+    ) -> Result<Vec<StoredBatch>, Error> {
+        sparse::cut(batch, offsets).map_err(|_| self.broken(offsets.start))
     }
 
     pub(super) async fn start_offset(self) -> Result<i64, Error> {

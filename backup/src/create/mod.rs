@@ -1,8 +1,9 @@
 //! Makes a backup: consumer groups first, then the records up to the ends of that moment, and the manifest last.
 //!
 //! In this order no consumer group refers to a record that the backup lacks. `reuse` finds the segments that earlier runs have
-//! written, whether they finished or not, and `partition` copies the rest.
+//! written, whether they finished or not, and `copier` copies the rest.
 
+mod copier;
 mod groups;
 pub(crate) mod log;
 mod partition;

@@ -1,32 +1,18 @@
-//! Copies the offsets of one partition that no segment has yet.
+//! Describes the copy of one partition: whether it continues the last one, and which records it lacks.
 
 use std::ops::Range;
 
 use kelda_proto::v1::ErrorReason;
-use prost::Message as _;
 
 use super::{
-    Run,
+    Run, copier,
     log::{self, Log},
     reuse::Earlier,
-    upload::Uploader,
 };
 use crate::{
     Error, Gap, GapCause,
-    format::{
-        manifest::Partition,
-        segment::{self, Segment, holes},
-    },
+    format::{manifest::Partition, segment::holes},
 };
-
-struct Copier<'a> {
-    run: &'a Run<'a>,
-    log: Log<'a>,
-    /// The offsets to copy. Its start follows the log's when retention overtakes the copy.
-    range: Range<i64>,
-    /// The meter knows of the records before this offset.
-    counted: i64,
-}
 
 /// Describes the copy of `range`, and the records that it lacks. An unavailable partition has no range.
 pub(super) async fn copy(
@@ -54,31 +40,7 @@ async fn copy_range(
     log: Log<'_>,
     range: Range<i64>,
 ) -> Result<(Partition, Vec<Gap>), Error> {
-    let mut copier = Copier {
-        run,
-        log,
-        range: range.clone(),
-        counted: range.start,
-    };
-    let segments = loop {
-        match copier.copy_all(earlier).await {
-            Err(error) if error.reason() == Some(ErrorReason::OffsetOutOfRange) => {
-                // The copy starts where the log does now: a hole would stop every reader of the restored topic.
-                let start = log.start_offset().await?.min(range.end);
-                if start <= copier.range.start {
-                    return Err(error);
-                }
-                copier.range.start = start;
-            }
-            segments => break segments?,
-        }
-    };
-    let mut copy = Partition {
-        log_start_offset: copier.range.start,
-        end_offset: range.end,
-        segments,
-        since: run.id.clone(),
-    };
+    let mut copy = copier::copy(run, earlier, log, range.clone()).await?;
     if let Some(last) = earlier.backup(log)
         && continues(log, &copy, last).await?
     {
@@ -106,7 +68,15 @@ async fn continues(log: Log<'_>, copy: &Partition, last: &Partition) -> Result<b
     let Some(segment) = doubtful else {
         return Ok(true);
     };
-    match log.has(segment).await {
+    let has = match log.has(segment).await {
+        // A pass leaves nothing to compare, and a prune must not keep a backup for each one.
+        Ok(false) => {
+            log.is_compacted(segment.end_offset - 1..segment.end_offset)
+                .await
+        }
+        has => has,
+    };
+    match has {
         Err(error) if error.reason() == Some(ErrorReason::OffsetOutOfRange) => Ok(true),
         has => has,
     }
@@ -137,60 +107,4 @@ fn gaps(log: Log<'_>, start: i64, copy: &Partition, last: Option<&Partition>) ->
     }
     gaps.retain(|it| it.start_offset < it.end_offset);
     gaps
-}
-
-impl Copier<'_> {
-    async fn copy_all(&mut self, earlier: &Earlier) -> Result<Vec<Segment>, Error> {
-        let mut segments = if self.run.options.is_full {
-            Vec::new()
-        } else {
-            earlier.segments(self.log, &self.range).await?
-        };
-        let mut uploader = Uploader::new(self.run, self.log.folder());
-        for hole in holes(&self.range, &segments) {
-            self.copy_hole(hole, &mut uploader).await?;
-        }
-        segments.extend(uploader.finish().await?);
-        segments.sort_unstable();
-        self.count(self.range.end);
-        Ok(segments)
-    }
-
-    async fn copy_hole(
-        &mut self,
-        hole: Range<i64>,
-        uploader: &mut Uploader<'_>,
-    ) -> Result<(), Error> {
-        let mut next = hole.start;
-        while next < hole.end {
-            self.count(next);
-            let mut fetched = self.log.fetch(next, self.run.meter.call_bytes()).await?;
-            if fetched.gap.is_some() {
-                next = fetched.next_offset;
-                continue;
-            }
-            fetched.batches.retain(|it| it.base_offset < hole.end);
-            if fetched.batches.is_empty() {
-                return Err(self.log.broken(next));
-            }
-            let bytes = fetched.batches.iter().map(|it| it.encoded_len()).sum();
-            self.run.meter.transfer(bytes).await;
-            for batch in fetched.batches {
-                let (base, end) = (batch.base_offset, segment::end_offset(&batch));
-                // Only the start of a log may lie inside a batch.
-                let follows = base == next || (base < next && next == self.range.start);
-                if !follows || end <= next || end > hole.end || !segment::is_sound(&batch) {
-                    return Err(self.log.broken(next));
-                }
-                next = end;
-                uploader.push(batch).await?;
-            }
-        }
-        Ok(())
-    }
-
-    fn count(&mut self, offset: i64) {
-        self.run.meter.advance((offset - self.counted).max(0));
-        self.counted = self.counted.max(offset);
-    }
 }

@@ -172,9 +172,16 @@ impl Earlier {
             .map_or(&[][..], |it| &it.segments);
         let fits = |it: &Segment| range.start < it.end_offset && it.end_offset <= range.end;
 
+        // After a pass, the old segments hold replaced records, which would otherwise pile up for ever.
+        let compacted = self.backup(log).map_or(0, Partition::compacted_offset);
+        let has_new_base = (compacted > 0 || log.topic.config.is_some_and(|it| it.compact()))
+            && log
+                .is_compacted(compacted.max(range.start)..range.end)
+                .await?;
+
         // They are of one log. So if the cluster has one of them, it has all before it.
         let mut kept = backed_up.to_vec();
-        kept.retain(|it| fits(it) && listed.contains(it));
+        kept.retain(|it| !has_new_base && fits(it) && listed.contains(it));
         while let Some(last) = kept.last()
             && !log.has(last).await?
         {
@@ -184,9 +191,14 @@ impl Earlier {
         // Nothing says which runs wrote the others, so each is compared.
         let judged = BTreeSet::from_iter(backed_up.iter().map(|it| (it.start_offset, it.crc32c)));
         for segment in listed.iter().filter(|it| fits(it)) {
-            if kept
-                .last()
-                .is_none_or(|last| last.end_offset <= segment.start_offset)
+            let last = kept.last();
+            // Only a run that has begun to copy the new base is of use then.
+            let continues_base = last.map_or(
+                segment.sparse.is_some() && segment.start_offset <= range.start,
+                |last| last.end_offset == segment.start_offset,
+            );
+            if last.is_none_or(|last| last.end_offset <= segment.start_offset)
+                && (continues_base || !has_new_base)
                 && !judged.contains(&(segment.start_offset, segment.crc32c))
                 && log.has(segment).await?
             {

@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use futures::{FutureExt as _, StreamExt as _, future::RemoteHandle, stream::FuturesUnordered};
-use kelda_proto::v1::StoredBatch;
+use kelda_proto::{batch::sparse::is_sparse, v1::StoredBatch};
 use prost::Message as _;
 
 use super::Run;
@@ -23,6 +23,8 @@ pub(super) struct Uploader<'a> {
     run: &'a Run<'a>,
     folder: String,
     batches: Vec<StoredBatch>,
+    /// That of `batches`, if they are sparse.
+    tombstone_horizon: Option<i64>,
     bytes: usize,
     writing: FuturesUnordered<RemoteHandle<Result<Segment, Error>>>,
     written: Vec<Segment>,
@@ -34,6 +36,7 @@ impl<'a> Uploader<'a> {
             run,
             folder,
             batches: Vec::new(),
+            tombstone_horizon: None,
             bytes: 0,
             writing: FuturesUnordered::new(),
             written: Vec::new(),
@@ -41,10 +44,18 @@ impl<'a> Uploader<'a> {
     }
 
     /// Takes the next batch. It waits while the store is behind.
-    pub(super) async fn push(&mut self, batch: StoredBatch) -> Result<(), Error> {
-        if self.batches.last().map(segment::end_offset) != Some(batch.base_offset) {
+    pub(super) async fn push(
+        &mut self,
+        batch: StoredBatch,
+        tombstone_horizon: i64,
+    ) -> Result<(), Error> {
+        let horizon = is_sparse(&batch).then_some(tombstone_horizon);
+        if horizon != self.tombstone_horizon
+            || self.batches.last().map(segment::end_offset) != Some(batch.base_offset)
+        {
             self.seal().await?;
         }
+        self.tombstone_horizon = horizon;
         self.bytes += batch.encoded_len();
         self.batches.push(batch);
         if self.bytes >= self.run.options.segment_bytes || self.batches.len() >= SEGMENT_BATCHES_MAX
@@ -74,10 +85,10 @@ impl<'a> Uploader<'a> {
         self.bytes = 0;
         let batches = mem::take(&mut self.batches);
         let store = self.run.store.paced(self.run.meter.bytes_per_second);
-        let folder = self.folder.clone();
+        let (folder, horizon) = (self.folder.clone(), self.tombstone_horizon);
         self.writing.push(task::spawn(async move {
             let _permit = permit;
-            let (segment, bytes) = task::blocking(move || segment::encode(&batches)).await;
+            let (segment, bytes) = task::blocking(move || segment::encode(&batches, horizon)).await;
             store.put(&names::segment(&folder, &segment), bytes).await?;
             Ok(segment)
         }));

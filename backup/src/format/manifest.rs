@@ -17,7 +17,7 @@ use super::{
 use crate::{Damage, Error};
 
 /// Rises with anything that an earlier version would drop or misread, in any object.
-const FORMAT: u32 = 4;
+const FORMAT: u32 = 5;
 /// A forced recovery without a survivor moves the start of a log ten times as far. No log grows that much between two backups.
 const RESTART_OFFSETS_MIN: i64 = 100_000_000_000;
 
@@ -99,6 +99,9 @@ pub enum GapCause {
     DamagedBefore,
     /// The partition could not be read, and is as in the previous backup. Its end is not known, so the gap ends at its start.
     Unavailable,
+    /// Only in a restore up to a time: compaction may have removed some of them in favour of later records.
+    #[serde(skip_deserializing)]
+    Compacted,
 }
 
 /// A message of the contract in Base64, so that a new setting needs no code here.
@@ -130,7 +133,9 @@ impl Manifest {
     /// The lowest format that holds it, so that earlier versions can read as many backups as possible.
     fn format(&self) -> u32 {
         let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
-        if self.cluster.is_some() || partitions.any(|it| !it.since.is_empty()) {
+        if partitions.clone().any(|it| it.compacted_offset() > 0) {
+            5
+        } else if self.cluster.is_some() || partitions.any(|it| !it.since.is_empty()) {
             4
         } else if !self.descriptor_sets.is_empty() || self.groups.iter().any(|it| it.has_filter) {
             3
@@ -215,6 +220,15 @@ impl Manifest {
 }
 
 impl Topic {
+    /// Whether only a cluster that knows tables can restore it.
+    pub(crate) fn is_table(&self) -> bool {
+        self.source
+            .0
+            .config
+            .is_some_and(|it| it.compact() || it.key_index())
+            || self.partitions.iter().any(|it| it.compacted_offset() > 0)
+    }
+
     /// Its partitions, with the folders of their segments.
     pub(crate) fn folders(&self) -> impl Iterator<Item = (String, &Partition)> {
         let folders = (0..).map(|number| names::partition(&self.source.0, number));
@@ -232,13 +246,23 @@ impl Topic {
 impl Partition {
     /// How many records it has from the log start on.
     pub(crate) fn records(&self) -> i64 {
-        self.records_before(self.end_offset)
+        self.records_in(&(self.log_start_offset..self.end_offset))
     }
 
-    pub(crate) fn records_before(&self, end: i64) -> i64 {
-        let visible =
-            |it: &Segment| it.end_offset.min(end) - it.start_offset.max(self.log_start_offset);
-        self.segments.iter().map(|it| visible(it).max(0)).sum()
+    /// See [`Segment::records_in`].
+    pub(crate) fn records_in(&self, offsets: &Range<i64>) -> i64 {
+        self.segments.iter().map(|it| it.records_in(offsets)).sum()
+    }
+
+    /// The end of its last sparse segment, or 0.
+    pub(crate) fn compacted_offset(&self) -> i64 {
+        let last = self.segments.iter().rfind(|it| it.sparse.is_some());
+        last.map_or(0, |it| it.end_offset)
+    }
+
+    pub(crate) fn tombstone_horizon(&self) -> i64 {
+        let sparse = self.segments.iter().filter_map(|it| it.sparse);
+        sparse.map(|it| it.tombstone_horizon).fold(0, i64::max)
     }
 
     /// Whether it has no records, or retention or a trim has deleted them all in a log that now begins at `log_start_offset`.

@@ -3,7 +3,7 @@
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
 use kelda_proto::v1;
 
-use super::segment::Segment;
+use super::segment::{Segment, Sparse};
 
 pub(crate) const MANIFESTS: &str = "manifests";
 pub(crate) const SEGMENTS: &str = "segments";
@@ -53,8 +53,12 @@ pub(crate) fn create_time_ms(topic: &v1::Topic) -> i64 {
 }
 
 pub(crate) fn segment(folder: &str, segment: &Segment) -> String {
+    let sparse = segment
+        .sparse
+        .map(|it| format!("-{}-{}", it.records, it.tombstone_horizon));
+    let sparse = sparse.unwrap_or_default();
     format!(
-        "{folder}/{:020}-{:020}-{:08x}-{:08x}.segment",
+        "{folder}/{:020}-{:020}-{:08x}-{:08x}{sparse}.segment",
         segment.start_offset, segment.end_offset, segment.last_batch, segment.crc32c
     )
 }
@@ -71,6 +75,13 @@ pub(crate) fn parse_segment(name: &str, bytes: u64) -> Option<(&str, Segment)> {
         last_batch: u32::from_str_radix(fields.next()?, 16).ok()?,
         crc32c: u32::from_str_radix(fields.next()?, 16).ok()?,
         bytes,
+        sparse: match fields.next()? {
+            "segment" => None,
+            records => Some(Sparse {
+                records: records.parse().ok()?,
+                tombstone_horizon: fields.next()?.parse().ok()?,
+            }),
+        },
     };
     let is_valid = found.start_offset < found.end_offset && segment(folder, &found) == name;
     is_valid.then_some((folder, found))

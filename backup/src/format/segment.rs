@@ -1,20 +1,24 @@
 //! A segment: consecutive batches of one partition, in blocks that a reader can fetch and verify one by one.
 //!
 //! ```text
-//! block ... | index entry ... | block count (4) | checksum of index and count (4) | "KELDASG1"
+//! block ... | index entry ... | block count (4) | checksum of index and count (4) | "KELDASG1" or "KELDASG2"
 //! ```
 
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use kelda_proto::{batch::crc32c, v1::StoredBatch};
+use kelda_proto::{
+    batch::{
+        crc32c,
+        sparse::{self, is_sparse},
+    },
+    v1::StoredBatch,
+};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
 use crate::Damage;
 
-/// Its last byte is the version.
-const MAGIC: &[u8; 8] = b"KELDASG1";
 /// A block ends with the batch that takes it to this size.
 const BLOCK_BYTES: usize = 256 << 10;
 const ENTRY_BYTES: usize = 24;
@@ -31,6 +35,46 @@ pub(crate) struct Segment {
     /// Of the index, which has the checksums of the blocks.
     pub(crate) crc32c: u32,
     pub(crate) bytes: u64,
+    /// Its batches are all sparse, or none is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sparse: Option<Sparse>,
+}
+
+/// Describes a segment of compacted records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Sparse {
+    pub(crate) records: i64,
+    /// That of the partition when they were read.
+    pub(crate) tombstone_horizon: i64,
+}
+
+impl Segment {
+    /// How many records it has within `offsets`. If they cut a sparse segment, it may have fewer.
+    pub(crate) fn records_in(&self, offsets: &Range<i64>) -> i64 {
+        let span = self.end_offset.min(offsets.end) - self.start_offset.max(offsets.start);
+        self.sparse.map_or(span, |it| it.records.min(span)).max(0)
+    }
+}
+
+/// Its last byte is the version.
+fn magic(sparse: Option<Sparse>) -> &'static [u8] {
+    match sparse {
+        None => b"KELDASG1",
+        Some(_) => b"KELDASG2",
+    }
+}
+
+/// The highest append time of its records.
+pub(crate) fn append_time_ms(stored: &StoredBatch) -> i64 {
+    let times = sparse::places(stored)
+        .take(stored.holes.len())
+        .map(|it| it.1);
+    times.max().unwrap_or(stored.append_time_ms)
+}
+
+fn sparse_records(batches: &[StoredBatch]) -> i64 {
+    batches.iter().map(|it| it.holes.len() as i64).sum()
 }
 
 /// The parts of `range` that none of these ascending segments has.
@@ -45,13 +89,12 @@ pub(crate) fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>>
 
 /// The offset after the last record.
 pub(crate) fn end_offset(stored: &StoredBatch) -> i64 {
-    let count = stored.batch.as_ref().map_or(0, |it| it.record_count);
-    stored.base_offset.saturating_add(count.into())
+    sparse::end_offset(stored).unwrap_or(stored.base_offset)
 }
 
 /// Whether it has records, and they are the bytes that its producer sent.
 pub(crate) fn is_sound(stored: &StoredBatch) -> bool {
-    let batch = stored.batch.as_ref();
+    let batch = sparse::end_offset(stored).and(stored.batch.as_ref());
     batch.is_some_and(|it| it.record_count > 0 && crc32c(&it.records) == it.crc32c)
 }
 
@@ -62,11 +105,15 @@ pub(crate) fn fingerprint(stored: &StoredBatch) -> u32 {
     fields.put_i64(end_offset(stored));
     fields.put_i64(stored.append_time_ms);
     fields.put_u32(stored.batch.as_ref().map_or(0, |it| it.crc32c));
+    for (offset, time_ms) in sparse::places(stored).take(stored.holes.len()) {
+        fields.put_i64(offset);
+        fields.put_i64(time_ms);
+    }
     crc32c(&fields)
 }
 
-/// Encodes one batch or more, each of which begins where the one before it ends.
-pub(crate) fn encode(batches: &[StoredBatch]) -> (Segment, Bytes) {
+/// Encodes one batch or more, each of which begins where the one before it ends. Sparse ones come with their horizon.
+pub(crate) fn encode(batches: &[StoredBatch], tombstone_horizon: Option<i64>) -> (Segment, Bytes) {
     let last = batches.last().expect("a segment has a batch");
     let size: usize = batches.iter().map(|it| it.encoded_len() + 4).sum();
     let mut bytes =
@@ -77,7 +124,7 @@ pub(crate) fn encode(batches: &[StoredBatch]) -> (Segment, Bytes) {
         index.put_i64(first.base_offset);
         let (start, mut append_time_ms_max) = (bytes.len(), i64::MIN);
         while let Some(batch) = rest.next_if(|_| bytes.len() - start < BLOCK_BYTES) {
-            append_time_ms_max = append_time_ms_max.max(batch.append_time_ms);
+            append_time_ms_max = append_time_ms_max.max(append_time_ms(batch));
             let encoded = batch.encode_length_delimited(&mut bytes);
             encoded.expect("a vector grows");
         }
@@ -89,13 +136,18 @@ pub(crate) fn encode(batches: &[StoredBatch]) -> (Segment, Bytes) {
     let checksum = crc32c(&index);
     bytes.put_slice(&index);
     bytes.put_u32(checksum);
-    bytes.put_slice(MAGIC);
+    let sparse = tombstone_horizon.map(|tombstone_horizon| Sparse {
+        records: sparse_records(batches),
+        tombstone_horizon,
+    });
+    bytes.put_slice(magic(sparse));
     let segment = Segment {
         start_offset: batches[0].base_offset,
         end_offset: end_offset(last),
         last_batch: fingerprint(last),
         crc32c: checksum,
         bytes: bytes.len() as u64,
+        sparse,
     };
     (segment, bytes.into())
 }
@@ -117,14 +169,19 @@ pub(crate) fn decode(segment: &Segment, mut bytes: Bytes) -> Result<Vec<StoredBa
         while !block.is_empty() {
             let batch = StoredBatch::decode_length_delimited(&mut block);
             let batch = batch.map_err(|_| Damage::Malformed)?;
-            ensure(batch.base_offset == next, Damage::Malformed)?;
+            let is_alike = is_sparse(&batch) == segment.sparse.is_some();
+            ensure(batch.base_offset == next && is_alike, Damage::Malformed)?;
             ensure(is_sound(&batch), Damage::Checksum)?;
             next = end_offset(&batch);
             batches.push(batch);
         }
     }
     ensure(
-        bytes.is_empty() && next == segment.end_offset,
+        bytes.is_empty()
+            && next == segment.end_offset
+            && segment
+                .sparse
+                .is_none_or(|it| it.records == sparse_records(&batches)),
         Damage::Malformed,
     )?;
     Ok(batches)
@@ -137,7 +194,7 @@ fn split_index(segment: &Segment, bytes: &mut Bytes) -> Result<Bytes, Damage> {
     let index_bytes = (footer.get_u32() as usize).saturating_mul(ENTRY_BYTES);
     let checksum = footer.get_u32();
     ensure(
-        footer == MAGIC[..] && index_bytes <= footer_at,
+        footer == magic(segment.sparse) && index_bytes <= footer_at,
         Damage::Malformed,
     )?;
     let index = bytes

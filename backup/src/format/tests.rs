@@ -25,6 +25,7 @@ fn batches(start: i64, sizes: &[usize]) -> Vec<StoredBatch> {
             base_offset,
             append_time_ms: 1000 + base_offset % 3,
             batch: pack(&[record], Compression::None).ok(),
+            ..Default::default()
         }
     };
     (start..).zip(sizes).map(batch).collect()
@@ -34,7 +35,7 @@ fn batches(start: i64, sizes: &[usize]) -> Vec<StoredBatch> {
 fn manifest(starts: &[i64]) -> Manifest {
     let segments = starts
         .iter()
-        .map(|it| segment::encode(&batches(*it, &[1, 1])).0);
+        .map(|it| segment::encode(&batches(*it, &[1, 1]), None).0);
     let topic = Topic {
         name: "orders".to_owned(),
         source: Encoded(v1::Topic {
@@ -68,7 +69,7 @@ proptest! {
     #[test]
     fn a_segment_and_its_name_give_back_what_went_in(start in 0..1_i64 << 60, sizes in vec(0..200_000_usize, 1..8)) {
         let batches = batches(start, &sizes);
-        let (described, bytes) = segment::encode(&batches);
+        let (described, bytes) = segment::encode(&batches, None);
         prop_assert!(segment::decode(&described, bytes) == Ok(batches));
         let name = names::segment("segments/1-2/3", &described);
         prop_assert_eq!(names::parse_segment(&name, described.bytes), Some(("segments/1-2/3", described)));
@@ -77,11 +78,11 @@ proptest! {
 
 #[test]
 fn every_flipped_bit_and_every_cut_of_a_segment_is_found() {
-    let (mut described, bytes) = segment::encode(&batches(5, &[3, 0, 9]));
+    let (mut described, bytes) = segment::encode(&batches(5, &[3, 0, 9]), None);
     for flipped in each_bit_flipped(&bytes) {
         assert!(segment::decode(&described, flipped.into()).is_err());
     }
-    let (_, other) = segment::encode(&batches(5, &[9, 0, 3]));
+    let (_, other) = segment::encode(&batches(5, &[9, 0, 3]), None);
     assert_eq!(segment::decode(&described, other), Err(Damage::Checksum));
     for size in 0..bytes.len() {
         described.bytes = size as u64;
@@ -110,7 +111,7 @@ fn segments_that_overlap_or_lie_outside_their_log_are_refused() {
 fn nothing_of_a_later_version_is_dropped_in_silence() {
     let today = serde_json::to_string(&manifest(&[5])).unwrap();
     for (format, backup) in [
-        (5, today.clone()),
+        (6, today.clone()),
         (1, today.replace(r#""quotas""#, r#""schemas":[],"quotas""#)),
         // A quota with a field 15.
         (1, today.replace(r#""quotas":[]"#, r#""quotas":["eAE="]"#)),

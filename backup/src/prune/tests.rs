@@ -22,6 +22,7 @@ fn log(offsets: Range<i64>, since: &str) -> Partition {
         last_batch: 0,
         crc32c: 0,
         bytes: 1,
+        sparse: None,
     };
     Partition {
         log_start_offset: offsets.start,

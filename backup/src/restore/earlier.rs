@@ -8,7 +8,7 @@ use kelda_proto::v1::{ErrorReason, PartitionOffset};
 
 use super::{Restored, Run, TOPICS_AT_ONCE, Target, is_unfinished, partition::skipped_gap};
 use crate::{
-    Error, Gap,
+    Error, Gap, GapCause,
     create::log::{Log, bounds},
     format::{names, segment::Segment},
 };
@@ -19,14 +19,24 @@ pub(super) async fn add_gaps(
     targets: Vec<&Target<'_>>,
     restored: &mut Restored,
 ) -> Result<(), Error> {
-    let finding = targets.into_iter().map(|target| async move {
-        Ok::<_, Error>((target.topic.id, Box::pin(gaps(run, target)).await?))
-    });
+    let finding = targets
+        .into_iter()
+        .map(|target| async move { Ok::<_, Error>((target, Box::pin(gaps(run, target)).await?)) });
     let mut found = stream::iter(finding).buffered(TOPICS_AT_ONCE);
-    while let Some((id, mut gaps)) = found.try_next().await? {
+    while let Some((target, mut gaps)) = found.try_next().await? {
         gaps.retain(|it| !restored.gaps.contains(it));
-        if let Some(topic) = restored.topics.iter_mut().find(|it| it.id == id) {
-            let lost = gaps.iter().map(|it| it.end_offset - it.start_offset);
+        if let Some(topic) = restored
+            .topics
+            .iter_mut()
+            .find(|it| it.id == target.topic.id)
+        {
+            let lost = gaps.iter().filter_map(|it| {
+                let log = target
+                    .saved
+                    .partitions
+                    .get(usize::try_from(it.partition).ok()?)?;
+                Some(log.records_in(&(it.start_offset..it.end_offset)))
+            });
             topic.records -= lost.sum::<i64>();
         }
         restored.gaps.extend(gaps);
@@ -42,7 +52,7 @@ async fn gaps(run: &Run<'_>, target: &Target<'_>) -> Result<Vec<Gap>, Error> {
     if !is_unfinished(topic) {
         let end_of = |number| Some(logs.iter().find(|it| it.partition == number)?.end_offset);
         for gap in run.gaps_of(saved, end_of) {
-            if !is_written_over(run, target, &gap).await {
+            if gap.cause == GapCause::Compacted || !is_written_over(run, target, &gap).await {
                 gaps.push(gap);
             }
         }

@@ -184,6 +184,7 @@ impl Run<'_> {
             return Ok(restored);
         }
         let planned = plan::topics(self, existing)?;
+        Box::pin(plan::check_tables(self, &planned)).await?;
         restored.alternative = Box::pin(plan::alternative(self)).await;
         restored.access_skipped = self.plan_access(existing).await?;
         if self.options.topic.is_none() {
@@ -266,7 +267,20 @@ impl Run<'_> {
         };
         let gaps = self.manifest.gaps.iter();
         let own = gaps.filter(|it| it.topic == saved.name && it.cause != GapCause::Missed);
-        own.filter(|it| !is_cut_off(it)).cloned().collect()
+        let logs = (0..).zip(&saved.partitions);
+        let compacted = logs
+            .filter(|(number, log)| end_of(*number).is_some_and(|end| end < log.compacted_offset()))
+            .map(|(partition, log)| Gap {
+                topic: saved.name.clone(),
+                partition,
+                start_offset: log.log_start_offset,
+                end_offset: log.compacted_offset(),
+                cause: GapCause::Compacted,
+            });
+        own.filter(|it| !is_cut_off(it))
+            .cloned()
+            .chain(compacted)
+            .collect()
     }
 
     async fn import_access(&self, restored: &mut Restored) -> Result<(), Error> {

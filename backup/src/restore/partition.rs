@@ -1,12 +1,16 @@
 //! Reads the segments of one partition that the cluster lacks, a little ahead of sending them.
 
 use futures::{StreamExt as _, stream};
-use kelda_proto::DEAD_LETTER_SUFFIX;
+use kelda_proto::{DEAD_LETTER_SUFFIX, batch::sparse, v1::StoredBatch};
 
 use super::{Run, Target, send::Sender};
 use crate::{
-    Error, Gap, GapCause,
-    format::{manifest::Partition, names, segment::Segment},
+    Damage, Error, Gap, GapCause, Store,
+    format::{
+        manifest::Partition,
+        names,
+        segment::{self, Segment},
+    },
     task,
 };
 
@@ -31,13 +35,22 @@ pub(super) async fn fill(
     let is_cut = !name.ends_with(DEAD_LETTER_SUFFIX) || run.options.topic.as_ref() == Some(name);
     let until_ms = run.options.until_ms.filter(|_| is_cut).unwrap_or(i64::MAX);
 
-    let mut sender = Sender::resume(run, &target.topic, number, log.log_start_offset).await?;
+    let mut sender = Sender::resume(run, &target.topic, number, log).await?;
     let is_done = |it: &Segment| it.end_offset <= sender.next_offset();
-    let done = log.segments.partition_point(is_done);
+    let (done, left) = log.segments.split_at(log.segments.partition_point(is_done));
+    let visible = log.log_start_offset..log.end_offset;
+    let mut records = done.iter().map(|it| it.records_in(&visible)).sum();
     let folder = names::partition(&target.saved.source.0, number);
-    let reading = log.segments[done..].iter().map(|&segment| {
+    let compacted_offset = log.compacted_offset();
+    let reading = left.iter().map(|&segment| {
         let (store, object) = (run.store.clone(), names::segment(&folder, &segment));
-        task::spawn(async move { (segment, store.segment(&object, segment).await) })
+        let is_base = segment.end_offset <= compacted_offset;
+        task::spawn(async move {
+            (
+                segment,
+                read(&store, &object, segment, is_base, until_ms).await,
+            )
+        })
     });
     let mut segments = stream::iter(reading).buffered(SEGMENTS_AT_ONCE);
     let mut skipped = Vec::new();
@@ -50,25 +63,50 @@ pub(super) async fn fill(
             let batches = batches?;
             sender.lose_until(segment.start_offset).await?;
             for batch in batches {
-                if batch.append_time_ms > until_ms {
-                    break 'log;
-                }
+                records += records_from(&batch, log.log_start_offset);
                 sender.push(batch).await?;
+            }
+            if sender.next_offset() < segment.end_offset {
+                break 'log;
             }
         }
         sender.lose_until(log.end_offset).await?;
     }
     let end_offset = sender.finish().await?;
     run.meter.plan(end_offset - log.end_offset);
-    let lost: i64 = skipped
-        .iter()
-        .map(|it| it.end_offset - it.start_offset)
-        .sum();
     Ok(Filled {
         end_offset,
-        records: log.records_before(end_offset) - lost,
+        records,
         skipped,
     })
+}
+
+/// The batches of a segment up to its first record that was appended after the time. Those of the base are all sparse.
+async fn read(
+    store: &Store,
+    object: &str,
+    segment: Segment,
+    is_base: bool,
+    until_ms: i64,
+) -> Result<Vec<StoredBatch>, Error> {
+    let mut batches = store.segment(object, segment).await?;
+    let late = batches
+        .iter()
+        .find(|it| segment::append_time_ms(it) > until_ms);
+    let late = late.and_then(|it| sparse::places(it).find(|(_, time_ms)| *time_ms > until_ms));
+    let end = late.map_or(segment.end_offset, |(offset, _)| offset);
+    batches.retain(|it| it.base_offset < end);
+    if !is_base || (segment.sparse.is_some() && late.is_none()) {
+        return Ok(batches);
+    }
+    let packed = task::blocking(move || sparse::repack(&batches, &(0..end))).await;
+    packed.map_err(|_| Damage::Malformed.of(object))
+}
+
+fn records_from(batch: &StoredBatch, start: i64) -> i64 {
+    let trimmed = sparse::places(batch).take_while(|(offset, _)| *offset < start);
+    let count = batch.batch.as_ref().map_or(0, |it| it.record_count);
+    i64::from(count) - trimmed.count() as i64
 }
 
 /// The records of a damaged segment.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use kelda_client::Code;
 use kelda_proto::{batch::crc32c, v1};
 
 use super::{RestoreAccess, RestoreOptions, Run, is_unfinished};
@@ -155,6 +156,24 @@ pub(super) async fn alternative(run: &Run<'_>) -> Option<String> {
         }
     }
     None
+}
+
+/// Refuses tables for a node that does not know them.
+pub(super) async fn check_tables(run: &Run<'_>, topics: &[&Topic]) -> Result<(), Error> {
+    let Some(table) = topics.iter().find(|it| it.is_table()) else {
+        return Ok(());
+    };
+    let request = v1::DescribeTableRequest {
+        topic: run.options.new_name.as_ref().unwrap_or(&table.name).clone(),
+        // No topic has this id, so a node that knows the call refuses it at once.
+        topic_id: Some(0),
+    };
+    match run.client.topics().describe_table(request).await {
+        Err(error) if error.code() == Code::Unimplemented => Err(Error::NoTables {
+            topic: table.name.clone(),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// The topics to restore.

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, mem, sync::Arc};
 
 use futures::future::RemoteHandle;
+use kelda_proto::limits::RESTORE_SPARSE_RECORDS_MAX;
 use kelda_proto::v1::{
     self, ErrorReason, OffsetRange, RestoreRecordsRequest, RestoredBatch, StoredBatch,
     restored_batch::Content,
@@ -10,7 +11,12 @@ use kelda_proto::v1::{
 use prost::Message as _;
 
 use super::Run;
-use crate::{Error, format::segment, meter::within_quota, task};
+use crate::{
+    Error,
+    format::{manifest::Partition, segment},
+    meter::within_quota,
+    task,
+};
 
 const IN_FLIGHT_MAX: usize = 3;
 /// The limit of the contract.
@@ -24,6 +30,7 @@ pub(super) struct Sender<'a> {
     /// The next request, as far as it is filled.
     request: RestoreRecordsRequest,
     bytes: usize,
+    sparse_records: usize,
     next_offset: i64,
     in_flight: VecDeque<RemoteHandle<Sent>>,
 }
@@ -34,13 +41,15 @@ impl<'a> Sender<'a> {
         run: &'a Run<'a>,
         topic: &v1::Topic,
         partition: i32,
-        log_start_offset: i64,
+        log: &Partition,
     ) -> Result<Self, Error> {
+        let log_start_offset = log.log_start_offset;
         let request = RestoreRecordsRequest {
             topic: topic.name.clone(),
             topic_id: topic.id,
             partition,
             log_start_offset,
+            tombstone_horizon: log.tombstone_horizon(),
             ..Default::default()
         };
         let next_offset = call(run, &request).await?.max(log_start_offset);
@@ -49,6 +58,7 @@ impl<'a> Sender<'a> {
             run,
             request,
             bytes: 0,
+            sparse_records: 0,
             next_offset,
             in_flight: VecDeque::new(),
         })
@@ -89,11 +99,24 @@ impl<'a> Sender<'a> {
         if end_offset <= self.next_offset {
             return Ok(());
         }
+        let sparse_records = match &content {
+            Content::Stored(it) => it.holes.len(),
+            Content::Lost(_) => 0,
+        };
         if self.bytes + bytes > self.run.meter.call_bytes()
             || self.request.batches.len() == REQUEST_BATCHES_MAX
+            || self.sparse_records + sparse_records > RESTORE_SPARSE_RECORDS_MAX
         {
+            // Lost offsets become a part of the base only in one request with the sparse batch after them.
+            let lost = self
+                .request
+                .batches
+                .pop_if(|it| sparse_records > 0 && matches!(it.content, Some(Content::Lost(_))));
             self.send().await?;
+            self.request.batches.extend(lost);
+            self.sparse_records = 0;
         }
+        self.sparse_records += sparse_records;
         let content = Some(content);
         self.request.batches.push(RestoredBatch { content });
         self.bytes += bytes;

@@ -28,6 +28,14 @@ pub(super) fn warn_of_gaps(gaps: &[Gap]) {
             GapCause::Settled => "they were settled and deleted while the backup ran",
             GapCause::Damaged | GapCause::DamagedBefore => "they are damaged or lost",
             GapCause::Unavailable => "the partition was unavailable",
+            GapCause::Compacted => {
+                "they are compacted, so keys that changed after --until may be missing; try an earlier --backup"
+            }
+        };
+        let some = if gap.cause == GapCause::Compacted {
+            "some of the "
+        } else {
+            ""
         };
         let first = gap.start_offset;
         let last = match gap.cause {
@@ -35,7 +43,7 @@ pub(super) fn warn_of_gaps(gaps: &[Gap]) {
             _ => gap.end_offset.saturating_sub(1).to_string(),
         };
         write_stderr(&format!(
-            "warning: the backup lacks offsets {first} to {last} in partition {} of topic {}: {cause}",
+            "warning: the backup lacks {some}offsets {first} to {last} in partition {} of topic {}: {cause}",
             gap.partition, gap.topic
         ));
     }
