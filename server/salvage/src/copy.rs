@@ -1,19 +1,24 @@
 //! Writes a partition's pieces as a new log. A machine applies it, so a later replica gets the same offsets.
 
 use bytes::Bytes;
-use kelda_machine::{Invalid, partition::Partition};
+use kelda_machine::{
+    Invalid,
+    compaction::{CarryRows, RestoredBase},
+    partition::Partition,
+};
 use kelda_proto::{
     batch::crc32c,
     internal::v1::{
         BatchHeader, PartitionCommand, PartitionState,
-        partition_command::{Append, Command, Trim},
+        partition_command::{Append, Carry, Command, Trim},
     },
 };
 use kelda_storage::{Applied, Entry, EntryKind, Part, RaftGroupStore};
 use prost::Message as _;
 
 use crate::{
-    Error, Piece,
+    Batch, Error, Piece,
+    batch::MALFORMED,
     records::GAP_RECORDS,
     target::{SNAPSHOT_INDEX, Target, applied_state, entry_id},
 };
@@ -33,6 +38,7 @@ struct NewLog<'a> {
     target: &'a Target,
     store: RaftGroupStore,
     machine: Partition,
+    carries: CarryRows,
     last_index: u64,
 }
 
@@ -53,6 +59,9 @@ impl<'a> PartitionCopy<'a> {
             Piece::Batch(batch) => {
                 self.end = batch.end_offset();
                 let log = self.log(batch.base_offset.min(self.log_start))?;
+                if let Some(sparse) = &batch.sparse {
+                    return log.extend_base(&batch, sparse.base);
+                }
                 // A search for a time between two batches must meet the hole.
                 let timestamp_ms = batch.header.max_timestamp_ms.saturating_sub(1);
                 log.fill(batch.base_offset, batch.append_time_ms, timestamp_ms)?;
@@ -63,6 +72,8 @@ impl<'a> PartitionCopy<'a> {
                     idempotency: None,
                     idempotency_keys_max: None,
                     schema_revision: 0,
+                    // The batch may have shared its entry with others.
+                    checked_end_offset: None,
                     expected_offset: Some(batch.base_offset.cast_signed()),
                     ..batch.header
                 };
@@ -104,6 +115,7 @@ impl<'a> NewLog<'a> {
             target,
             store: target.begin_group(group, &machine.snapshot(), &machine.state(), Vec::new())?,
             machine,
+            carries: CarryRows::default(),
             last_index: SNAPSHOT_INDEX,
         };
         // A node takes a leader's first entry for one without records, if it cannot read it.
@@ -113,6 +125,21 @@ impl<'a> NewLog<'a> {
     fn trim(&mut self, log_start: u64) -> Result<(), Error> {
         let log_start_offset = log_start.cast_signed();
         self.commit(Command::Trim(Trim { log_start_offset }), Vec::new())
+    }
+
+    /// Carries a sparse batch, and the lost offsets before it.
+    fn extend_base(&mut self, batch: &Batch, base: RestoredBase) -> Result<(), Error> {
+        let (carry, part) = base.carry(batch.stored()).map_err(|_| MALFORMED)?;
+        let lost = i64::from(self.machine.next_offset())..carry.start_offset;
+        if !lost.is_empty() {
+            self.carry(base.lost(lost), Bytes::new())?;
+        }
+        self.carry(carry, part)
+    }
+
+    fn carry(&mut self, carry: Carry, bytes: Bytes) -> Result<(), Error> {
+        let crc32c = crc32c(&bytes);
+        self.commit(Command::Carry(carry), vec![Part { bytes, crc32c }])
     }
 
     /// Appends lost batches up to an offset.
@@ -146,15 +173,17 @@ impl<'a> NewLog<'a> {
             command: Some(command),
         };
         let lengths: Vec<_> = parts.iter().map(|it| it.bytes.len() as u64).collect();
-        let rows = self.machine.apply(id.index, &command, &lengths).rows;
-        if rows.len() != parts.len() {
+        let effects = self.machine.apply(id.index, &command, &lengths);
+        if effects.rows.len() + usize::from(effects.carry_row.is_some()) != parts.len() {
             return Err(Invalid("a batch does not continue its partition").into());
         }
-        let applied = Applied {
+        let mut applied = Applied {
             state: applied_state(self.last_index, &self.machine.state()),
-            rows,
+            rows: effects.rows,
             ..Applied::default()
         };
+        self.carries
+            .update(&self.machine, effects.carry_row, &mut applied.state_rows);
         let (kind, header) = (EntryKind::Command, command.encode_to_vec().into());
         self.target.append(
             &self.store,

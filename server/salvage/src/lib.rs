@@ -7,6 +7,8 @@
 //! [`recover`] does the same for the directories of several nodes, and then fences them.
 
 mod access;
+mod base;
+mod batch;
 mod catalog;
 mod copy;
 mod error;
@@ -21,8 +23,9 @@ mod survey;
 mod table;
 mod target;
 
+pub use batch::Batch;
 pub use error::Error;
-pub use records::{Batch, Piece, Records};
+pub use records::{Piece, Records};
 pub use report::{Cause, FileReport, GroupsReport, OffsetRange, PartitionReport, Report};
 pub use source::Source;
 pub use survey::{check, salvage};

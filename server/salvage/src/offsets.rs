@@ -5,7 +5,7 @@
 //!
 //! 1. its offset row;
 //! 2. the partition's machine, if it has applied every entry since a saved state;
-//! 3. the end of the batch before it, if it has no session or idempotency key that could have refused it;
+//! 3. the end of the batch before it, if it has no session, idempotency key or condition that could have refused it;
 //! 4. the same end, if all batches up to the next offset row exactly fill the offsets in between.
 //!
 //! A sound batch that may have been accepted, but has no such proof, is *unplaced*.
@@ -42,6 +42,8 @@ pub(crate) struct Walk {
     /// The offset after the last batch that is known to be accepted.
     pub(crate) end: u64,
     pub(crate) log_start: u64,
+    /// The records before this offset are trimmed or compacted, by an entry that may not be applied yet.
+    pub(crate) snapshot_end: u64,
     /// Whether it has passed a damaged entry.
     pub(crate) has_met_damage: bool,
     /// The unplaced batches of the last step, each with an offset that it lies below.
@@ -79,8 +81,7 @@ impl Walk {
         };
         if saved.next_index == first || walk.applied.as_ref().is_some_and(is_trimmed) {
             walk.resume(saved.next_index, &state);
-            // A follower may purge records before it applies their trim.
-            walk.log_start = walk.end;
+            walk.snapshot_end = walk.end;
             walk.machine = Partition::from_snapshot(saved.machine).ok();
         }
         walk
@@ -169,6 +170,13 @@ impl Walk {
                 self.end = u64::try_from(offset).unwrap_or_default();
                 self.log_start = self.end;
             }
+            Some(Command::Carry(carry)) if carry.restored => {
+                let start = carry.start_offset.cast_unsigned();
+                if start == self.end || (start > self.end && !self.is_anchored) {
+                    (self.end, self.is_anchored) = (carry.end_offset.cast_unsigned(), true);
+                    self.append_time_ms = carry.append_time_ms;
+                }
+            }
             _ => {}
         }
         Ok(Some(Vec::new()))
@@ -229,6 +237,7 @@ impl Walk {
                 has_lost_row: stored.is_none() && limit < u64::MAX,
                 header,
                 part,
+                sparse: None,
             }));
         }
         Ok(batches)
@@ -241,6 +250,7 @@ impl Walk {
             has_lost_row: false,
             header,
             part,
+            sparse: None,
         });
         self.unplaced.extend(batch.map(|batch| (limit, batch)));
     }
@@ -258,8 +268,10 @@ impl Walk {
         {
             return Ok(false);
         }
-        let may_be_repeat = header.session.is_some() || header.idempotency.is_some();
-        if self.is_anchored && may_be_repeat && at >= self.counted_until {
+        let may_be_refused = header.session.is_some()
+            || header.idempotency.is_some()
+            || header.checked_end_offset.is_some();
+        if self.is_anchored && may_be_refused && at >= self.counted_until {
             match self.next_anchor(log)? {
                 Some((until, offset)) if count(log, at, until)? == Some(offset - self.end) => {
                     self.counted_until = until;

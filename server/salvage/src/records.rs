@@ -1,16 +1,10 @@
-//! A partition as batches and holes, which cover its offsets from the log start on.
+//! A partition as batches and holes, which cover its offsets from the log start on. Its base comes first.
 
 use std::collections::VecDeque;
 
-use kelda_proto::{
-    batch,
-    internal::v1::BatchHeader,
-    limits::DECOMPRESSED_BYTES_MAX,
-    v1::{LogRecord, RecordBatch},
-};
-use kelda_storage::{Part, salvage::Log};
+use kelda_storage::salvage::Log;
 
-use crate::{Cause, Error, OffsetRange, offsets::Walk};
+use crate::{Batch, Cause, Error, OffsetRange, base::Base, offsets::Walk};
 
 /// Offsets that are left out after a log whose end is lost: a volume of the default size would need seven records in each byte.
 pub(crate) const GAP_RECORDS: u32 = 2_000_000_000;
@@ -18,6 +12,7 @@ pub(crate) const GAP_RECORDS: u32 = 2_000_000_000;
 /// Reads one partition. It holds one entry at a time.
 pub struct Records<'a> {
     log: Log<'a>,
+    pub(crate) base: Base,
     walk: Walk,
     log_start: u64,
     /// The offset after the last piece.
@@ -35,18 +30,8 @@ pub struct Records<'a> {
 pub enum Piece {
     /// Sound records. The first batch may begin before the log start.
     Batch(Batch),
-    /// Offsets without records.
+    /// Offsets whose records are lost. Compacted offsets belong to the batch after them.
     Hole(OffsetRange),
-}
-
-/// A batch that passes its checksum, and whose offsets are certain.
-pub struct Batch {
-    /// The offset of its first record.
-    pub base_offset: u64,
-    pub(crate) append_time_ms: i64,
-    pub(crate) has_lost_row: bool,
-    pub(crate) header: BatchHeader,
-    pub(crate) part: Part,
 }
 
 impl<'a> Records<'a> {
@@ -55,11 +40,18 @@ impl<'a> Records<'a> {
         let mut ahead = Walk::new(&log);
         ahead.skip_applied(&log);
         while ahead.step(&log)?.is_some() {}
+        let base = Base::find(&log, &ahead)?;
+        let log_start = match base.is_begun {
+            true => ahead.log_start,
+            // A follower may purge records before it applies their trim.
+            false => ahead.log_start.max(ahead.snapshot_end),
+        };
         Ok(Self {
+            base,
             walk: Walk::new(&log),
             log,
-            log_start: ahead.log_start,
-            end: ahead.log_start,
+            log_start,
+            end: log_start,
             pieces: VecDeque::new(),
             is_done: false,
             unplaced_records: 0,
@@ -74,7 +66,8 @@ impl<'a> Records<'a> {
 
     /// Reads those records instead, in their order and numbered from 0. Some may be repeats that the node has refused.
     #[must_use]
-    pub fn into_unplaced(self) -> Self {
+    pub fn into_unplaced(mut self) -> Self {
+        self.base.carries.clear();
         Self {
             walk: Walk::new(&self.log),
             end: 0,
@@ -98,12 +91,13 @@ impl<'a> Records<'a> {
     /// The next piece; `None` at the end.
     pub fn read(&mut self) -> Result<Option<Piece>, Error> {
         while self.pieces.is_empty() && !self.is_done {
-            let batches = self.walk.step(&self.log)?;
-            self.take_unplaced();
-            match batches {
-                _ if self.gives_unplaced => self.is_done = batches.is_none(),
-                Some(batches) => batches.into_iter().for_each(|it| self.push(it)),
-                None => self.finish(),
+            match self.base.read(&self.log, self.end)? {
+                Some(Piece::Batch(batch)) => self.push_placed(batch)?,
+                Some(Piece::Hole(range)) => {
+                    self.push_hole(range.start_offset, Cause::Lost);
+                    self.push_hole(range.end_offset, range.cause);
+                }
+                None => self.step()?,
             }
         }
         Ok(self.pieces.pop_front())
@@ -113,10 +107,45 @@ impl<'a> Records<'a> {
         self.walk.has_met_damage || !self.log.has_metadata
     }
 
+    fn step(&mut self) -> Result<(), Error> {
+        let batches = self.walk.step(&self.log)?;
+        self.take_unplaced();
+        match batches {
+            _ if self.gives_unplaced => self.is_done = batches.is_none(),
+            Some(batches) => batches
+                .into_iter()
+                .try_for_each(|it| self.push_placed(it))?,
+            None => self.finish(),
+        }
+        Ok(())
+    }
+
+    /// Cuts a batch so that it overlaps no other, and so that all of the base is sparse.
+    fn push_placed(&mut self, batch: Batch) -> Result<(), Error> {
+        let (start, end) = (self.end, batch.end_offset());
+        let fits = match batch.sparse {
+            Some(_) => batch.base_offset >= start,
+            None => batch.base_offset >= self.base.end,
+        };
+        if fits || end <= start || batch.header.lost {
+            self.push(batch);
+            return Ok(());
+        }
+        for mut piece in batch.cut(start..self.base.end, Some(self.base.restored))? {
+            // Its carry is damaged, and no node reads the batch that the carry has replaced.
+            piece.has_lost_row = batch.sparse.is_none();
+            self.push(piece);
+        }
+        for piece in batch.cut(start.max(self.base.end)..end, None)? {
+            self.push(piece);
+        }
+        Ok(())
+    }
+
     fn take_unplaced(&mut self) {
         for (limit, mut batch) in std::mem::take(&mut self.walk.unplaced) {
-            // It was trimmed.
-            if limit <= self.log_start {
+            // It was trimmed or compacted.
+            if limit <= self.log_start.max(self.base.end) {
                 continue;
             }
             batch.base_offset = self.unplaced_records;
@@ -138,7 +167,7 @@ impl<'a> Records<'a> {
     }
 
     fn finish(&mut self) {
-        self.push_hole(self.walk.end, Cause::Lost);
+        self.push_hole(self.walk.end.max(self.base.end), Cause::Lost);
         if !self.walk.knows_end(&self.log) {
             self.push_hole(self.end + u64::from(GAP_RECORDS), Cause::UnknownEnd);
         }
@@ -150,32 +179,5 @@ impl<'a> Records<'a> {
             self.pieces.push_back(Piece::Hole(cause.of(self.end..end)));
             self.end = end;
         }
-    }
-}
-
-impl Batch {
-    /// The offset after its last record.
-    pub fn end_offset(&self) -> u64 {
-        self.base_offset + u64::from(self.header.record_count)
-    }
-
-    /// Its stored size.
-    pub fn bytes(&self) -> u64 {
-        self.part.bytes.len() as u64
-    }
-
-    /// Its records as a reader gets them.
-    pub fn unpack(&self) -> Result<Vec<LogRecord>, batch::Error> {
-        let packed = RecordBatch {
-            compression: self.header.compression,
-            record_count: self.header.record_count.cast_signed(),
-            crc32c: self.part.crc32c,
-            records: self.part.bytes.clone(),
-        };
-        let mut records = batch::unpack(&packed, DECOMPRESSED_BYTES_MAX)?;
-        for record in &mut records {
-            record.timestamp_ms.get_or_insert(self.append_time_ms);
-        }
-        Ok(records)
     }
 }

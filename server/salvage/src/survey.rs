@@ -166,7 +166,7 @@ impl Survey<'_> {
             }
             Piece::Batch(batch) => {
                 (self.progress)(batch.bytes());
-                report.records += batch.end_offset() - report.end_offset;
+                report.records += batch.records_from(report.end_offset);
                 if batch.has_lost_row {
                     report.note(Cause::Recoverable.of(report.end_offset..batch.end_offset()));
                 }

@@ -16,7 +16,7 @@ use crate::{
 
 /// Print the records of a stopped node, as `kelda consume -o json` does
 ///
-/// It reports each hole on standard error, and goes on after it. The exit code is then 6. It changes nothing.
+/// It reports each lost range on standard error, and goes on after it. The exit code is then 6. It changes nothing.
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
     #[command(flatten)]
@@ -150,7 +150,7 @@ impl Dump {
         let (mut stdout, mut out) = (io::stdout(), Vec::new());
         let for_terminal = stdout.is_terminal();
         let format = Format::default().for_terminal(for_terminal);
-        for (offset, record) in (batch.base_offset..).zip(&records) {
+        for (offset, record) in records {
             if offset < from || !self.wants(offset) {
                 continue;
             }
@@ -158,7 +158,7 @@ impl Dump {
                 topic,
                 partition,
                 offset,
-                record,
+                record: &record,
             };
             match self.output {
                 Output::Json => consume::view::write(&located, None, None, &mut out),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kelda_machine::compaction::RestoredBase;
 use kelda_proto::{
     batch::crc32c,
     internal::v1::{CatalogPartition, CatalogState, PartitionState},
@@ -71,6 +72,9 @@ pub(super) fn recover(
     while let Some(piece) = records.read()? {
         match piece {
             Piece::Batch(batch) => output.add(batch)?,
+            Piece::Hole(hole) if hole.start_offset < records.base.end => {
+                output.fill_base(hole, records.base.restored, &mut spares)?;
+            }
             Piece::Hole(hole) => output.fill(hole, &mut spares)?,
         }
     }
@@ -101,17 +105,18 @@ impl<'a> Output<'a> {
     fn add(&mut self, batch: Batch) -> Result<(), Error> {
         (self.progress)(batch.bytes());
         let (plan, end) = (&mut self.plan, batch.end_offset());
-        plan.records += end - plan.end_offset;
-        plan.unconfirmed_records += end.saturating_sub(plan.end_offset.max(self.committed_end));
+        plan.records += batch.records_from(plan.end_offset);
+        plan.unconfirmed_records += batch.records_from(plan.end_offset.max(self.committed_end));
         plan.needed_bytes += needed_bytes(&batch);
-        (plan.end_offset, plan.last_append_time_ms) = (end, Some(batch.append_time_ms));
+        (plan.end_offset, plan.last_append_time_ms) = (end, Some(batch.last_append_time_ms()));
         self.write(Piece::Batch(batch))
     }
 
     fn fill(&mut self, hole: OffsetRange, spares: &mut [Spare<'_>]) -> Result<(), Error> {
         loop {
             for spare in &mut *spares {
-                spare.skip_to(self.plan.end_offset)?;
+                // A sparse batch cannot follow the dense ones of the best log.
+                spare.skip_to(self.plan.end_offset, |it| it.sparse.is_some())?;
             }
             let found = spares.iter_mut().map(|it| &mut it.next);
             let first = found.min_by_key(|next| next.as_ref().map_or(u64::MAX, Batch::end_offset));
@@ -130,6 +135,41 @@ impl<'a> Output<'a> {
             return Ok(());
         }
         self.lose(hole.end_offset, hole.cause)
+    }
+
+    /// As [`Output::fill`] for a hole in the base. The other replicas may have applied more passes, or fewer.
+    fn fill_base(
+        &mut self,
+        hole: OffsetRange,
+        base: RestoredBase,
+        spares: &mut [Spare<'_>],
+    ) -> Result<(), Error> {
+        // One side may have a value whose tombstone the other has dropped after it.
+        let may_revive = |batch: &Batch| {
+            let own = base.tombstone_horizon.cast_unsigned();
+            let other = batch
+                .sparse
+                .as_ref()
+                .map_or(0, |it| it.base.tombstone_horizon.cast_unsigned());
+            batch.base_offset < hole.end_offset
+                && (own > other.max(hole.end_offset) || other > own.max(hole.start_offset))
+        };
+        loop {
+            let start = self.plan.end_offset;
+            for spare in &mut *spares {
+                spare.skip_to(start, may_revive)?;
+            }
+            let found = spares.iter().filter_map(|it| it.next.as_ref());
+            if let Some(first) = found.min_by_key(|it| it.base_offset) {
+                for piece in first.cut(start..hole.end_offset, Some(base))? {
+                    self.lose(piece.base_offset, hole.cause)?;
+                    self.add(piece)?;
+                }
+            }
+            if self.plan.end_offset == start {
+                return self.lose(hole.end_offset, hole.cause);
+            }
+        }
     }
 
     fn lose(&mut self, end: u64, cause: Cause) -> Result<(), Error> {
@@ -197,14 +237,16 @@ impl<'a> Spare<'a> {
         })
     }
 
-    /// Makes `next` its first batch that ends after this offset.
-    fn skip_to(&mut self, offset: u64) -> Result<(), Error> {
-        self.next.take_if(|it| it.end_offset() <= offset);
+    /// Makes `next` its first batch that ends after this offset, and is not unfit.
+    fn skip_to(&mut self, offset: u64, is_unfit: impl Fn(&Batch) -> bool) -> Result<(), Error> {
+        self.next
+            .take_if(|it| it.end_offset() <= offset || is_unfit(it));
         while self.next.is_none()
             && let Some(piece) = self.records.read()?
         {
             if let Piece::Batch(batch) = piece
                 && (offset + 1..=self.trusted_end).contains(&batch.end_offset())
+                && !is_unfit(&batch)
             {
                 self.next = Some(batch);
             }

@@ -50,10 +50,10 @@ impl Replica {
         partition.map(|it| (it.topic.as_str(), it.number.0)).unzip()
     }
 
-    /// The offsets of its records. `None`: its machine has none, and is all in memory.
+    /// The offsets that have rows, which those of a base lack. `None`: its machine has no records, and is all in memory.
     pub(super) fn offsets(&self) -> Option<Range<Offset>> {
-        let bounds = self.partition()?.log().ok()?.bounds();
-        Some(bounds.log_start..bounds.end)
+        let view = self.partition()?.log().ok()?.raft_group.view();
+        Some(view.keep_from.offset..view.end)
     }
 
     /// A walk from `cursor`, or from the start.
