@@ -17,6 +17,12 @@ impl PartitionGroup {
         partition.compaction().cloned().unwrap_or_default()
     }
 
+    /// Shows the rows of the base in ascending order, or none if this replica serves no base. The first ones may be trimmed.
+    /// Nothing is applied meanwhile, so `read` must be quick, and must not call this group.
+    pub fn with_carries<T>(&self, read: impl FnOnce(&[CarryRow]) -> T) -> T {
+        self.machine.with_carries(read)
+    }
+
     /// The carry that has an offset; `None` if this replica does not serve that offset from a base.
     pub async fn read_base(&self, offset: Offset) -> Result<Option<Source>, Error> {
         while let Some(row) = self.machine.carry_at(offset) {

@@ -34,6 +34,8 @@ use crate::{
 pub struct PartitionView {
     /// Oldest offset. A replica that catches up may lack the base: then it is later than on the leader, and falls afterwards.
     pub log_start: Offset,
+    /// The replicated log start. `log_start` exceeds it while this replica lacks records.
+    pub trimmed_before: Offset,
     /// Offset behind the newest committed record.
     pub end: Offset,
     /// Bytes of all batches ever accepted.
@@ -44,6 +46,8 @@ pub struct PartitionView {
     pub keep_from: LogPosition,
     /// See [`Partition::carried_bytes`].
     pub carried_bytes: u64,
+    /// The offset after the newest tombstone that compaction has dropped; 0 without a base.
+    pub tombstone_horizon: Offset,
 }
 
 /// All that decides up to where a partition's log is to be deleted. As long as it is the same, so is the answer.
@@ -232,6 +236,14 @@ impl PartitionMachine {
         row.filter(|_| offset >= partition.readable_from(self.superseded()))
     }
 
+    pub(crate) fn with_carries<T>(&self, read: impl FnOnce(&[stored::CarryRow]) -> T) -> T {
+        let (partition, superseded) = (self.partition(), self.superseded());
+        let has_base = partition.readable_from(superseded) < partition.keep_from(superseded).offset;
+        let carries = self.carries.locked();
+        drop(partition);
+        read(if has_base { carries.base() } else { &[] })
+    }
+
     pub(crate) fn view(&self) -> PartitionView {
         *self.view.borrow()
     }
@@ -256,13 +268,16 @@ fn needs_no_entry(partition: &Partition, newest: Option<&LogId>) -> bool {
 }
 
 fn view_of(partition: &Partition, superseded: LogPosition) -> PartitionView {
+    let base = partition.compaction().and_then(|it| it.base);
     PartitionView {
         log_start: partition.readable_from(superseded),
+        trimmed_before: partition.log_start(),
         end: partition.next_offset(),
         end_bytes: partition.end_bytes(),
         append_time_ms: partition.append_time_ms(),
         keep_from: partition.keep_from(superseded),
         carried_bytes: partition.carried_bytes(),
+        tombstone_horizon: Offset(base.map_or(0, |it| it.tombstone_horizon.cast_unsigned())),
     }
 }
 

@@ -84,6 +84,21 @@ impl Marks {
         true
     }
 
+    /// The part of all hashes that is done, once this part of the round is.
+    pub(super) fn progress(&self, of_round: f64) -> f64 {
+        let part = |hash: Hash| hash[0] as f64 / u64::MAX as f64;
+        part(self.from) + (self.until.map_or(1.0, part) - part(self.from)) * of_round
+    }
+
+    pub(super) fn is_first_round(&self) -> bool {
+        self.from == Hash::default()
+    }
+
+    pub(super) fn replaced_count(&self) -> u64 {
+        let words = self.replaced.values().flat_map(|it| it.iter());
+        words.map(|it| u64::from(it.count_ones())).sum()
+    }
+
     pub(super) fn is_replaced(&self, ordinal: u64) -> bool {
         let (chunk, word, bit) = locate(ordinal);
         let words = self.replaced.get(&chunk);

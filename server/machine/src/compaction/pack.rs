@@ -60,6 +60,9 @@ impl Packer {
         self.sparse.append_time_deltas_ms.push(delta_ms);
         (self.carry.end_offset, self.last_time_ms) = (offset + 1, record.append_time_ms);
         self.carry.record_count += 1;
+        let timestamp_ms = batch::timestamp_of(record.encoded).unwrap_or(record.append_time_ms);
+        self.carry.max_timestamp_ms = self.carry.max_timestamp_ms.max(timestamp_ms);
+        self.carry.append_time_ms = self.carry.append_time_ms.max(record.append_time_ms);
         self.carry.has_new_tombstones |= is_new_tombstone;
         // Decoding and encoding it would lose the fields that this version does not know.
         encode_key(RECORDS_FIELD, WireType::LengthDelimited, &mut self.records);

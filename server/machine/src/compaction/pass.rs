@@ -29,6 +29,9 @@ pub struct Pass<H> {
     old_base_end: Offset,
     next: Offset,
     is_marking: bool,
+    /// The records that the first round has read, and their stored bytes.
+    seen_records: u64,
+    seen_bytes: u64,
     hash: H,
     marks: Marks,
     packer: Packer,
@@ -47,6 +50,8 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
             old_base_end: offset(base.end_offset),
             next,
             is_marking: true,
+            seen_records: 0,
+            seen_bytes: 0,
             hash,
             marks: Marks::new(limits.key_bytes),
             packer: Packer::new(next, limits.carry_bytes),
@@ -78,7 +83,12 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
                 detail: "not the records that the pass has asked for",
             });
         }
+        let is_first_read = self.is_marking && self.marks.is_first_round();
+        if is_first_read {
+            self.seen_bytes += source.bytes() as u64;
+        }
         source.for_each(|record| {
+            self.seen_records += u64::from(is_first_read);
             if wanted.contains(&record.offset) {
                 self.take(record);
             }
@@ -97,6 +107,25 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
             (carry.pass, carry.time_ms) = (self.number, now_ms);
         }
         Ok(std::mem::take(&mut self.packer.packed))
+    }
+
+    /// An estimate from 0 to 100. Marking counts as the first half.
+    pub fn progress_percent(&self) -> i32 {
+        let after_start = |offset: Offset| offset.0.saturating_sub(self.offsets.start.0) as f64;
+        let of_round = after_start(self.next) / after_start(self.offsets.end).max(1.0);
+        let halves = match self.is_marking {
+            true => self.marks.progress(of_round),
+            false => 1.0 + of_round,
+        };
+        (halves * 50.0) as i32
+    }
+
+    /// The bytes of all its carries, if the survivors are of average size. It is valid from the first carry on.
+    pub fn estimated_bytes(&self) -> u64 {
+        let survivors = self
+            .seen_records
+            .saturating_sub(self.marks.replaced_count());
+        (self.seen_bytes as f64 * survivors as f64 / self.seen_records.max(1) as f64) as u64
     }
 
     fn take(&mut self, record: Record<'_>) {

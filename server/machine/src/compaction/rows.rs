@@ -32,7 +32,8 @@ impl CarryRows {
             changes.push((key(&row), Some(row.encode_to_vec().into())));
             self.pass.push(row);
             if partition.pass().is_none() {
-                self.base = std::mem::take(&mut self.pass);
+                // After a pass, the old rows are gone by now. A restored carry extends them.
+                self.base.extend(std::mem::take(&mut self.pass));
             }
         }
         keep_if_of(partition.pass(), &mut self.pass, changes);
@@ -42,6 +43,11 @@ impl CarryRows {
     pub fn clear(&mut self, changes: &mut Vec<Row>) {
         keep_if_of(None, &mut self.base, changes);
         keep_if_of(None, &mut self.pass, changes);
+    }
+
+    /// Those of the base. The first ones may be trimmed.
+    pub fn base(&self) -> &[CarryRow] {
+        &self.base
     }
 
     /// The carry of the base whose offsets include this one.

@@ -59,6 +59,15 @@ impl Source {
         }
     }
 
+    /// Its size as it is stored.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Batch { batch, .. } => batch.records.len(),
+            Self::Carry(_, part) => part.len(),
+            Self::Lost(_) => 0,
+        }
+    }
+
     /// Shows its records to `visit`, in order.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! What the examples and the model share.
 
+mod due;
 mod examples;
 mod model;
 mod replica;
