@@ -12,7 +12,7 @@ VALUES = {"job": "kelda", "instance": "node1", "topic": "orders", "group": "work
 # Queries of these metrics must return numbers, but the load and the faults need not raise them above 0.
 MAY_BE_ZERO = re.compile(
     "kelda_(budget_|clock_skew|closed_replicas|gossip_announcements|otlp_exported|peer_throttled|shed|storage_reusable)"
-    "|kelda_group_(expired|rebalances)"
+    "|kelda_group_(expired|rebalances)|kelda_(compaction_|key_calls|key_index_used)"
 )
 
 

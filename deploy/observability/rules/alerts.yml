@@ -108,6 +108,30 @@ groups:
           summary: "{{ $labels.instance }} takes no records because its disk is full."
           runbook: docs/run/alerts.md#keldadiskfull
 
+      - alert: KeldaCompactionNeedsSpace
+        expr: instance:kelda_storage_headroom:bytes < 2 * kelda_compaction_largest_replica_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} may soon be too full to compact."
+          runbook: docs/run/alerts.md#keldacompactionneedsspace
+
+      - alert: KeldaCompactionHeld
+        expr: kelda_compaction_held_partitions > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction on {{ $labels.instance }} is held up: {{ $labels.reason }}."
+          runbook: docs/run/alerts.md#keldacompactionheld
+
+      - alert: KeldaKeyIndexNearLimit
+        expr: kelda_key_index_used_bytes > 0.8 * kelda_key_index_limit_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The key indexes of {{ $labels.instance }} are nearly full."
+          runbook: docs/run/alerts.md#keldakeyindexnearlimit
+
       # The node with the wrong clock blames all others, so all nodes must agree.
       - alert: KeldaClockSkew
         expr: min by (job, namespace, app_kubernetes_io_name, peer) (abs(kelda_clock_skew_seconds)) > 2

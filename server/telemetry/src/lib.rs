@@ -23,6 +23,7 @@ pub mod profile;
 mod rpc_metrics;
 mod scrub_metrics;
 mod stream_trace;
+mod table_metrics;
 #[cfg(feature = "testing")]
 mod testing;
 mod thread;
@@ -45,6 +46,7 @@ pub use network::{Counted, Plane, Traffic};
 pub use rpc_metrics::{RpcMetrics, SERVER_FAULTS, Shed};
 pub use scrub_metrics::ScrubMetrics;
 pub use stream_trace::StreamTrace;
+pub use table_metrics::TableMetrics;
 pub use thread::{Thread, on_each_worker};
 pub use topic_metrics::{Direction, TopicMetrics};
 pub use trace::{LINKS_MAX, Span, SpanKind, Trace, Within};

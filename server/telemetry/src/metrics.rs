@@ -21,7 +21,7 @@ use prometheus::{Registry, TextEncoder};
 
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
-    TopicMetrics, Trace, Traffic, clock,
+    TableMetrics, TopicMetrics, Trace, Traffic, clock,
     history::{NODE_COUNTS, NodeHistory, Past, Sharded},
     instruments::DURATION_BOUNDS,
     logging, network,
@@ -58,6 +58,7 @@ pub struct Metrics {
     traffic: [Traffic; 3],
     topics: Arc<TopicMetrics>,
     groups: GroupMetrics,
+    tables: TableMetrics,
     log: LogMetrics,
     limits: LimitMetrics,
     rpc: RpcMetrics,
@@ -134,6 +135,7 @@ impl Metrics {
             traffic: network::register(&instruments),
             topics: TopicMetrics::new(&instruments, named_max.topics),
             groups: GroupMetrics::new(&instruments, named_max.groups),
+            tables: TableMetrics::new(&instruments),
             log: LogMetrics::new(&instruments),
             limits: LimitMetrics::new(&instruments),
             rpc: RpcMetrics::new(&instruments),
@@ -240,6 +242,11 @@ impl Metrics {
         &self.groups
     }
 
+    /// Compaction, the key index and the calls about keys.
+    pub fn tables(&self) -> &TableMetrics {
+        &self.tables
+    }
+
     /// The way of records into the log.
     pub fn log(&self) -> &LogMetrics {
         &self.log
@@ -294,6 +301,7 @@ fn provider(registry: &Registry, named_max: NamedMax, export: Option<&Export>) -
                 super::group_metrics::STALLS.len() * (named_max.groups + 1) + FEW_SERIES
             }
             name if name.starts_with("kelda.group.") => named_max.groups + FEW_SERIES,
+            "kelda.key.calls" => 2 * FEW_SERIES,
             "kelda.rpc.duration"
             | "kelda.clock_skew"
             | "kelda.replica_lag.entries"

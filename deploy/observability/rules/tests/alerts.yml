@@ -551,3 +551,52 @@ tests:
             exp_annotations:
               summary: Partition 3 of __groups is running out of room for consumer groups.
               runbook: docs/run/alerts.md#keldacoordinatornearlimit
+
+  - name: a table outgrows its disk while a pass still fits
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node1"}', values: 700x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node1"}', values: 0x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node1"}', values: 400x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node1"}', values: 100x30}
+      - {series: 'kelda_compaction_largest_replica_bytes{job="kelda", instance="node1"}', values: 290x9 310x20}
+    alert_rule_test:
+      - {alertname: KeldaDiskNearFloor, eval_time: 17m}
+      - {alertname: KeldaCompactionNeedsSpace, eval_time: 14m}
+      - alertname: KeldaCompactionNeedsSpace
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: "The disk of node1 may soon be too full to compact."
+              runbook: docs/run/alerts.md#keldacompactionneedsspace
+
+  - name: passes fail for an hour, and a queue holds one for less
+    interval: 1m
+    input_series:
+      - {series: 'kelda_compaction_held_partitions{job="kelda", instance="node1", reason="failure"}', values: 1x70}
+      - {series: 'kelda_compaction_held_partitions{job="kelda", instance="node1", reason="consumer_group"}', values: 1x30 0 1x40}
+    alert_rule_test:
+      - {alertname: KeldaCompactionHeld, eval_time: 59m}
+      - alertname: KeldaCompactionHeld
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1, reason: failure}
+            exp_annotations:
+              summary: "Compaction on node1 is held up: failure."
+              runbook: docs/run/alerts.md#keldacompactionheld
+
+  - name: the key indexes fill up
+    interval: 1m
+    input_series:
+      - {series: 'kelda_key_index_used_bytes{job="kelda", instance="node1"}', values: 79x9 81x20}
+      - {series: 'kelda_key_index_limit_bytes{job="kelda", instance="node1"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: KeldaKeyIndexNearLimit, eval_time: 14m}
+      - alertname: KeldaKeyIndexNearLimit
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: "The key indexes of node1 are nearly full."
+              runbook: docs/run/alerts.md#keldakeyindexnearlimit
