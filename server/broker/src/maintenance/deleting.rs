@@ -43,7 +43,7 @@ pub(crate) struct Deleter {
 type Overtaken = (Deletion, Option<Candidate>);
 
 /// The logs of a topic that run on this node.
-pub(super) fn logs(topic: &TopicHandle) -> Vec<&Arc<Log>> {
+pub(crate) fn logs(topic: &TopicHandle) -> Vec<&Arc<Log>> {
     let logs = topic
         .slots()
         .iter()

@@ -3,6 +3,7 @@
 
 pub(super) mod absence;
 pub(super) mod age;
+mod base;
 mod candidate;
 pub(super) mod catch_up;
 pub(super) mod deleting;

@@ -1,5 +1,6 @@
 //! Retention: deletes the oldest batches of each partition by age and size, as its topic says. `deleting.rs` asks the consumer
-//! groups first. The check only reads offset rows: trims and purges run beside it, so that no log waits for another.
+//! groups first. The check reads only offset rows, and at most two carries of a base. Trims and purges run beside it, so that
+//! no log waits for another.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,6 +15,7 @@ use tokio::{
 
 use super::{
     age::AgeClock,
+    base,
     candidate::Candidate,
     deleting::{self, Deleter},
     key_expiry,
@@ -243,13 +245,9 @@ async fn first_kept(
         let now_ms = clock.now_since(opened_with.append_time_ms);
         let oldest = now_ms.saturating_sub(retention_ms);
         let raft_group = &log.raft_group;
-        let (mut young, row) =
-            first_match(log, &view, raft_group.appended_since(oldest, now_ms)).await?;
-        let appended_ms = match row {
-            Some(row) => raft_group.appended_at(&row, now_ms),
-            None => raft_group.last_appended_at(now_ms),
-        };
-        if row.is_none() && appended_ms < oldest {
+        let (mut young, found_ms) = first_since(log, &view, oldest, now_ms).await?;
+        let appended_ms = found_ms.unwrap_or_else(|| raft_group.last_appended_at(now_ms));
+        if found_ms.is_none() && appended_ms < oldest {
             young = view.end;
         } else {
             kept.expires_ms = appended_ms.saturating_add(retention_ms);
@@ -262,8 +260,8 @@ async fn first_kept(
             let mut older = opened_with.end;
             // Restored records are older than this start, too.
             if let Some(restore) = topic.topic.restore {
-                let later = raft_group.appended_since(restore.start_time_ms, now_ms);
-                older = older.max(first_match(log, &view, later).await?.0);
+                let later = first_since(log, &view, restore.start_time_ms, now_ms);
+                older = older.max(later.await?.0);
             }
             if left_ms > 0 && young > older {
                 young = older;
@@ -275,8 +273,35 @@ async fn first_kept(
     if let Some(retention_bytes) = config.retention_bytes {
         let deletable = view.end_bytes.saturating_sub(retention_bytes);
         (kept.by_size, _) = first_match(log, &view, Search::EndBytesAbove(deletable)).await?;
+        if base::decides(&view, kept.by_size) {
+            kept.by_size = base::first_within(log, &view, retention_bytes).await?;
+        }
+    }
+    // A pass has ended meanwhile. Its purge may have made the searches skip records that are now in the base.
+    let now = log.raft_group.view();
+    if now.carried_bytes > 0 && now.keep_from.offset != view.keep_from.offset {
+        (kept.by_age, kept.by_size, kept.expires_ms) = (view.log_start, view.log_start, 0);
     }
     Ok(kept)
+}
+
+/// The end of the records that were appended before a time, and the append time of the next one if that is known.
+async fn first_since(
+    log: &Log,
+    view: &PartitionView,
+    time_ms: i64,
+    now_ms: i64,
+) -> Result<(Offset, Option<i64>), storage::Error> {
+    let search = log.raft_group.appended_since(time_ms, now_ms);
+    let (offset, row) = first_match(log, view, search).await?;
+    if let Search::AppendTimeFrom(since) = search
+        && base::decides(view, offset)
+        && let Some((offset, appended_ms)) = base::first_since(log, view, since).await?
+    {
+        return Ok((offset, Some(appended_ms.min(now_ms))));
+    }
+    let appended_ms = row.map(|row| log.raft_group.appended_at(&row, now_ms));
+    Ok((offset.max(view.keep_from.offset), appended_ms))
 }
 
 /// The offset of the first batch that may match, and the first readable row that does.

@@ -141,6 +141,8 @@ impl LeaderCall for TrimRequest {
                 log_start: offset(response.log_start_offset),
                 end: offset(response.end_offset),
                 end_bytes: response.end_bytes,
+                // Only readers need it.
+                tombstone_horizon: Offset(0),
             }),
         })
     }
