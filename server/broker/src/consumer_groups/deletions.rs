@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{FutureExt as _, future::join_all};
-use kelda_machine::consumer_group::PartitionId;
+use kelda_machine::{compaction::Needs, consumer_group::PartitionId};
 use kelda_proto::{
     internal::v1::{Deletion, DeletionStep, Deletions, Hold},
     v1::GroupLoss,
@@ -36,7 +36,8 @@ pub(crate) struct Plan {
     failed: BTreeMap<i32, Error>,
 }
 
-/// The hold of each partition that lets its log delete least, with the lowest [`Hold::working_offset`] of all.
+/// The hold of each partition that lets its log delete least, with the lowest [`Hold::working_offset`] and
+/// [`Hold::unread_offset`] of all.
 #[derive(Clone, Default)]
 pub(super) struct Lowest(pub(super) BTreeMap<PartitionId, Hold>);
 
@@ -79,10 +80,12 @@ impl Lowest {
             return;
         };
         let working = [lowest.working_offset, hold.working_offset];
+        let unread = [lowest.unread_offset, hold.unread_offset];
         if hold.offset < lowest.offset {
             *lowest = hold;
         }
         lowest.working_offset = working.into_iter().flatten().min();
+        lowest.unread_offset = unread.into_iter().flatten().min();
     }
 }
 
@@ -98,6 +101,23 @@ impl ConsumerGroups {
     pub(crate) async fn plan(&self, deletions: &[Deletion]) -> Plan {
         self.ask_all(DeletionStep::Plan, deletions, Plan::default())
             .await
+    }
+
+    /// Asks which of these records compaction must leave. Fails unless every coordinator answers.
+    pub(crate) async fn needs(&self, records: &Deletion) -> Result<Needs, Error> {
+        let asking = self.ask_all(
+            DeletionStep::Compact,
+            std::slice::from_ref(records),
+            Plan::default(),
+        );
+        let plan = asking.boxed().await;
+        if let Some(error) = plan.failed.values().next() {
+            return Err(error.clone());
+        }
+        Ok(plan.hold(records).map_or(Needs::NONE, |hold| Needs {
+            unsettled_offset: hold.offset,
+            unread_offset: hold.unread_offset.unwrap_or(i64::MAX),
+        }))
     }
 
     /// Lets the queues give up the other records. Fails if a coordinator that took part in the plan does not answer.

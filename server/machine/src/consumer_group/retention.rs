@@ -104,6 +104,12 @@ impl ConsumerGroup {
             .map_or(end, |(at, _)| at.1)
     }
 
+    /// The first offset of a deletion that the consumer group has not read, if there is one.
+    pub fn first_unread(&self, deletion: &Deletion) -> Option<i64> {
+        let next = self.partitions.get(&deletion.into())?.next().unwrap_or(0);
+        Some(next.max(deletion.start_offset)).filter(|it| *it < deletion.end_offset)
+    }
+
     /// Whether a deletion waits for dead letters.
     pub fn has_dead_in(&self, deletion: &Deletion) -> bool {
         let mut dead = self.dead_before(deletion, deletion.end_offset);

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_machine::consumer_group::{Outline, PartitionId, Refusal};
 use kelda_proto::{
     internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
-    v1::GroupLoss,
+    v1::{GroupLoss, GroupPosition},
 };
 use tokio::{task::coop::consume_budget, time::Instant};
 
@@ -21,10 +21,13 @@ use crate::{
         deletions::{LOSSES_MAX, Lowest},
         wire::Header,
     },
+    read::lag::Source,
 };
 
 /// How long the queues of one call may read their backlog and write dead letters.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a preview waits for the logs to count their holes.
+const HOLES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Consumer groups that work on a call at a time.
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -128,11 +131,13 @@ impl Round<'_> {
         if read.is_empty() && !self.topics.contains(&letters.as_str()) {
             return Ok(Vec::new());
         }
+        let is_compaction = self.step == DeletionStep::Compact;
+        let keeps_unsettled = |it: &Deletion| it.keep_until_settled || is_compaction;
         let Ok(outline) = Outline::of(rows, wall_ms, &catalog) else {
             let kept = self
                 .deletions
                 .values()
-                .filter(|it| it.keep_until_settled && read.contains(&it.topic.as_str()));
+                .filter(|it| keeps_unsettled(it) && read.contains(&it.topic.as_str()));
             holds.extend(kept.map(|it| hold(name, it, it.start_offset)));
             return Ok(Vec::new());
         };
@@ -146,7 +151,7 @@ impl Round<'_> {
             && let Some(deletion) = self.deletions.get(&id).filter(|it| offset < it.end_offset)
         {
             holds.push(hold(name, deletion, offset));
-            behind.push(*deletion);
+            behind.extend((!is_compaction).then_some(*deletion));
         }
 
         for (id, needed) in outline.needed() {
@@ -155,7 +160,12 @@ impl Round<'_> {
             };
             let must_run = has_a_say || needed.is_none();
             let needed = needed.unwrap_or(deletion.start_offset);
-            if deletion.keep_until_settled {
+            if is_compaction && !outline.is_queue() {
+                holds.push(Hold {
+                    unread_offset: Some(needed),
+                    ..hold(name, deletion, i64::MAX)
+                });
+            } else if keeps_unsettled(deletion) {
                 holds.push(hold(name, deletion, needed));
             } else if needed < deletion.end_offset {
                 holds.push(hold(name, deletion, deletion.end_offset));
@@ -178,7 +188,7 @@ impl Round<'_> {
                 DeletionStep::Preview => {
                     running.with_state(|state, _| state.group.preview(deletion, &mut loss));
                 }
-                DeletionStep::Plan | DeletionStep::Unspecified => {
+                DeletionStep::Plan | DeletionStep::Compact | DeletionStep::Unspecified => {
                     let offset = running.with_state(|state, _| state.group.held_from(deletion));
                     answer.holds.push(hold(&running.name, deletion, offset));
                 }
@@ -190,9 +200,37 @@ impl Round<'_> {
             }
             consume_budget().await;
         }
+        if self.step == DeletionStep::Preview {
+            loss.records -= self.unread_holes(running, behind).boxed().await;
+        }
         answer.losses.extend((loss.records > 0).then_some(loss));
         // The log must not delete a record that the next coordinator would still need.
         running.commit().await;
+    }
+
+    /// The unread offsets of these deletions that compaction has emptied. A log that does not answer in time counts as dense.
+    async fn unread_holes(&self, running: &Running, behind: &[&Deletion]) -> i64 {
+        let (mut starts, mut ends) = (Vec::new(), Vec::new());
+        for &deletion in behind {
+            let at = |offset| GroupPosition {
+                topic: deletion.topic.clone(),
+                offset,
+                ..GroupPosition::default()
+            };
+            if let Some(start) = running.with_state(|state, _| state.group.first_unread(deletion)) {
+                starts.push((PartitionId::from(deletion), at(start)));
+                ends.push((PartitionId::from(deletion), at(deletion.end_offset)));
+            }
+        }
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let (reader, wait_max) = (&self.context.reader, left.min(HOLES_TIMEOUT));
+        let starts = reader.ask_logs(Source::Leader, starts, wait_max).await;
+        ends.retain(|(id, _)| starts.get(id).is_some_and(|it| it.hole_count > 0));
+        let ends = reader.ask_logs(Source::Leader, ends, wait_max).await;
+        let holes = ends
+            .iter()
+            .map(|(id, end)| starts[id].hole_count.saturating_sub(end.hole_count));
+        holes.sum::<u64>().cast_signed()
     }
 }
 

@@ -1,0 +1,114 @@
+//! Measures a log by its rows, without reading a record.
+
+use kelda_machine::compaction::{Backlog, Needs, Situation};
+use kelda_proto::v1::CompactionHold;
+use kelda_storage::Search;
+use kelda_types::{LogIndex, Offset, OffsetRow};
+
+use super::status::Seen;
+use crate::{Error, log::Log, read::remote::offset};
+
+pub(super) struct Survey {
+    pub(super) situation: Situation,
+    /// Why the backlog ends before the log does.
+    pub(super) hold: CompactionHold,
+    /// When the time alone changes the situation.
+    pub(super) valid_until_ms: i64,
+}
+
+pub(super) async fn survey(
+    log: &Log,
+    seen: &Seen,
+    needs: Needs,
+    now_ms: i64,
+) -> Result<Survey, Error> {
+    let (raft_group, Seen { view, config, .. }) = (&log.raft_group, seen);
+    let (mut end, mut hold, mut valid_until_ms) = (view.end, CompactionHold::Unspecified, i64::MAX);
+    let after_ms = config.compact_after_ms;
+    if after_ms > 0 && view.keep_from.offset < end {
+        let young = raft_group.appended_since(now_ms.saturating_sub(after_ms), now_ms);
+        if let Some(row) = find(log, young).await?.filter(|it| it.base_offset < end) {
+            (end, hold) = (
+                row.base_offset.max(view.keep_from.offset),
+                CompactionHold::Age,
+            );
+            valid_until_ms = raft_group
+                .appended_at(&row, now_ms)
+                .saturating_add(after_ms);
+        }
+    }
+    let unsettled = offset(needs.unsettled_offset).max(view.log_start);
+    if unsettled < end {
+        (end, hold) = (unsettled, CompactionHold::ConsumerGroup);
+        // A batch is freed and backed up only as a whole.
+        if end > view.keep_from.offset
+            && let Some(row) = find(log, Search::Contains(end)).await?
+        {
+            end = row.base_offset.clamp(view.keep_from.offset, end);
+        }
+    }
+    let situation = Situation {
+        config: *config,
+        state: raft_group.compaction(),
+        log_start: view.log_start.into(),
+        trimmed_bytes: raft_group.with_carries(|rows| {
+            let trimmed = rows.partition_point(|it| it.start_offset < view.log_start.0);
+            rows[..trimmed].last().map(|it| it.bytes_before)
+        }),
+        backlog: backlog(log, seen, end, now_ms).await?,
+        unread_offset: needs.unread_offset,
+        now_ms,
+    };
+    Ok(Survey {
+        valid_until_ms: valid_until_ms.min(situation.next_deadline_ms().unwrap_or(i64::MAX)),
+        situation,
+        hold,
+    })
+}
+
+async fn backlog(
+    log: &Log,
+    Seen { view, .. }: &Seen,
+    end: Offset,
+    now_ms: i64,
+) -> Result<Backlog, Error> {
+    let (start, mut end_bytes) = (view.keep_from.offset, view.end_bytes);
+    let mut backlog = Backlog {
+        end_offset: end.into(),
+        ..Backlog::default()
+    };
+    if (start..view.end).contains(&end)
+        && let Some(next) = find(log, Search::Contains(end)).await?
+    {
+        backlog.next_index = Some(next.index.0);
+        end_bytes = bytes_before(log, &next, end).await;
+    }
+    if start < end
+        && let Some(first) = find(log, Search::Contains(start)).await?
+    {
+        backlog.oldest_ms = Some(log.raft_group.appended_at(&first, now_ms));
+        backlog.bytes = end_bytes.saturating_sub(bytes_before(log, &first, start).await);
+    }
+    Ok(backlog)
+}
+
+async fn find(log: &Log, search: Search) -> Result<Option<OffsetRow>, Error> {
+    let found = log.raft_group.store().find(search).await;
+    found.map_err(|error| log.storage_error(&error))
+}
+
+/// The bytes of all batches that begin before an offset, given the row that has it. The row before that one may be purged, so
+/// the size of the batch comes from its entry. If that cannot be read, the batch counts too.
+pub(crate) async fn bytes_before(log: &Log, row: &OffsetRow, at: Offset) -> u64 {
+    if row.base_offset < at {
+        return row.end_bytes;
+    }
+    let store = log.raft_group.store();
+    let heads = store
+        .read_heads(row.index, LogIndex(row.index.0 + 1), 1)
+        .await;
+    let length = heads
+        .ok()
+        .and_then(|it| it.first()?.part_lengths.get(row.part as usize).copied());
+    row.end_bytes.saturating_sub(length.map_or(0, u64::from))
+}
