@@ -5,14 +5,27 @@ import inspect
 import itertools
 import json
 import sys
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Any
 
+from forms import (
+    Json,
+    decode,
+    encode,
+    headers_of,
+    options,
+    schedule_of,
+    show_error,
+    show_gap,
+    show_record,
+    show_wire,
+)
 from google.rpc.status_pb2 import Status
 from opentelemetry import context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+from tables import Tables
 
 import kelda
 from kelda._member.work import EXTENSION_LIMIT
@@ -21,7 +34,6 @@ from kelda.v1.quota_pb2 import QUOTA_SCOPE_TOPIC, QuotaKey
 from kelda.v1.record_pb2 import Header, LogRecord, RecordBatch, RecordSet
 from kelda.v1.topic_pb2 import Topic
 
-Json = dict[str, Any]
 SCHEMAS: Json = {"Header": Header, "Topic": Topic}
 
 
@@ -30,70 +42,14 @@ def write(line: Json) -> None:
     sys.stdout.flush()
 
 
-def decode(text: str | None) -> bytes | None:
-    return None if text is None else b64decode(text)
-
-
-def encode(data: bytes | None) -> str | None:
-    return None if data is None else b64encode(data).decode()
-
-
-def options(request: Json, *names: str) -> Json:
-    """Returns the given fields as arguments: `linger_ms` becomes `linger`, in seconds."""
-    given = {name: request[name] for name in names if request.get(name) is not None}
-    return {name.removesuffix("_ms"): it / 1000 if name.endswith("_ms") else it for name, it in given.items()}
-
-
-def headers_of(record: Json) -> list[tuple[str, bytes]]:
-    return [(header["key"], decode(header.get("value")) or b"") for header in record.get("headers") or ()]
-
-
-def schedule_of(record: Json) -> Json:
-    return {"deliver_at_ms": record.get("deliver_at_ms"), **options(record, "delay_ms")}
-
-
-def show_record(record: kelda.Record) -> Json:
-    return {
-        "key": encode(record.key),
-        "value": encode(record.value),
-        "headers": [{"key": key, "value": encode(value)} for key, value in record.headers],
-        "timestamp_ms": record.timestamp_ms,
-        "partition": record.partition,
-        "offset": record.offset,
-    }
-
-
-def show_wire(record: LogRecord) -> Json:
-    return {
-        "key": encode(record.key) if record.HasField("key") else None,
-        "value": encode(record.value) if record.HasField("value") else None,
-        "headers": [{"key": header.key, "value": encode(header.value)} for header in record.headers],
-        "timestamp_ms": record.timestamp_ms if record.HasField("timestamp_ms") else None,
-    }
-
-
-def show_error(error: Exception) -> Json:
-    if not isinstance(error, kelda.KeldaError):
-        return {"code": "UNKNOWN", "retryable": False, "message": repr(error)}
-    return {
-        "code": error.code.name,
-        "reason": error.reason,
-        "metadata": dict(error.metadata),
-        "retry_after_ms": None if error.retry_after is None else round(error.retry_after * 1000),
-        "retryable": error.retryable,
-        "message": str(error),
-        "violation": vars(error.violation) if isinstance(error, kelda.errors.InvalidRecordError) else None,
-    }
-
-
 def quota_key(request: Json) -> QuotaKey:
     kind = "QUOTA_KIND_" + request["kind"].upper().replace("-", "_")
     return QuotaKey(scope=QUOTA_SCOPE_TOPIC, name=request["topic"], kind=kind)
 
 
-class Driver:
+class Driver(Tables):
     def __init__(self) -> None:
-        self._client = kelda.Client()
+        super().__init__()
         self._producers: dict[str, kelda.Producer] = {}
         self._readers: dict[str, tuple[kelda.Reader, list[kelda.Gap]]] = {}
         self._members: dict[str, asyncio.Future[kelda.Member]] = {}
@@ -324,7 +280,7 @@ class Driver:
                 records.append(show_record(record))
         except kelda.KeldaError as error:
             failure = show_error(error)
-        shown = [{name: it for name, it in vars(gap).items() if name != "damaged"} for gap in gaps]
+        shown = [show_gap(gap) for gap in gaps]
         gaps.clear()
         return {"records": records, "gaps": shown, "position": str(reader.position), "error": failure}
 
@@ -372,6 +328,10 @@ class Driver:
             await self._producers[name].close(**options(request, "timeout_ms"))
         elif name in self._brokers:
             await asyncio.to_thread(self._brokers[name].close)
+        elif name in self._tables:
+            await self._tables[name].close()
+        elif name in self._watches:
+            self._close_watch(name)
         elif name in self._readers:
             await self._readers[name][0].close()
         else:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
+BASES = {"INVALID_RECORD": "ViolationError", "REVISION_MISMATCH": "RevisionError"}
+
 # By its path, because the package imports the module that this script makes.
 errors = runpy.run_path("src/kelda/v1/errors_pb2.py")
 (file,) = FileDescriptorSet.FromString(Path(sys.argv[1]).read_bytes()).file
@@ -28,15 +30,14 @@ for index, value in enumerate(errors["ErrorReason"].DESCRIPTOR.values):
     paragraphs += [f"Metadata: {keys}."] if keys else []
     doc = textwrap.indent("\n\n".join(textwrap.fill(text, 100) for text in paragraphs), "    ")
     names.append(name)
-    base = "ViolationError" if reason == "INVALID_RECORD" else "KeldaError"
+    base = BASES.get(reason, "KeldaError")
     classes.append(
         f'class {name}({base}):\n    """{doc.lstrip()}\n    """\n\n    reason = "{reason}"\n'
         f"    code = StatusCode.{options.code}\n    retryable = {options.retryable}\n"
     )
 
 print("# Generated from errors.proto by scripts/reasons.py. DO NOT EDIT.\n")
-print(
-    "from grpc import StatusCode\n\nfrom kelda.errors._base import KeldaError, ViolationError\n\n__all__ = ["
-)
+print("from grpc import StatusCode\n")
+print("from kelda.errors._base import KeldaError, RevisionError, ViolationError\n\n__all__ = [")
 print("".join(f'    "{name}",\n' for name in sorted(names)) + "]\n\n")
 print("\n\n".join(classes), end="")

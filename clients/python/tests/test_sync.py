@@ -14,7 +14,7 @@ from kelda.v1.group_pb2 import SETTLE_ACTION_ACK, SETTLE_ACTION_RELEASE
 from kelda.v1.record_pb2 import LogRecord
 
 
-@pytest.mark.parametrize("name", ["Admin", "Client", "Member", "Producer", "Reader"])
+@pytest.mark.parametrize("name", ["Admin", "Client", "Member", "Producer", "Reader", "KeyValue", "Table"])
 def test_the_sync_face_is_complete(name: str) -> None:
     def api(kind: type) -> dict[str, object]:
         members = {key: it for key, it in inspect.getmembers(kind) if not key.startswith("_")}

@@ -24,6 +24,9 @@ from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
 from kelda._record import Record
+from kelda._tables.entry import Current, Entry
+from kelda._tables.key_value import KeyValue
+from kelda._tables.table import Table
 from kelda._values import json_value
 from kelda._version import __version__ as __version__
 from kelda.errors import KeldaError
@@ -34,9 +37,12 @@ __all__ = [
     "Appended",
     "BatchHandler",
     "Client",
+    "Current",
     "Delivery",
+    "Entry",
     "Gap",
     "KeldaError",
+    "KeyValue",
     "Member",
     "Mode",
     "NackError",
@@ -49,6 +55,7 @@ __all__ = [
     "Record",
     "RejectError",
     "Start",
+    "Table",
     "Tls",
     "Violation",
     "batch",

@@ -14,6 +14,7 @@ from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import dead_letter_pb2 as letters
 from kelda.v1 import group_service_pb2 as groups
 from kelda.v1 import schema_service_pb2 as schemas
+from kelda.v1 import table_service_pb2 as tables
 from kelda.v1 import topic_service_pb2 as topics
 from kelda.v1.group_pb2 import GROUP_MODE_UNSPECIFIED, GroupOffset, QueueConfig
 from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
@@ -73,7 +74,7 @@ class Admin:
             return await self.get_topic(name)
         if schema is not None and not (answer.existed or answer.topic.HasField("schema")):
             raise ignored_error("schema")
-        return answer.topic
+        return answer.topic if answer.existed else _confirmed(answer.topic, request.config)
 
     async def get_topic(self, name: str) -> Topic:
         """Returns a topic with its partitions."""
@@ -93,7 +94,8 @@ class Admin:
     async def update_topic(self, request: topics.UpdateTopicRequest) -> Topic:
         """Changes the configuration, the replication factor or the number of partitions."""
         require_type(request, topics.UpdateTopicRequest, "request")
-        return (await self._call(lambda node: node.topics.UpdateTopic, request)).topic
+        topic = (await self._call(lambda node: node.topics.UpdateTopic, request)).topic
+        return topic if request.update_mask.paths else _confirmed(topic, request.config)
 
     async def delete_topic(self, name: str) -> None:
         """Deletes a topic with all its records. Not idempotent."""
@@ -166,6 +168,16 @@ class Admin:
         # The two requests have the same fields.
         preview = groups.PreviewTrimRequest.FromString(request.SerializeToString())
         return list((await self._call(lambda node: node.groups.PreviewTrim, preview)).losses)
+
+    async def compact_topic(self, topic: str) -> list[tables.TablePartition]:
+        """Asks for a pass of compaction. It is over when no partition of `describe_table` is `compacting`."""
+        request = tables.CompactTopicRequest(topic=topic)
+        return list((await self._call(lambda node: node.tables.CompactTopic, request)).partitions)
+
+    async def describe_table(self, topic: str) -> list[tables.TablePartition]:
+        """Returns the state of compaction and of the key index in each partition."""
+        request = tables.DescribeTableRequest(topic=topic)
+        return list((await self._call(lambda node: node.tables.DescribeTable, request)).partitions)
 
     async def create_group(
         self,
@@ -441,3 +453,10 @@ class Admin:
         """Makes another replica the leader of a partition."""
         request = cluster.TransferLeadershipRequest(topic=topic, partition=partition, node_id=node_id)
         await self._call(lambda node: node.cluster.TransferLeadership, request)
+
+
+def _confirmed(topic: Topic, asked: TopicConfig) -> Topic:
+    """An older node ignores the settings of a table, and its retention would then delete keys."""
+    if (asked.compact and not topic.config.compact) or (asked.key_index and not topic.config.key_index):
+        raise ignored_error("table settings")
+    return topic

@@ -25,6 +25,9 @@ from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
 from kelda._resource import Resource, cancel
+from kelda._tables.key_value import KeyValue
+from kelda._tables.table import Table
+from kelda._tables.writers import Writers
 from kelda._values import Value
 from kelda.batch import Compression
 from kelda.errors._base import require, require_type
@@ -78,6 +81,7 @@ class Client:
         require(timeout > 0, "timeout must be above 0")
         self._transport = Transport(addresses, Credentials(tls, token, token_file), timeout)
         self._open: dict[Resource, None] = {}
+        self._writers = Writers()
         self._closing: asyncio.Task[None] | None = None
         self._is_reported = False
         self.admin: Admin = Admin(self._transport)
@@ -109,7 +113,7 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Closes its members, then its readers and producers, and then its connections.
+        """Closes its members, then its readers, tables and producers, and then its connections.
 
         It raises their error, and logs further ones. In a handler, it only begins the close, because that
         waits for the handler. Call it again outside, as `with` does, to wait for the end.
@@ -213,7 +217,8 @@ class Client:
             follow: Wait for new records. Otherwise the reader ends where the topic ended at the opening.
             partitions: The partitions to read. None: all, and with `follow` also those that are added later.
             on_gap: If the next record is deleted, the reader calls this and goes on at the oldest record.
-                None: it raises `kelda.errors.OffsetOutOfRangeError` instead.
+                None: it raises `kelda.errors.OffsetOutOfRangeError` instead. The same holds for missed
+                deletions, and `kelda.errors.DeletionsMissedError`.
             filter: A CEL expression, such as `value.total > 100`. The broker sends only the records that
                 match, and the position also moves past the others.
             skip_damaged: Go on after records that are damaged on all replicas, and tell `on_gap` or the log.
@@ -230,6 +235,14 @@ class Client:
             expression=filter,
             skip_damaged=skip_damaged,
         )
+
+    def kv(self, topic: str) -> KeyValue:
+        """Returns the calls that read and write a topic by key."""
+        return KeyValue(self._transport, self._writers, topic)
+
+    def table(self, topic: str) -> Table:
+        """Returns a local table that follows a topic. The opening does not wait for its records."""
+        return Table(self._transport, self._open, topic)
 
     def member(
         self,

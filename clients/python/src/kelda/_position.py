@@ -1,6 +1,6 @@
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Literal
 
@@ -10,7 +10,7 @@ from kelda.v1.position_pb2 import BOUNDARY_EARLIEST, BOUNDARY_LATEST, StartPosit
 Start = Literal["earliest", "latest"] | int | datetime
 """A place in each partition: an end, an offset, or the first record with this timestamp or a later one."""
 
-_PAIR = "[0-9]{1,10}=[0-9]{1,19}"
+_PAIR = "[0-9]{1,10}=[0-9]{1,19}(?:~[0-9]{1,19})?"
 _POSITION = re.compile(f"([0-9]{{1,20}}):({_PAIR}(?:,{_PAIR})*)")
 _UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
@@ -23,24 +23,36 @@ class Position:
     """Id of the topic. A topic that was deleted and created again has another one."""
     offsets: Mapping[int, int]
     """The next offset of each partition."""
+    horizons: Mapping[int, int] = field(default_factory=dict, compare=False)
+    """The tombstone horizons that exceed their offsets, as in `7:0=120~500`. They reveal missed deletions."""
 
     @classmethod
     def parse(cls, text: str) -> "Position":
         """Reads the text of a position. Raises `kelda.errors.InvalidArgumentError` for any other text."""
         refusal = "a position must look like 7:0=120,1=88, with its partitions in ascending order"
         require(_POSITION.fullmatch(text) is not None, refusal)
-        topic_id, *numbers = map(int, re.split("[:=,]", text))
-        partitions, offsets = numbers[::2], numbers[1::2]
-        require(partitions == sorted(set(partitions)), refusal)
+        topic_id, _, entries = text.partition(":")
+        rows = [[int(it) for it in re.split("[=~]", entry)] for entry in entries.split(",")]
+        offsets = {row[0]: row[1] for row in rows}
+        horizons = {row[0]: row[2] for row in rows if row[2:]}
+        require([row[0] for row in rows] == sorted(offsets), refusal)
+        require(all(horizons[it] > offsets[it] for it in horizons), "a horizon must exceed its offset")
         require(
-            topic_id < 2**64 and partitions[-1] < 2**31 and max(offsets) < 2**63,
+            int(topic_id) < 2**64 and max(offsets) < 2**31 and max(map(max, rows)) < 2**63,
             "a number of the position is too large",
         )
-        return cls(topic_id, dict(zip(partitions, offsets, strict=True)))
+        return cls(int(topic_id), offsets, horizons)
 
     def __str__(self) -> str:
-        pairs = ",".join(f"{partition}={offset}" for partition, offset in sorted(self.offsets.items()))
-        return f"{self.topic_id}:{pairs}"
+        return f"{self.topic_id}:{','.join(map(self._entry, sorted(self.offsets)))}"
+
+    def __setstate__(self, state: Mapping[str, object]) -> None:
+        # A position that an earlier version has pickled has no horizons.
+        vars(self).update({"horizons": {}, **state})
+
+    def _entry(self, partition: int) -> str:
+        offset, horizon = self.offsets[partition], self.horizons.get(partition, 0)
+        return f"{partition}={offset}" + (f"~{horizon}" if horizon > offset else "")
 
 
 def start_position(start: Start) -> StartPosition:

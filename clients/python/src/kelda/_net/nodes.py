@@ -22,6 +22,7 @@ from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
 from kelda.v1.group_service_pb2_grpc import GroupServiceStub
 from kelda.v1.produce_service_pb2_grpc import ProduceServiceStub
 from kelda.v1.schema_service_pb2_grpc import SchemaServiceStub
+from kelda.v1.table_service_pb2_grpc import TableServiceStub
 from kelda.v1.topic_service_pb2_grpc import TopicServiceStub
 
 AnyCall = TypeVar("AnyCall", bound=grpc.aio.Call)
@@ -96,6 +97,7 @@ class Node:
         self.groups = GroupServiceStub(self.channel)
         self.produce = ProduceServiceStub(self.channel)
         self.schemas = SchemaServiceStub(self.channel)
+        self.tables = TableServiceStub(self.channel)
         self.topics = TopicServiceStub(self.channel)
 
     def start(self, start: Callable[[Metadata], AnyCall]) -> tuple[AnyCall, int]:

@@ -9,7 +9,7 @@ import grpc
 
 from kelda import errors
 from kelda._log import Wait
-from kelda._net.backoff import Backoff
+from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.credentials import Credentials, Metadata
 from kelda._net.nodes import Node, Nodes
 from kelda._net.process import PROCESS
@@ -122,6 +122,17 @@ class Transport:
         if wait is None and backoff.failures:
             self._wait.succeeded()
         return result
+
+    async def resume(self, attempt: Callable[[Node, float], Awaitable[T]], backoff: Backoff, wait: Wait) -> T:
+        """As `repeat`, for the next stream of a watch, which also waits for a grant or new credentials."""
+        while True:
+            try:
+                return await self.repeat(attempt, backoff, wait=wait, timeout=self.patience)
+            except KeldaError as error:
+                if not self.outlasts(error):
+                    raise
+                wait.refused(error)
+            await asyncio.sleep(REFUSAL_PAUSE)
 
     async def call(
         self,

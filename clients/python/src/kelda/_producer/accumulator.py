@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kelda._producer.delivery import Batch, Delivery
 from kelda.batch import partition_for
-from kelda.errors import ClosedError, InvalidArgumentError, KeldaError
+from kelda.errors import ClosedError, InvalidArgumentError, KeldaError, KeyRequiredError
 from kelda.v1.limits_pb2 import Limits
 from kelda.v1.produce_service_pb2 import ProduceUpdate, ProduceWelcome
 from kelda.v1.record_pb2 import LogRecord
@@ -103,6 +103,8 @@ class Accumulator:
 
     def encode(self, record: LogRecord) -> bytes:
         """Encodes a record. It refuses here what would make the broker refuse a whole batch."""
+        if self._limits.requires_keys and not (record.HasField("key") or self.is_suspended):
+            raise KeyRequiredError("the topic is compacted or has a key index: give each record a key")
         if headers := record.headers:
             if len(headers) > self._limits.record_headers_max:
                 raise InvalidArgumentError(f"a record has at most {self._limits.record_headers_max} headers")

@@ -16,7 +16,7 @@ from kelda._producer.sender import Sender
 from kelda._resource import Resource, cancel
 from kelda._values import Headers, Value, to_wire
 from kelda.batch import Compression
-from kelda.errors import ClosedError, TimedOutError
+from kelda.errors import ClosedError, KeldaError, TimedOutError
 from kelda.errors._base import require, require_type
 
 if TYPE_CHECKING:
@@ -100,6 +100,7 @@ class Producer(Resource):
 
         Raises:
             kelda.errors.InvalidArgumentError: The topic cannot take the record, such as a too large one.
+            kelda.errors.KeyRequiredError: The record has no key, and the topic is a table.
             kelda.errors.KeldaError: The producer is closed, or the broker still refuses it.
         """
         self._transport.check()
@@ -196,7 +197,7 @@ class Producer(Resource):
         span = _tracing.start_send(self._topic, record)
         try:
             return self._accumulator.encode(record), place, span, due_ms
-        except ValueError as error:
+        except (ValueError, KeldaError) as error:
             _tracing.end_sends([span], partition, error)
             raise
 

@@ -50,6 +50,7 @@ class Reader(Resource):
         on_gap: Callable[[Gap], object] | None,
         expression: str | None,
         skip_damaged: bool,
+        on_wait: Callable[[bool], None] = lambda _: None,
     ) -> None:
         """@private"""  # noqa: D415
         require_type(topic, str, "topic")
@@ -65,6 +66,8 @@ class Reader(Resource):
             request.on_out_of_range = OUT_OF_RANGE_POLICY_EARLIEST
         self._topic = topic
         self._on_gap = on_gap
+        # A table hears whether there is a stream, whenever the reader runs out of records or loses one.
+        self._on_wait = on_wait
         self._progress = Progress(request)
         self._backoff = Backoff()
         self._is_following = follow
@@ -102,6 +105,10 @@ class Reader(Resource):
     async def _open(self) -> None:
         await self._transport.repeat(self._attempt, self._backoff, wait=self._outage)
         self._outage.succeeded()
+
+    def _open_lazily(self) -> None:
+        """Leaves the first stream to the iteration, which has the patience of a running reader."""
+        self._was_opened = True
 
     async def _wait(self) -> bool:
         """Waits until there are records, or returns False at the end."""
@@ -164,7 +171,7 @@ class Reader(Resource):
 
     async def _receive(self) -> ConsumeResponse | None:
         """Returns the next message of this stream or a later one, or None if nothing is left to read."""
-        # Only a refusal leaves the reader without a stream.
+        # Only a refusal or a lazy opening leaves the reader without a stream.
         pause = self._backoff.jitter() if self._stream is None else None
         while True:
             if pause is not None:
@@ -173,6 +180,7 @@ class Reader(Resource):
                     self._attempt, self._backoff, wait=self._outage, timeout=self._patience
                 )
             assert self._stream is not None
+            self._on_wait(True)
             try:
                 message = await self._stream.receive(monotonic() + self._silence_max)
                 if message is None:
@@ -214,6 +222,7 @@ class Reader(Resource):
         if self._stream is not None:
             self._stream.cancel()
             self._stream = None
+            self._on_wait(False)
 
 
 def _request(topic: str, start: Start | Position, partitions: Iterable[int] | None) -> ConsumeRequest:
@@ -222,15 +231,18 @@ def _request(topic: str, start: Start | Position, partitions: Iterable[int] | No
         format=RECORD_FORMAT_BATCHES,
         heartbeat_interval_ms=_HEARTBEAT_INTERVAL_MS,
         all_partitions=partitions is None,
+        sparse_batches=True,
+        check_deletions=True,
     )
-    offsets = {}
+    offsets, horizons = {}, {}
     if isinstance(start, Position):
-        request.topic_id, offsets = start.topic_id, dict(start.offsets)
+        request.topic_id, offsets, horizons = start.topic_id, dict(start.offsets), dict(start.horizons)
     else:
         request.start.CopyFrom(start_position(start))
     for partition in offsets if partitions is None else partitions:
         named = request.partitions.add(partition=partition)
         if partition in offsets:
             named.start.offset = offsets[partition]
+            named.tombstone_horizon = horizons.get(partition, 0)
     require(partitions is None or bool(request.partitions), "partitions must not be empty")
     return request

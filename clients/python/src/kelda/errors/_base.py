@@ -119,6 +119,16 @@ class ViolationError(KeldaError):
         return Violation(*(self.metadata.get(key, "") for key in ("field", "rule", "cause")))
 
 
+class RevisionError(KeldaError):
+    """The base of the generated `RevisionMismatchError`."""
+
+    @property
+    def revision(self) -> int | None:
+        """The present revision of the key, or None if the key is absent."""
+        text = self.metadata.get("revision", "")
+        return int(text) if text.isdecimal() else None
+
+
 _WITHOUT_REASON: dict[StatusCode, type[KeldaError]] = {
     kind.code: kind for kind in (TimedOutError, UnavailableError)
 }

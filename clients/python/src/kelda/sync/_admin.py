@@ -16,6 +16,8 @@ class Admin(Face[AsyncAdmin]):
     delete_schema = blocking(AsyncAdmin.delete_schema)
     list_offsets = blocking(AsyncAdmin.list_offsets)
     delete_records = blocking(AsyncAdmin.delete_records)
+    compact_topic = blocking(AsyncAdmin.compact_topic)
+    describe_table = blocking(AsyncAdmin.describe_table)
     create_group = blocking(AsyncAdmin.create_group)
     list_groups = blocking(AsyncAdmin.list_groups)
     describe_group = blocking(AsyncAdmin.describe_group)

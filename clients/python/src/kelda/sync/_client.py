@@ -18,6 +18,7 @@ from kelda.sync._admin import Admin
 from kelda.sync._handlers import threaded
 from kelda.sync._portal import Face, Inner, P, Portal, blocking, described, like
 from kelda.sync._streams import Member, Producer, Reader
+from kelda.sync._tables import KeyValue, Table
 
 T = TypeVar("T")
 PlainHandler = Callable[[Record], object] | BatchHandler[object]
@@ -141,7 +142,12 @@ class Client(Face[AsyncClient]):
                 self._threads.shutdown(wait=False)
                 self._portal.release()
 
+    @like(AsyncClient.kv)
+    def kv(self, topic: str) -> KeyValue:
+        return KeyValue(self._portal, self._inner.kv(topic))
+
     append = blocking(AsyncClient.append)
     producer = _opening(AsyncClient.producer, Producer)
     reader = _opening(AsyncClient.reader, Reader)
+    table = _opening(AsyncClient.table, Table)
     member = _joining(AsyncClient.member)

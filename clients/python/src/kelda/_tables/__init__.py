@@ -1,0 +1,1 @@
+"""Topics as tables: the calls about keys, and the local table."""
