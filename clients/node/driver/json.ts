@@ -59,5 +59,14 @@ export function jsonRecord(record: ConsumedRecord | LogRecord): object {
 export function jsonError(error: unknown): object {
   if (!KeldaError.is(error)) return { code: "UNKNOWN", retryable: false, message: String(error) };
   const { code, reason, metadata, retryAfterMs, retryable, message, violation } = error;
-  return { code, reason, metadata, retry_after_ms: retryAfterMs, retryable, message, violation };
+  return {
+    code,
+    reason,
+    metadata,
+    retry_after_ms: retryAfterMs,
+    retryable,
+    message,
+    violation,
+    revision: error.revision,
+  };
 }

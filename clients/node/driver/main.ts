@@ -37,6 +37,7 @@ import { producerSettings } from "../src/producer/options.js";
 import { bytes, jsonError, jsonRecord, newRecord, parse, write } from "./json.js";
 import { finish, member, members } from "./member.js";
 import { get, type Request } from "./request.js";
+import { closeTableOrWatch, tableOperations } from "./tables.js";
 
 const TYPES = { Header: HeaderSchema, Topic: TopicSchema };
 
@@ -106,6 +107,7 @@ async function read({ name, count }: Request) {
     partition: gap.partition,
     from_offset: gap.fromOffset,
     to_offset: gap.toOffset,
+    deletions_missed: gap.deletionsMissed,
   }));
   return { records, gaps: told, position: reader.position, error };
 }
@@ -288,6 +290,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     endsByItself = true;
   },
   async close({ name, timeout_ms }) {
+    closeTableOrWatch(name);
     readers.get(name)?.reader.close();
     await brokers.get(name)?.close();
     await members.get(name)?.close();
@@ -298,9 +301,9 @@ const operations: Record<string, (request: Request) => unknown> = {
 async function answer(request: Request) {
   const { id, op } = request;
   try {
-    const operation = operations[op];
+    const operation = tableOperations[op] ?? operations[op];
     if (!operation) throw new Error(`no operation is called ${op}`);
-    write({ id, ok: (await operation(request)) ?? {} });
+    write({ id, ok: (await operation(request, client)) ?? {} });
   } catch (error) {
     write({ id, error: jsonError(error) });
   }

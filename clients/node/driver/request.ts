@@ -24,7 +24,8 @@ type Optional = Record<
 > &
   Record<"follow" | "skip_gaps" | "latest" | "unwatched" | "from_env" | "skip_damaged", boolean> &
   Record<"if_not_exists" | "validate_only" | "force" | "follow_declared_filter", boolean> &
-  Record<"revert_to_version", number> &
+  Record<"revert_to_version" | "if_revision" | "after", number> &
+  Record<"if_absent" | "if_present", boolean> &
   Record<"undeclare", string[]> &
   Record<"partition" | "offset" | "concurrency" | "attempts_max" | "expected_offset", number> &
   Record<`${string}_${"ms" | "bytes" | "records"}`, number> & { compression: Compression };

@@ -113,7 +113,7 @@ function isKey(key: string): boolean {
   return key !== "" && toBytes(key).length <= KEY_BYTES_MAX;
 }
 
-function toMessage({ key, value, headers, timestampMs, deliverAtMs, ttlMs }: NewRecord) {
+export function toMessage({ key, value, headers, timestampMs, deliverAtMs, ttlMs }: NewRecord) {
   const time = (ms: number | undefined) => (ms === undefined ? undefined : BigInt(ms));
   return {
     key: key === undefined ? undefined : toBytes(key),

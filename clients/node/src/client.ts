@@ -17,6 +17,9 @@ import { type ProducerOptions, producerSettings } from "./producer/options.js";
 import { Producer } from "./producer/producer.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
 import type { NewRecord } from "./record.js";
+import { KeyValue } from "./tables/key-value.js";
+import { Table } from "./tables/table.js";
+import { Writers } from "./tables/writers.js";
 import { Tracing } from "./tracing.js";
 
 /** The default of a topic. */
@@ -52,6 +55,7 @@ export class Client implements AsyncDisposable {
   /** Topics, consumer groups, quotas and nodes. */
   readonly admin: Admin;
   readonly #channel: Channel;
+  readonly #writers = new Writers();
   readonly #logger: Logger;
   readonly #connections: Connection[];
   readonly #producers = new Set<Producer>();
@@ -146,6 +150,24 @@ export class Client implements AsyncDisposable {
   async reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
     await loadCodecs();
     return Reader.open(this.#channel, topic, options, unpack);
+  }
+
+  /** Returns the calls that read and write a topic by key. */
+  kv(topic: string): KeyValue {
+    return new KeyValue(this.#channel, this.#writers, topic, async (record) => {
+      this.#tracing ??= Tracing.load();
+      return (await this.#tracing)?.send(topic, record, HEADERS_MAX);
+    });
+  }
+
+  /**
+   * Opens a local table that follows a topic. It does not wait for the records.
+   *
+   * @throws KeldaError UNKNOWN_TOPIC, or another error of its first stream.
+   */
+  async table(topic: string): Promise<Table> {
+    await loadCodecs();
+    return Table.open(this.#channel, topic, unpack);
   }
 
   /**

@@ -91,6 +91,13 @@ export class KeldaError extends Error {
     return this.reason === "INVALID_RECORD" ? { field, rule, cause } : undefined;
   }
 
+  /** With the reason REVISION_MISMATCH: the present revision of the key, unless that is absent. */
+  get revision(): bigint | undefined {
+    const { revision = "" } = this.metadata;
+    const isKnown = this.reason === "REVISION_MISMATCH" && /^\d+$/.test(revision);
+    return isKnown ? BigInt(revision) : undefined;
+  }
+
   /** Tells whether `error` is a KeldaError, and whether it has `reason` if one is given. */
   static is(error: unknown, reason?: Reason): error is KeldaError {
     return error instanceof KeldaError && (reason === undefined || error.reason === reason);
@@ -123,7 +130,15 @@ export function invalidRecord({ field, rule, cause }: Violation): KeldaError {
   return new KeldaError("INVALID_ARGUMENT", message, details);
 }
 
-export function ignored(feature: "schema" | "filter"): KeldaError {
+export function keyRequired(topic: string): KeldaError {
+  const message = `${topic} is compacted or has a key index: give each record a key`;
+  return new KeldaError("INVALID_ARGUMENT", message, {
+    reason: "KEY_REQUIRED",
+    metadata: { topic },
+  });
+}
+
+export function ignored(feature: "schema" | "filter" | "table settings"): KeldaError {
   const left = feature === "schema" ? "; the topic now exists without it" : "";
   const message = `the broker is too old, and has ignored the ${feature}${left}: upgrade all nodes`;
   return new KeldaError("UNIMPLEMENTED", message);

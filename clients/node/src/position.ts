@@ -14,11 +14,20 @@ export class Position {
   readonly topicId: bigint;
   /** The next offset by partition, in ascending order of partition. */
   readonly offsets: ReadonlyMap<number, bigint>;
+  /** The tombstone horizons that exceed their offsets, as in `7:0=120~500`. They reveal missed deletions. */
+  readonly horizons: ReadonlyMap<number, bigint>;
 
-  /** Makes a position from pairs of partition and next offset. */
-  constructor(topicId: bigint, offsets: Iterable<readonly [number, bigint]>) {
+  /** Makes a position from pairs of partition and next offset, and of partition and horizon. */
+  constructor(
+    topicId: bigint,
+    offsets: Iterable<readonly [number, bigint]>,
+    horizons: Iterable<readonly [number, bigint]> = [],
+  ) {
     this.topicId = topicId;
     this.offsets = new Map([...offsets].sort(([a], [b]) => a - b));
+    this.horizons = new Map(
+      [...horizons].filter(([partition, it]) => it > (this.offsets.get(partition) ?? it)),
+    );
   }
 
   /**
@@ -36,19 +45,25 @@ export class Position {
     const [topicId, list, ...rest] = text.split(":");
     if (list === undefined || rest.length > 0) throw refusal();
     let previous = -1;
+    const horizons = new Map<number, bigint>();
     const offsets = list.split(",").map((entry) => {
-      const [left, right, ...more] = entry.split("=");
+      const [, left, right, after] = /^(\d+)=(\d+)(?:~(\d+))?$/.exec(entry) ?? [];
       const partition = Number(number(left, 31n));
-      if (partition <= previous || more.length > 0) throw refusal();
+      const offset = number(right, 63n);
+      if (partition <= previous || (after && BigInt(after) <= offset)) throw refusal();
+      if (after) horizons.set(partition, number(after, 63n));
       previous = partition;
-      return [partition, number(right, 63n)] as const;
+      return [partition, offset] as const;
     });
-    return new Position(number(topicId, 64n), offsets);
+    return new Position(number(topicId, 64n), offsets, horizons);
   }
 
   /** Writes the text that {@link Position.parse} reads. */
   toString(): string {
-    const offsets = Array.from(this.offsets, ([partition, offset]) => `${partition}=${offset}`);
+    const offsets = Array.from(this.offsets, ([partition, offset]) => {
+      const horizon = this.horizons.get(partition);
+      return `${partition}=${offset}${horizon ? `~${horizon}` : ""}`;
+    });
     return `${this.topicId}:${offsets.join(",")}`;
   }
 

@@ -27,5 +27,6 @@ export * from "./gen/kelda/v1/record_pb.js";
 export * from "./gen/kelda/v1/schema_pb.js";
 export * from "./gen/kelda/v1/schema_service_pb.js";
 export * from "./gen/kelda/v1/subscribe_pb.js";
+export * from "./gen/kelda/v1/table_service_pb.js";
 export * from "./gen/kelda/v1/topic_pb.js";
 export * from "./gen/kelda/v1/topic_service_pb.js";

@@ -64,6 +64,8 @@ export interface Gap {
   fromOffset: bigint;
   /** The offset where reading goes on. */
   toOffset: bigint;
+  /** Set if compaction has dropped tombstones that the reader had not reached. Such a gap is empty. */
+  deletionsMissed?: true;
 }
 
 const encoder = new TextEncoder();

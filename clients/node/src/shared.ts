@@ -22,6 +22,16 @@ export type { TokenSource } from "./net/token.js";
 export { Position, type Start } from "./position.js";
 export type { Reader, ReaderOptions } from "./reader/reader.js";
 export type { Bytes, ConsumedRecord, Gap, Header, NewRecord, RecordPosition } from "./record.js";
+export type { Entry } from "./tables/entry.js";
+export type { KeyValue } from "./tables/key-value.js";
+export type {
+  DeleteOptions,
+  PutOptions,
+  RevisionsOptions,
+  WatchOptions,
+} from "./tables/options.js";
+export type { Table } from "./tables/table.js";
+export type { WatchEvent } from "./tables/watch.js";
 export {
   jsonValue,
   protobufValue,

@@ -14,6 +14,9 @@ import {
 import { Node } from "./net/nodes.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
 import type { NewRecord, RecordPosition } from "./record.js";
+import { KeyValue } from "./tables/key-value.js";
+import { Table } from "./tables/table.js";
+import { Writers } from "./tables/writers.js";
 
 /** Options of {@link WebClient.produce}. */
 export interface ProduceOptions extends CallOptions {
@@ -22,13 +25,14 @@ export interface ProduceOptions extends CallOptions {
 }
 
 /**
- * A client for a page: admin, readers and single produce calls. Browsers cannot stream requests, so
+ * A client for a page: admin, readers, tables and single writes. Browsers cannot stream requests, so
  * it has no producer and no member. The broker must name the page's origin in `--allowed-origins`.
  */
 export class WebClient {
   /** Topics, consumer groups, quotas and nodes. */
   readonly admin: Admin;
   readonly #channel: Channel;
+  readonly #writers = new Writers();
 
   /**
    * Makes a client. The addresses are URLs, such as `http://127.0.0.1:8080`.
@@ -53,6 +57,20 @@ export class WebClient {
    */
   reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
     return Reader.open(this.#channel, topic, options);
+  }
+
+  /** Returns the calls that read and write a topic by key. */
+  kv(topic: string): KeyValue {
+    return new KeyValue(this.#channel, this.#writers, topic);
+  }
+
+  /**
+   * Opens a local table that follows a topic. It does not wait for the records.
+   *
+   * @throws KeldaError UNKNOWN_TOPIC, or another error of its first stream.
+   */
+  table(topic: string): Promise<Table> {
+    return Table.open(this.#channel, topic);
   }
 
   /**

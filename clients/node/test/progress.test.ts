@@ -49,3 +49,23 @@ test("gaps and new partitions move the position", () => {
   assert.deepEqual(gaps, [{ topic: "t", partition: 0, fromOffset: 11n, toOffset: 50n }]);
   assert.equal(`${progress.position}`, "7:0=50,1=0");
 });
+
+test("a sparse batch has its own offsets and times, and the end may be in a hole", () => {
+  const { progress, take } = setUp(false);
+  const sparse = { ...batches[0], holes: [1n, 5n, 0n, 0n], appendTimeDeltasMs: [-9n, 1n, 1n, 1n] };
+  const records = take({ case: "records", value: { batches: [sparse], nextOffset: 20n } });
+  const seen = Array.from(records, (it) => [it.offset, it.timestampMs]);
+  assert.deepEqual([seen, progress.unfinished()], [[[11n, 90]], []]);
+  for (const holes of [[], [1n], [0n, 0n, 0n, 1n << 63n]]) {
+    const malformed = take({ case: "records", value: { batches: [{ ...sparse, holes }] } });
+    assert.throws(() => malformed.next(), { code: "DATA_LOSS" });
+  }
+});
+
+test("the start of a later stream does not hide missed deletions", () => {
+  const { progress, gaps, take } = setUp(true);
+  progress.start(create(ConsumeStartedSchema, { positions: [{ tombstoneHorizon: 50n }] }));
+  assert.equal(`${progress.position}`, "7:0=11");
+  take({ case: "gap", value: { fromOffset: 11n, toOffset: 11n, tombstoneHorizon: 50n } }).next();
+  assert.deepEqual([`${progress.position}`, gaps[0]?.deletionsMissed], ["7:0=11~50", true]);
+});

@@ -1,7 +1,14 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { checkedMessage } from "../check/message.js";
 import { ignored, KeldaError, present } from "../errors.js";
-import type { Topic } from "../gen/kelda/v1/topic_pb.js";
+import {
+  type CompactTopicRequestSchema,
+  type CompactTopicResponse,
+  type DescribeTableRequestSchema,
+  type DescribeTableResponse,
+  TableService,
+} from "../gen/kelda/v1/table_service_pb.js";
+import type { Topic, TopicConfig } from "../gen/kelda/v1/topic_pb.js";
 import {
   type AddPartitionsRequestSchema,
   CreateTopicRequestSchema,
@@ -36,11 +43,12 @@ export class Topics {
     request: MessageInitShape<typeof CreateTopicRequestSchema>,
     options?: CallOptions,
   ): Promise<Topic> {
-    const { name, schema, ifNotExists } = checkedMessage(CreateTopicRequestSchema, request);
+    const { name, config, schema, ifNotExists } = checkedMessage(CreateTopicRequestSchema, request);
     const call = ifNotExists ? "call" : "callOnce";
     try {
       const { topic, existed } = await this.#channel[call](method.createTopic, request, options);
       if (schema && !existed && !topic?.schema) throw ignored("schema");
+      if (!existed) confirm(config, topic?.config);
       return present(topic);
     } catch (error) {
       // An older node ignores the field.
@@ -76,7 +84,9 @@ export class Topics {
     request: MessageInitShape<typeof UpdateTopicRequestSchema>,
     options?: CallOptions,
   ): Promise<Topic> {
-    return present((await this.#channel.call(method.updateTopic, request, options)).topic);
+    const { topic } = await this.#channel.call(method.updateTopic, request, options);
+    if (!request.updateMask?.paths?.length) confirm(request.config, topic?.config);
+    return present(topic);
   }
 
   /** Deletes a topic and all its records. */
@@ -109,5 +119,28 @@ export class Topics {
     options?: CallOptions,
   ): Promise<DeleteRecordsResponse> {
     return this.#channel.callOnce(method.deleteRecords, request, options);
+  }
+
+  /** Asks for a pass of compaction. It is over when no partition of the table is `compacting`. */
+  compact(
+    request: MessageInitShape<typeof CompactTopicRequestSchema>,
+    options?: CallOptions,
+  ): Promise<CompactTopicResponse> {
+    return this.#channel.call(TableService.method.compactTopic, request, options);
+  }
+
+  /** Returns the state of compaction and of the key index in each partition. */
+  describeTable(
+    request: MessageInitShape<typeof DescribeTableRequestSchema>,
+    options?: CallOptions,
+  ): Promise<DescribeTableResponse> {
+    return this.#channel.call(TableService.method.describeTable, request, options);
+  }
+}
+
+/** An older node ignores the settings of a table, and its retention would then delete keys. */
+function confirm(asked?: Pick<TopicConfig, "compact" | "keyIndex">, made?: TopicConfig): void {
+  if ((asked?.compact && !made?.compact) || (asked?.keyIndex && !made?.keyIndex)) {
+    throw ignored("table settings");
   }
 }

@@ -20,12 +20,12 @@ export const BYTES: Rule = [
     (ArrayBuffer.isView(it) && (it as Uint8Array).length === it.byteLength),
 ];
 /** UTF-8 cannot hold half of a pair, so the encoder would replace it. */
-const WHOLE: Rule = [
+export const WHOLE: Rule = [
   "text without half of a surrogate pair, which slice() can leave of an emoji",
   (it) => typeof it !== "string" || !/\p{Surrogate}/u.test(it),
 ];
 const RECORD: Rule = ["an object such as { key, value }", isRecord];
-const HEADERS: Rule = [
+export const HEADERS: Rule = [
   "an array of { key, value }, with a string as key and a string or a Uint8Array as value",
   (it) => Array.isArray(it) && it.every(isHeader),
 ];

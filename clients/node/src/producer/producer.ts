@@ -3,7 +3,7 @@ import { loadCodecs } from "../batch/codec.js";
 import { framedSize, recordSize } from "../batch/writer.js";
 import { CALL_RULES, checked, SIGNAL, unsetIn } from "../check/options.js";
 import { checkedRecord, FIELDS } from "../check/record.js";
-import { invalid, KeldaError } from "../errors.js";
+import { invalid, KeldaError, keyRequired } from "../errors.js";
 import type { Limits } from "../gen/kelda/v1/limits_pb.js";
 import type { Log } from "../log.js";
 import type { CallOptions, Channel } from "../net/channel.js";
@@ -235,6 +235,7 @@ export class Producer implements AsyncDisposable {
         `${this.topic} has ${partitionCount} partitions, and no partition ${partition}`,
       );
     }
+    if (this.#limits.requiresKeys && record.key === undefined) throw keyRequired(this.topic);
     if ((record.headers?.length ?? 0) > recordHeadersMax) {
       throw invalid(`a record may have at most ${recordHeadersMax} headers`);
     }

@@ -35,6 +35,10 @@ const HEARTBEAT_MS = 2000;
 const SILENT_INTERVALS_MAX = 3;
 const CLOSED = new KeldaError("CANCELLED", "the reader is closed");
 
+/** A reader is `waiting` while it has a stream, and all records so far are taken. */
+export type ReaderState = "waiting" | "reading" | "disconnected";
+type Observer = (state: ReaderState, progress: Progress) => void;
+
 /** What a reader reads. */
 export interface ReaderOptions {
   /** Where to start. Partitions that a position lacks start at their oldest record. Default `"earliest"`. */
@@ -45,7 +49,7 @@ export interface ReaderOptions {
   partitions?: readonly number[] | undefined;
   /**
    * With this function, the reader tells of deleted records and goes on at the oldest one. Without
-   * it, the reader fails with OFFSET_OUT_OF_RANGE.
+   * it, the reader fails with OFFSET_OUT_OF_RANGE. The same holds for DELETIONS_MISSED.
    */
   onGap?: ((gap: Gap) => void) | undefined;
   /**
@@ -93,6 +97,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   /** Calls of its `next` without a result. A later call must not pass them. */
   #pending = 0;
   #silenceMsMax = 0;
+  #observer: Observer | undefined;
 
   private constructor(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
     this.#channel = channel;
@@ -103,6 +108,9 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
       log.write("warn", "gap", `skips damaged records at ${range}`);
     };
     this.#progress = new Progress(topic, this.#request.follow, unpack, options.onGap ?? logGap);
+    for (const { partition, tombstoneHorizon } of this.#request.partitions) {
+      if (tombstoneHorizon !== undefined) this.#progress.horizons.set(partition, tombstoneHorizon);
+    }
     this.#wait = new Wait(log);
     this.#quotaWait = new QuotaWait(log);
     this.#scope = new Scope(channel.scope, options.signal);
@@ -121,6 +129,19 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
       reader.close();
       throw error;
     }
+  }
+
+  /** @internal It leaves the first stream to the loop, which has the patience of a running reader. */
+  static followLazily(channel: Channel, topic: string, unpack?: Unpack): Reader {
+    const reader = new Reader(channel, topic, { follow: true }, unpack);
+    reader.#records = reader.#read();
+    reader.#isFollowing = true;
+    return reader;
+  }
+
+  /** @internal */
+  observe(observer: Observer): void {
+    this.#observer = observer;
   }
 
   /** The position after the last record that was taken. It stays after a close. */
@@ -172,23 +193,26 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     return this.#records.next().finally(() => this.#pending--);
   }
 
-  /** Without a first stream, it follows a refusal. */
+  /** Without a first stream, it follows a refusal or a lazy opening. */
   async *#read(first?: Stream<ConsumeResponse>): AsyncGenerator<ConsumedRecord, void> {
     let goesOn = false;
     try {
       if (!first) await this.#scope.sleep(this.#backoff.next());
       for (let stream = first ?? (await this.#resume()); stream; ) {
         let message: ConsumeResponse;
+        this.#observer?.("waiting", this.#progress);
         try {
           stream.call.expect(this.#silenceMsMax);
           message = await stream.next();
         } catch (thrown) {
+          this.#observer?.("disconnected", this.#progress);
           const error = this.#isFollowing ? this.#channel.outlast(thrown) : thrown;
           await this.#channel.pause(error, this.#persistence);
           stream = await this.#resume();
           continue;
         }
         this.#noteProgress(message);
+        this.#observer?.("reading", this.#progress);
         this.#rest = this.#progress.take(message);
         for (const record of this.#rest) {
           yield record;
@@ -226,12 +250,15 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
 
   /** Opens the next stream, unless nothing is left to read. */
   async #resume(): Promise<Stream<ConsumeResponse> | undefined> {
+    const { topicId, horizons } = this.#progress;
+    if (topicId === undefined) return this.#open(this.#request);
     const left = this.#progress.unfinished();
     if (left.length === 0) return undefined;
-    const { topicId } = this.#progress;
     return this.#open({
       ...this.#request,
-      partitions: left.map(([partition, offset]) => partitionStart(partition, offset)),
+      partitions: left.map(([partition, offset]) =>
+        partitionStart(partition, offset, horizons.get(partition)),
+      ),
       // Partitions that were added meanwhile are read from their first record.
       allPartitions: this.#request.allPartitions && this.#request.follow,
       start: undefined,
@@ -264,16 +291,20 @@ function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean):
     filter,
     topicId: saved?.topicId,
     start: from instanceof Position ? undefined : startPosition(from),
-    partitions: named.map((partition) => partitionStart(partition, saved?.offsets.get(partition))),
+    partitions: named.map((partition) =>
+      partitionStart(partition, saved?.offsets.get(partition), saved?.horizons.get(partition)),
+    ),
     allPartitions: partitions === undefined,
     format: isPacked ? RecordFormat.BATCHES : RecordFormat.RECORDS,
     onOutOfRange: onGap ? OutOfRangePolicy.EARLIEST : OutOfRangePolicy.FAIL,
     skipDamaged: options.skipDamaged ?? false,
     heartbeatIntervalMs: HEARTBEAT_MS,
+    sparseBatches: isPacked,
+    checkDeletions: true,
   });
 }
 
-function partitionStart(partition: number, offset: bigint | undefined) {
+function partitionStart(partition: number, offset: bigint | undefined, horizon = 0n) {
   const start = offset === undefined ? undefined : startPosition({ offset });
-  return create(PartitionStartSchema, { partition, start });
+  return create(PartitionStartSchema, { partition, start, tombstoneHorizon: start && horizon });
 }
