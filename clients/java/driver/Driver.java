@@ -10,6 +10,7 @@ import io.kelda.client.Batches;
 import io.kelda.client.Client;
 import io.kelda.client.Compression;
 import io.kelda.client.KeldaException;
+import io.kelda.client.KeyWatch;
 import io.kelda.client.Member;
 import io.kelda.client.Partitioner;
 import io.kelda.client.Position;
@@ -17,6 +18,7 @@ import io.kelda.client.Producer;
 import io.kelda.client.Reader;
 import io.kelda.client.Receipt;
 import io.kelda.client.Schemas;
+import io.kelda.client.Table;
 import io.kelda.client.TestBroker;
 import io.kelda.v1.CreateTopicRequest;
 import io.kelda.v1.DeleteSchemaRequest;
@@ -121,6 +123,10 @@ public final class Driver {
       case "delete_quota" -> client.admin().deleteQuota(quota(request));
       case "producer" -> named.put(name, producer(request));
       case "reader" -> named.put(name, reader(request));
+      case "watch" -> named.put(name, Tables.watch(client, request));
+      case "table" -> named.put(name, client.table(topic));
+      case "table_sync" -> ((Table) named.get(name)).sync();
+      case "compact_topic" -> client.admin().compactTopic(topic);
       case "flush" -> ((Producer) named.get(name)).flush();
       case "finish" -> members.finish(request);
       case "close_client" -> client.close();
@@ -188,6 +194,11 @@ public final class Driver {
         named.put(name, broker);
         yield Json.object("address", broker.address());
       }
+      case "kv_get", "kv_put", "kv_delete", "kv_list", "kv_revisions" ->
+          Tables.keys(client, request);
+      case "watch_next" -> Tables.next((KeyWatch) named.get(name));
+      case "table_state" -> Tables.state((Table) named.get(name), request);
+      case "describe_table" -> Tables.describe(client, request);
       case "send" -> send(request);
       case "append" -> append(request);
       case "read" -> read(request);
@@ -361,7 +372,9 @@ public final class Driver {
                       "from_offset",
                       it.fromOffset(),
                       "to_offset",
-                      it.toOffset())));
+                      it.toOffset(),
+                      "deletions_missed",
+                      it.deletionsMissed() ? true : null)));
     }
     Json.number(request, "offset").ifPresent(builder::fromOffset);
     Json.number(request, "timestamp_ms")

@@ -121,6 +121,7 @@ final class Json {
         "metadata", error.metadata(),
         "retry_after_ms", error.retryDelay().map(Duration::toMillis).orElse(null),
         "retryable", error.isRetryable(),
+        "revision", error.revision().isPresent() ? error.revision().getAsLong() : null,
         "violation", error.violation().orElse(null),
         "message", error.getMessage());
   }

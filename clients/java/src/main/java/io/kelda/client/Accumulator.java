@@ -72,6 +72,9 @@ final class Accumulator {
 
   /** Throws for a record with which the broker would refuse a whole batch. */
   void check(LogRecord record, OptionalInt partition) {
+    if (limits.getRequiresKeys() && !record.hasKey()) {
+      throw KeldaException.keyRequired();
+    }
     String violation = violation(record);
     if (violation != null) {
       throw KeldaException.invalid(violation);

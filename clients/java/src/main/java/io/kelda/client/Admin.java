@@ -3,6 +3,7 @@ package io.kelda.client;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import io.kelda.v1.ClusterServiceGrpc;
+import io.kelda.v1.CompactTopicRequest;
 import io.kelda.v1.ConsumerGroup;
 import io.kelda.v1.CreateGroupRequest;
 import io.kelda.v1.CreateGroupResponse;
@@ -17,6 +18,7 @@ import io.kelda.v1.DescribeGroupRequest;
 import io.kelda.v1.DescribeGroupResponse;
 import io.kelda.v1.DescribeRecordRequest;
 import io.kelda.v1.DescribeRecordResponse;
+import io.kelda.v1.DescribeTableRequest;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.GetSchemaRequest;
 import io.kelda.v1.GetSchemaResponse;
@@ -43,6 +45,8 @@ import io.kelda.v1.RetryDeadLettersRequest;
 import io.kelda.v1.SchemaServiceGrpc;
 import io.kelda.v1.SchemaVersion;
 import io.kelda.v1.SetQuotaRequest;
+import io.kelda.v1.TablePartition;
+import io.kelda.v1.TableServiceGrpc;
 import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
 import io.kelda.v1.UpdateGroupRequest;
@@ -137,7 +141,7 @@ public final class Admin {
    * @return the changed topic
    */
   public Topic updateTopic(UpdateTopicRequest request) {
-    return repeat(TopicServiceGrpc.getUpdateTopicMethod(), request).getTopic();
+    return Declarations.updateTopic(this, request);
   }
 
   /**
@@ -149,6 +153,27 @@ public final class Admin {
     call(
         TopicServiceGrpc.getDeleteTopicMethod(),
         DeleteTopicRequest.newBuilder().setName(name).build());
+  }
+
+  /**
+   * Asks for a pass of compaction. It is over when {@link #describeTable} shows none.
+   *
+   * @param topic name of the topic
+   * @return its partitions
+   */
+  public List<TablePartition> compactTopic(String topic) {
+    var request = CompactTopicRequest.newBuilder().setTopic(topic).build();
+    return repeat(TableServiceGrpc.getCompactTopicMethod(), request).getPartitionsList();
+  }
+
+  /**
+   * {@return the state of compaction and of the key index in each partition}
+   *
+   * @param topic name of the topic
+   */
+  public List<TablePartition> describeTable(String topic) {
+    var request = DescribeTableRequest.newBuilder().setTopic(topic).build();
+    return repeat(TableServiceGrpc.getDescribeTableMethod(), request).getPartitionsList();
   }
 
   /**

@@ -21,7 +21,7 @@ import java.util.function.Predicate;
  */
 public final class Append {
   private static final int KEY_BYTES_MAX = 255;
-  private static final int HEADERS_MAX = 64;
+  static final int HEADERS_MAX = 64;
 
   private final Nodes nodes;
   private final ProduceRequest.Builder request = ProduceRequest.newBuilder();

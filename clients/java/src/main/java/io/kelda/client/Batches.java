@@ -7,6 +7,7 @@ import io.grpc.Status;
 import io.kelda.v1.LogRecord;
 import io.kelda.v1.RecordBatch;
 import io.kelda.v1.RecordSet;
+import io.kelda.v1.StoredBatch;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
@@ -50,6 +51,25 @@ public final class Batches {
       throw new KeldaException(
           Status.Code.DATA_LOSS, "cannot unpack a batch: " + e.getMessage(), e);
     }
+  }
+
+  /** Returns whether a batch is sparse. Throws DATA_LOSS if its holes do not fit its records. */
+  static boolean checkHoles(StoredBatch stored) {
+    if (stored.getHolesCount() == 0 && stored.getAppendTimeDeltasMsCount() == 0) {
+      return false;
+    }
+    int count = stored.getBatch().getRecordCount();
+    boolean fits = stored.getHolesCount() == count && stored.getAppendTimeDeltasMsCount() == count;
+    long end = stored.getBaseOffset();
+    for (int index = 0; fits && index < count; index++) {
+      end += stored.getHoles(index) + 1;
+      fits = stored.getHoles(index) >= 0 && end > 0;
+    }
+    if (!fits) {
+      throw new KeldaException(
+          Status.Code.DATA_LOSS, "the holes of a batch do not fit its records");
+    }
+    return true;
   }
 
   /** Packs an encoded RecordSet, compressed if that makes it smaller. */

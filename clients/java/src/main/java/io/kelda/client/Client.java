@@ -25,6 +25,7 @@ public final class Client implements AutoCloseable {
   private final Set<Member> members = ConcurrentHashMap.newKeySet();
   private final Unseen unseen = new Unseen();
   private final Producers producers = new Producers(unseen);
+  private final Writers writers = new Writers();
   private final AtomicBoolean isClosing = new AtomicBoolean();
 
   private Client(Nodes nodes) {
@@ -99,6 +100,26 @@ public final class Client implements AutoCloseable {
    */
   public Reader.Builder reader(String topic) {
     return new Reader.Builder(nodes, topic);
+  }
+
+  /**
+   * {@return the calls that read and write by key}
+   *
+   * @param topic a topic with a key index
+   */
+  public KeyValue kv(String topic) {
+    return new KeyValue(nodes, writers, topic);
+  }
+
+  /**
+   * Opens a local table. It does not wait for the records.
+   *
+   * @param topic the topic that it follows
+   * @return the table
+   * @throws KeldaException such as UNKNOWN_TOPIC
+   */
+  public Table table(String topic) {
+    return new Table(nodes, topic);
   }
 
   /**

@@ -9,8 +9,10 @@ import io.kelda.v1.CreateTopicResponse;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.GroupServiceGrpc;
 import io.kelda.v1.Topic;
+import io.kelda.v1.TopicConfig;
 import io.kelda.v1.TopicServiceGrpc;
 import io.kelda.v1.UpdateGroupRequest;
+import io.kelda.v1.UpdateTopicRequest;
 import java.util.function.Predicate;
 
 /** The calls that declare topics and consumer groups, with their checks for older nodes. */
@@ -38,7 +40,25 @@ final class Declarations {
     if (request.hasSchema() && !answer.getExisted() && !answer.getTopic().hasSchema()) {
       throw KeldaException.ignored("schema");
     }
-    return answer.getTopic();
+    return answer.getExisted()
+        ? answer.getTopic()
+        : confirmed(answer.getTopic(), request.getConfig());
+  }
+
+  static Topic updateTopic(Admin admin, UpdateTopicRequest request) {
+    Topic topic = admin.repeat(TopicServiceGrpc.getUpdateTopicMethod(), request).getTopic();
+    boolean hasMask = request.getUpdateMask().getPathsCount() > 0;
+    return hasMask ? topic : confirmed(topic, request.getConfig());
+  }
+
+  /** An older node ignores the settings of a table, and its retention would then delete keys. */
+  private static Topic confirmed(Topic topic, TopicConfig asked) {
+    TopicConfig made = topic.getConfig();
+    if ((asked.getCompact() && !made.getCompact())
+        || (asked.getKeyIndex() && !made.getKeyIndex())) {
+      throw KeldaException.ignored("table settings");
+    }
+    return topic;
   }
 
   static CreateGroupResponse createGroup(Admin admin, CreateGroupRequest request) {

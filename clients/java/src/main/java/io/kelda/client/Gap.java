@@ -8,4 +8,9 @@ package io.kelda.client;
  * @param fromOffset where the reader or the consumer group was
  * @param toOffset where it goes on
  */
-public record Gap(String topic, int partition, long fromOffset, long toOffset) {}
+public record Gap(String topic, int partition, long fromOffset, long toOffset) {
+  /** {@return whether compaction has dropped tombstones that the reader had not reached} */
+  public boolean deletionsMissed() {
+    return fromOffset == toOffset;
+  }
+}

@@ -14,6 +14,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.Set;
 
 /**
@@ -147,6 +148,12 @@ public final class KeldaException extends RuntimeException {
     return new KeldaException(Status.Code.INVALID_ARGUMENT, message, info.build(), null, null);
   }
 
+  static KeldaException keyRequired() {
+    var info = ErrorInfo.newBuilder().setDomain("kelda").setReason("KEY_REQUIRED").build();
+    String message = "the topic is compacted or has a key index: give each record a key";
+    return new KeldaException(Status.Code.INVALID_ARGUMENT, message, info, null, null);
+  }
+
   static KeldaException ignored(String feature) {
     String left = feature.equals("schema") ? "; the topic now exists without it" : "";
     String message = "the broker is too old, and has ignored the " + feature + left;
@@ -206,6 +213,14 @@ public final class KeldaException extends RuntimeException {
             info.getMetadataOrDefault("field", ""),
             info.getMetadataOrDefault("rule", ""),
             info.getMetadataOrDefault("cause", "")));
+  }
+
+  /** {@return with REVISION_MISMATCH, the present revision of the key, unless that is absent} */
+  public OptionalLong revision() {
+    String text = info.getMetadataOrDefault("revision", "");
+    boolean isKnown =
+        reason() == ErrorReason.ERROR_REASON_REVISION_MISMATCH && text.matches("[0-9]{1,19}");
+    return isKnown ? OptionalLong.of(Long.parseUnsignedLong(text)) : OptionalLong.empty();
   }
 
   /** {@return how long the broker has asked to wait before the next attempt} */

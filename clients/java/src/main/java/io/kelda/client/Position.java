@@ -1,13 +1,15 @@
 package io.kelda.client;
 
 import io.grpc.Status;
-import java.util.Collections;
+import java.util.Map;
 import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
 
 /**
- * Where a reader is. Its text, such as {@code 7:0=120,1=88}, is the same in all Kelda clients.
+ * Where a reader is. Its text, such as {@code 7:0=120,1=88}, is the same in all Kelda clients. Save
+ * that text: it also has the {@linkplain #horizon horizons}, which a copy of the offsets loses and
+ * {@code equals} ignores.
  *
  * @param topicId id of the topic, without a sign; the offsets mean nothing in another one
  * @param offsets the next offset of each partition
@@ -20,7 +22,7 @@ public record Position(long topicId, SortedMap<Integer, Long> offsets) {
    * @param offsets the next offset of each partition
    */
   public Position {
-    offsets = Collections.unmodifiableSortedMap(new TreeMap<>(offsets));
+    offsets = offsets instanceof Offsets ? offsets : new Offsets(offsets, Map.of());
   }
 
   /**
@@ -33,25 +35,44 @@ public record Position(long topicId, SortedMap<Integer, Long> offsets) {
     try {
       String[] halves = split(text, ":");
       var offsets = new TreeMap<Integer, Long>();
+      var horizons = new TreeMap<Integer, Long>();
       for (String entry : halves[1].split(",", -1)) {
         String[] pair = split(entry, "=");
         int partition = Integer.parseInt(digits(pair[0]));
         if (!offsets.isEmpty() && partition <= offsets.lastKey()) {
           throw new IllegalArgumentException("its partitions do not ascend");
         }
-        offsets.put(partition, Long.parseLong(digits(pair[1])));
+        String[] numbers = pair[1].split("~", 2);
+        offsets.put(partition, Long.parseLong(digits(numbers[0])));
+        if (numbers.length == 2) {
+          horizons.put(partition, Long.parseLong(digits(numbers[1])));
+          if (horizons.get(partition) <= offsets.get(partition)) {
+            throw new IllegalArgumentException("a horizon does not exceed its offset");
+          }
+        }
       }
-      return new Position(Long.parseUnsignedLong(digits(halves[0])), offsets);
+      return new Position(
+          Long.parseUnsignedLong(digits(halves[0])), new Offsets(offsets, horizons));
     } catch (IllegalArgumentException e) {
       throw new KeldaException(Status.Code.INVALID_ARGUMENT, "write a position as 7:0=120,1=88", e);
     }
   }
 
+  /**
+   * Returns the tombstone horizon, as in {@code 7:0=120~500}. It reveals missed deletions.
+   *
+   * @param partition from 0
+   * @return 0 unless it exceeds the offset
+   */
+  public long horizon(int partition) {
+    return ((Offsets) offsets).horizon(partition);
+  }
+
   /** {@return the text to save} */
   @Override
   public String toString() {
-    return offsets.entrySet().stream()
-        .map(entry -> entry.getKey() + "=" + entry.getValue())
+    return offsets.keySet().stream()
+        .map(it -> it + "=" + offsets.get(it) + (horizon(it) > 0 ? "~" + horizon(it) : ""))
         .collect(Collectors.joining(",", Long.toUnsignedString(topicId) + ":", ""));
   }
 

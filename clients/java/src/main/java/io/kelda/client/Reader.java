@@ -13,6 +13,7 @@ import java.time.Instant;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.Objects;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
@@ -39,6 +40,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private final Progress progress;
 
   private final Link<ConsumeRequest, ConsumeResponse> link;
+  private BiConsumer<Progress, Boolean> observer = (it, isConnected) -> {};
   private KeldaException failure;
   private boolean isClosed;
 
@@ -138,6 +140,20 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
     signal.raise();
   }
 
+  /** The observer hears whether there is a stream, whenever all records so far are taken. */
+  void observe(BiConsumer<Progress, Boolean> observer) {
+    this.observer = observer;
+  }
+
+  /** After a final error of its stream: starts again, with the patience of a running reader. */
+  void restart() {
+    synchronized (progress) {
+      progress.reset();
+      failure = null;
+      link.startOver(request);
+    }
+  }
+
   private StoredRecord next(long deadline) {
     for (boolean hasWaited = false; ; hasWaited = true) {
       long wakeAt;
@@ -190,6 +206,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   /** Returns whether something has happened. */
   private boolean receive() {
     boolean wasOpen = link.isOpen();
+    observer.accept(progress, wasOpen);
     ConsumeResponse response;
     try {
       response = link.poll();
@@ -233,6 +250,8 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       request
           .setTopic(topic)
           .setAllPartitions(true)
+          .setSparseBatches(true)
+          .setCheckDeletions(true)
           .setFormat(RecordFormat.RECORD_FORMAT_BATCHES)
           .setHeartbeatIntervalMs(HEARTBEAT_MS);
     }
@@ -298,12 +317,15 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       position
           .offsets()
           .forEach(
-              (partition, offset) -> request.addPartitions(Progress.startAt(partition, offset)));
+              (partition, offset) ->
+                  request.addPartitions(
+                      Progress.startAt(partition, offset, position.horizon(partition))));
       return this;
     }
 
     /**
-     * Goes on at the earliest record instead of failing with OFFSET_OUT_OF_RANGE.
+     * Goes on at the earliest record instead of failing with OFFSET_OUT_OF_RANGE, and where it is
+     * instead of failing with DELETIONS_MISSED.
      *
      * @param listener hears of each gap, on the thread that takes records
      * @return this builder

@@ -102,7 +102,7 @@ class ClientTest {
       broker.accept().send(started.build());
       Reader reader = opening.join();
       var record = async(reader::take);
-      assertEquals(List.of(Progress.startAt(0, 5)), broker.accept().take().getPartitionsList());
+      assertEquals(List.of(Progress.startAt(0, 5, 0)), broker.accept().take().getPartitionsList());
       reader.close();
       assertNull(record.join());
     }

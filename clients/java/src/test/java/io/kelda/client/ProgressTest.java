@@ -3,8 +3,10 @@ package io.kelda.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.grpc.Status;
 import io.kelda.v1.Boundary;
 import io.kelda.v1.ConsumeGap;
 import io.kelda.v1.ConsumeRequest;
@@ -32,7 +34,7 @@ class ProgressTest {
   @Test
   void aFollowerResumesAllPartitionsOfTheSameTopic() {
     ConsumeRequest request = started(true, 5, 5).resume();
-    assertEquals(List.of(Progress.startAt(0, 5)), request.getPartitionsList());
+    assertEquals(List.of(Progress.startAt(0, 5, 0)), request.getPartitionsList());
     assertEquals(7, request.getTopicId());
     assertTrue(request.getAllPartitions());
     assertFalse(request.hasStart());
@@ -60,6 +62,46 @@ class ProgressTest {
             .build());
     assertEquals(List.of(new Gap("t", 0, 5, 40)), gaps);
     assertEquals("7:0=40", progress.position().toString());
+  }
+
+  @Test
+  void aSparseBatchHasItsOwnOffsetsAndTimesAndTheEndMayBeInAHole() {
+    Progress progress = started(false, 0, 6);
+    progress.take(sparse(List.of(2L, 6L)));
+    StoredRecord first = progress.next();
+    assertEquals(List.of(2L, 90L), List.of(first.offset(), first.timestamp().toEpochMilli()));
+    assertNull(progress.next());
+    assertNull(progress.resume());
+  }
+
+  @Test
+  void aMalformedSparseBatchIsRefused() {
+    for (var holes : List.of(List.of(1L), List.of(5L, -1L), List.of(0L, Long.MAX_VALUE))) {
+      Progress progress = started(true, 0, 6);
+      progress.take(sparse(holes));
+      assertEquals(
+          Status.Code.DATA_LOSS, assertThrows(KeldaException.class, progress::next).code());
+    }
+  }
+
+  @Test
+  void theStartOfALaterStreamDoesNotHideMissedDeletions() {
+    Progress progress = started(true, 5, 50);
+    var later = start(5, 50).toBuilder();
+    later.getStartedBuilder().getPositionsBuilder(0).setTombstoneHorizon(40);
+    progress.take(later.build());
+    assertEquals(0, progress.resume().getPartitions(0).getTombstoneHorizon());
+    later.getGapBuilder().setFromOffset(5).setToOffset(5).setTombstoneHorizon(40);
+    progress.take(later.build());
+    assertTrue(gaps.get(0).deletionsMissed());
+    assertEquals("7:0=5~40", new Position(7, progress.position().offsets()).toString());
+  }
+
+  private static ConsumeResponse sparse(List<Long> holes) {
+    var response = records(0, 2).toBuilder();
+    var batch = response.getRecordsBuilder().setNextOffset(10).getBatchesBuilder(0);
+    batch.addAllHoles(holes).addAllAppendTimeDeltasMs(List.of(-9L, 1L));
+    return response.build();
   }
 
   private Progress started(boolean follow, long next, long end) {

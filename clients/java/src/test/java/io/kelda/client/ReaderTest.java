@@ -69,7 +69,7 @@ class ReaderTest {
     var record = async(it.reader::take);
     var next = broker.accept();
     assertEquals(1, stderr.count("the reader of t waits, and keeps trying"));
-    assertEquals(List.of(Progress.startAt(0, 5)), next.take().getPartitionsList());
+    assertEquals(List.of(Progress.startAt(0, 5, 0)), next.take().getPartitionsList());
     next.fail(status(Status.Code.UNAUTHENTICATED, ""));
     assertEquals(Status.Code.UNAUTHENTICATED, failure(record).code());
     assertFalse(it.reader.hasEnded());
@@ -85,7 +85,7 @@ class ReaderTest {
         assertFalse(it.reader.hasEnded());
         var record = async(it.reader::take);
         var next = broker.accept();
-        assertEquals(List.of(Progress.startAt(0, 5)), next.take().getPartitionsList());
+        assertEquals(List.of(Progress.startAt(0, 5, 0)), next.take().getPartitionsList());
         next.fail(status(code, ""));
         assertEquals(code, failure(record).code());
       }
