@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Builds the libraries of a release from the history, with their conformance drivers: tests/releases/drivers.sh COMMIT
+# They use the dependencies of today's drivers, which must be built. Java commits no stubs, so it also gets today's.
+set -euo pipefail
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
+commit=${1:?name the commit of a release}
+home=$root/target/released-clients/$commit
+[[ ! -e $home/built ]] || exit 0
+rm -rf "$home"
+mkdir -p "$home"/clients/{python,go,node,java}/build "$home/clients/java/target"
+git -C "$root" archive "$commit" clients | tar -x -C "$home"
+
+cd "$home/clients/python"
+ln -s "$root/clients/python/build/venv" build/venv
+install -m 755 conformance/driver.sh build/driver
+
+cd ../go
+go build -C tools -buildvcs=false -o ../build/driver ./driver
+
+cd ../node
+ln -s "$root/clients/node/node_modules" node_modules
+node_modules/.bin/esbuild --bundle --format=esm --target=es2022 --log-level=warning --platform=node --packages=external \
+    driver/main.ts --outfile=build/driver.js
+cp "$root/clients/node/build/driver" build/driver
+
+# The release's classes come before the jar on the class path.
+cd ../java
+ln -s "$root/clients/java/target/lib" target/lib
+ln -s "$root/clients/java/build/kelda-client.jar" build/kelda-client.jar
+javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 -proc:none -cp 'build/kelda-client.jar:target/lib/*' -d build/classes \
+    src/main/java/io/kelda/client/*.java driver/*.java
+install -m 755 driver/driver.sh build/driver
+
+touch "$home/built"
