@@ -73,7 +73,8 @@ def read(rig: Rig) -> Measures:
 def keys(rig: Rig) -> Measures:
     with rig.filled("kelda", updates=1) as kelda, rig.bucket(updates=1) as nats:
         tables, rounds = {"kelda": kelda, "nats": nats}, f"-rounds={rig.arguments.repeat}"
-        for step in ("compact", "index", "await"):
+        # A pass packs smaller carries for a topic that has its index.
+        for step in ("index", "compact", "await"):
             rig.step(kelda, step)
         # NATS has just started, and loads its blocks at their first use.
         rig.step(nats, "get")
@@ -100,8 +101,9 @@ def restarted(rig: Rig, stack: contextlib.ExitStack, count: int) -> tuple[Table,
     with rig.node(directory, *UNPACED) as server:
         table = Table("kelda", server, count, count // 10)
         rig.step(table, "fill")
-        figures = rig.step(table, "compact")
         rig.step(table, "index")
+        rig.step(table, "await")
+        figures = rig.step(table, "compact")
     start = time.monotonic()
     table = replace(table, server=stack.enter_context(rig.node(directory)))
     own = rig.step(table, "await")["index_bytes"]

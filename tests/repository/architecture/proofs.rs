@@ -3,9 +3,11 @@
 use super::source::{Source, Violation};
 
 /// They were made from a proof, so their methods need none.
-const HOLDERS: [&str; 6] = [
+const HOLDERS: [&str; 8] = [
     "ClusterChanges",
     "ConsumerGroupCaller",
+    "KeyReader",
+    "KeyWatch",
     "PartitionReader",
     "PendingProduce",
     "Proof",

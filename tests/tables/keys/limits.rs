@@ -89,6 +89,11 @@ async fn a_full_index_refuses_only_new_keys_until_one_is_deleted() {
     assert_eq!(describe(channel).await.unwrap()[0].key_count, Some(100));
     refused(put(channel, "new", "v").await, ErrorReason::KeyIndexFull);
     produce(channel, keys(100)).await.unwrap();
+    let timed = v1::PutKeyRequest {
+        ttl_ms: Some(1),
+        ..request("0", "v", None)
+    };
+    refused(send(channel, timed).await, ErrorReason::KeyIndexFull);
     delete(channel, "0").await;
     put(channel, "new", "v").await.unwrap();
 }

@@ -50,6 +50,16 @@ impl Watcher {
 }
 
 async fn list(channel: &Channel, prefix: &str, page_size: i32) -> Map {
+    list_with(channel, prefix, page_size, async |_| {}).await
+}
+
+/// Calls `act` with each key, before it asks for the next page.
+async fn list_with(
+    channel: &Channel,
+    prefix: &str,
+    page_size: i32,
+    act: impl AsyncFn(String),
+) -> Map {
     let mut request = v1::ListKeysRequest {
         topic: TOPIC.into(),
         prefix: bytes(prefix),
@@ -65,6 +75,7 @@ async fn list(channel: &Channel, prefix: &str, page_size: i32) -> Map {
             .into_inner();
         assert!(page.entries.len() <= page_size as usize);
         for entry in page.entries {
+            act(String::from_utf8(entry.key.to_vec()).unwrap()).await;
             assert_eq!(map.insert(entry.key, entry.value.unwrap()), None);
         }
         request.page_token = page.next_page_token;
@@ -97,6 +108,42 @@ async fn a_list_has_each_present_key_of_its_prefix_once() {
     for page_size in [1, 7, 1000] {
         assert_eq!(list(channel, "a/", page_size).await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_client_that_writes_each_listed_key_gets_it_once() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    create(channel, 1, indexed()).await;
+    fill(channel, "k", 5, "old").await;
+    let write = async |key: String| {
+        put(channel, &key, "new").await.unwrap();
+    };
+    assert_eq!(list_with(channel, "", 2, write).await.len(), 5);
+}
+
+#[tokio::test]
+async fn a_list_has_a_key_whose_earlier_record_is_trimmed_ahead_of_it() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    create(channel, 1, streams()).await;
+    fill(channel, "k", 3, "old").await;
+    let overtake = async |key: String| {
+        if key == "k0" {
+            fill(channel, "other", 1, &"x".repeat(300_000)).await;
+            put(channel, "k1", "new").await.unwrap();
+            let trim = v1::DeleteRecordsRequest {
+                topic: TOPIC.into(),
+                partitions: vec![v1::PartitionTrim {
+                    partition: 0,
+                    records: Some(v1::partition_trim::Records::BeforeOffset(2)),
+                }],
+                topic_id: None,
+            };
+            node.topics().delete_records(trim).await.unwrap();
+        }
+    };
+    assert_eq!(list_with(channel, "k", 1, overtake).await.len(), 3);
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ pub enum TableError {
         expected: PartitionNumber,
     },
     #[error(
-        "topic {topic} has a key index, and more partitions would separate keys from their values: copy it to a new topic"
+        "with a key index, more partitions would separate the keys of topic {topic} from their values: copy it to a new topic"
     )]
     PartitionsFixed { topic: String },
     #[error(

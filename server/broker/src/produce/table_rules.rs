@@ -1,10 +1,10 @@
 //! The rules for the keys of records on a compacted or indexed topic.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use futures::future::BoxFuture;
 use kelda_admission::Client;
-use kelda_machine::key_index::KEY_BYTES;
+use kelda_machine::key_index::GROWTH_MAX;
 use kelda_proto::{
     batch::{Records, Rules, queue_fields, value_of},
     partitioner::partition_for_key,
@@ -70,7 +70,7 @@ impl Producer {
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let records = targets.iter().map(|(_, it)| it.batch.summary.record_count);
-            let bytes_max = records.map(u64::from).sum::<u64>() * KEY_BYTES;
+            let bytes_max = records.map(u64::from).sum::<u64>() * GROWTH_MAX;
             let mut bytes = 0;
             for (target, batch) in targets {
                 let Some(index) = target.here().map(|log| log.index()) else {
@@ -89,20 +89,21 @@ impl Producer {
         })
     }
 
-    /// Adds the memory of a batch's new keys to `bytes`, if the sum fits.
+    /// Adds the memory of a batch's new keys and times to live to `bytes`, if the sum fits.
     async fn add_new_keys(&self, index: &Index, batch: &Checked, bytes: u64) -> Result<u64, Error> {
         let (hasher, client) = (index.hasher.clone(), Client::default());
         let hashes = self.pick(batch, &client, move |_, record| {
             value_of(record)?;
-            Some(hasher.hash(queue_fields(record).key?))
+            let fields = queue_fields(record);
+            Some((hasher.hash(fields.key?), fields.ttl_ms.is_some()))
         });
-        let hashes: HashSet<u128> = hashes.await?.into_iter().collect();
+        let hashes: HashMap<u128, bool> = hashes.await?.into_iter().collect();
         if hashes.is_empty() {
             return Ok(bytes);
         }
         let adding = index.current(|loaded| {
-            let is_new = |hash: &&u128| loaded.keys.revision(**hash).is_none();
-            let added = hashes.iter().filter(is_new).count() as u64 * KEY_BYTES;
+            let growth = |(hash, expires): (&u128, &bool)| loaded.keys.growth(*hash, *expires);
+            let added: u64 = hashes.iter().map(growth).sum();
             let grows = added > 0 || loaded.keys.has_history();
             if grows && loaded.budget.bytes() + bytes + added > loaded.budget.limit_bytes {
                 return Err(index.full(&loaded.budget));

@@ -14,7 +14,8 @@ use super::{
 };
 use crate::{Error, ReadBatch, TableError, log::Log, timing::CATCH_UP_TIMEOUT};
 
-/// Tells bases apart: a pass that removes a record raises one of its numbers. A partition without a base has the default.
+/// Tells bases apart: a pass that removes a record raises one of its numbers, except the first one over a restored base,
+/// whose replaced records may be served a little longer. A partition without a base has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BaseVersion {
     pub(crate) end: Offset,

@@ -33,7 +33,7 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 /// A page ends with the batch that takes it beyond this.
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 /// A carry of up to so many stored bytes is unpacked on the spot for the read of a key: a change of threads would take as long.
-const INLINE_CARRY_BYTES: usize = 32 << 10;
+pub(crate) const INLINE_CARRY_BYTES: usize = 32 << 10;
 /// Memory of a page beside its records, about.
 const PAGE_EXTRA_BYTES: usize = 256;
 /// How long a page is used on a node that has no replica, and so does not hear when records are deleted.

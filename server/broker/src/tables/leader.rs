@@ -24,7 +24,7 @@ use super::{
 use crate::{Error, PageRecord, Reader, log::Log, partition::Partition, route::LeaderCall};
 
 /// Each further attempt needs a write and a whole pass, or a trim, between the index and the read.
-const ATTEMPTS_MAX: usize = 4;
+pub(super) const ATTEMPTS_MAX: usize = 4;
 /// Each revision may need a read from the disk.
 const REVISIONS_TIME: Duration = Duration::from_secs(1);
 
@@ -53,19 +53,11 @@ impl LeaderCall for Call<'_> {
     ) -> Result<TableResponse, Error> {
         let log = partition.log()?;
         match &self.request.question {
-            Some(Question::Get(key)) => {
-                let hash = log.index().hasher.hash(key);
-                let newest = |keys: &KeyIndex| keys.revision(hash).into_iter().collect();
-                self.read(log, key, newest).await
-            }
-            Some(Question::Revisions(asked)) => {
-                let (hash, count) = (
-                    log.index().hasher.hash(&asked.key),
-                    self.request.entries_max,
-                );
-                let choose = |keys: &KeyIndex| revisions(keys, hash, asked, count as usize + 1);
-                self.read(log, &asked.key, choose).await
-            }
+            Some(Question::Get(key)) => Ok(TableResponse {
+                entries: Vec::from_iter(tables.getter.get(self.reader, log, key).await?),
+                ..TableResponse::default()
+            }),
+            Some(Question::Revisions(asked)) => Box::pin(self.read_revisions(log, asked)).await,
             Some(Question::Scan(asked)) => {
                 Box::pin(scan(self.reader, log, asked, Entries::new(&self.request))).await
             }
@@ -91,21 +83,22 @@ impl LeaderCall for Call<'_> {
 }
 
 impl Call<'_> {
-    /// Reads the revisions of a key that `choose` names. `next_offset` is the first one that did not fit, or 0.
-    async fn read(
+    /// `next_offset` is the first revision that did not fit, or 0.
+    async fn read_revisions(
         &self,
         log: &Arc<Log>,
-        key: &[u8],
-        choose: impl Fn(&KeyIndex) -> Vec<Offset> + Sync,
+        asked: &Revisions,
     ) -> Result<TableResponse, Error> {
-        let started = Instant::now();
+        let (hash, started) = (log.index().hasher.hash(&asked.key), Instant::now());
+        let count_max = self.request.entries_max as usize + 1;
+        let choose = |keys: &KeyIndex| revisions(keys, hash, asked, count_max);
         'attempts: for _ in 0..ATTEMPTS_MAX {
             let (mut entries, mut next_offset) = (Entries::new(&self.request), 0);
             for revision in log.index().current(|it| choose(&it.keys)).await? {
                 let Some(found) = self.reader.record_at(log, revision, entry_of).await? else {
                     continue 'attempts;
                 };
-                if found.key != key {
+                if found.key != asked.key {
                     return Err(Error::invalid("page_token", "belongs to another key"));
                 }
                 let is_late = !entries.taken.is_empty() && started.elapsed() > REVISIONS_TIME;

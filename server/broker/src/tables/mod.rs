@@ -4,6 +4,7 @@
 //! `produce/accumulator/conditions.rs`.
 
 mod entry;
+mod get;
 pub(crate) mod hash;
 pub(crate) mod index;
 mod indexer;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use get::Getter;
 use index::Budget;
 use kelda_machine::{protocol::THIRD, topic_config::Effective};
 use kelda_proto::{
@@ -55,6 +57,7 @@ pub struct Tables {
     readiness: Arc<Readiness>,
     metrics: Arc<Metrics>,
     budget: Arc<Budget>,
+    getter: Getter,
 }
 
 impl Tables {
@@ -81,7 +84,13 @@ impl Tables {
             readiness,
             metrics,
             budget,
+            getter: Getter::new(),
         }
+    }
+
+    /// Empties the cache of values.
+    pub fn drop_caches(&self) {
+        self.getter.drop_cache();
     }
 
     /// The state of compaction and of the key index in each partition.

@@ -120,16 +120,20 @@ impl KeyReader {
                 from_offset,
                 changes_offset: u64::MAX,
             });
-            let found = self
+            let mut found = self
                 .ask(PartitionNumber(partition as i32), scan, left)
                 .await?;
+            // A client that writes each key that it gets must not get it again.
+            let needed = end_offset.max(found.end_offset);
+            let is_needed = |it: &v1::KeyEntry| it.revision().cast_unsigned() < needed;
+            found.entries.retain(is_needed);
             match self.deliver(&found) {
                 Ok(()) => {}
                 // The client has paid for getting so far.
                 Err(_) if [partition, from_offset, end_offset] != first => break,
                 Err(exceeded) => return Err(self.throttle.refusal(exceeded)),
             }
-            end_offset = end_offset.max(found.end_offset);
+            end_offset = needed;
             // A token may name an end that the log has lost in a forced recovery.
             let is_at_end = found.next_offset == from_offset && found.end_offset <= from_offset;
             from_offset = found.next_offset;

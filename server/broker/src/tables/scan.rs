@@ -68,6 +68,10 @@ pub(super) async fn scan(
             horizon,
         }));
     }
+    if view.log_start > from {
+        // Any later record may have replaced a trimmed one.
+        needed = view.end;
+    }
     let scanning = Scanning {
         log: Arc::clone(log),
         asked: asked.clone(),
@@ -143,9 +147,9 @@ impl Scanning {
         if end < self.indexed {
             return Err(index.loading());
         }
-        self.needed = self
-            .needed
-            .max(revision.map_or(Offset(0), |it| Offset(it.0 + 1)));
+        if let Some(later) = revision.filter(|it| *it > record.offset) {
+            self.needed = self.needed.max(Offset(later.0 + 1));
+        }
         Ok(revision == Some(record.offset))
     }
 }

@@ -16,9 +16,11 @@ use kelda_types::Offset;
 use links::Links;
 
 /// The most that a key takes: a slot has 21 bytes, and a table that has just grown uses 7 of 16 slots.
-pub const KEY_BYTES: u64 = 48;
+const KEY_BYTES: u64 = 48;
 /// About what a time to live adds.
 const EXPIRY_BYTES: u64 = 72;
+/// The most that [`KeyIndex::growth`] returns.
+pub const GROWTH_MAX: u64 = KEY_BYTES + EXPIRY_BYTES;
 /// One large table would hold up all calls while it grows or is swept.
 const SHARDS: usize = 64;
 
@@ -160,6 +162,13 @@ impl KeyIndex {
         self.key_count() * KEY_BYTES
             + self.expiries.len() as u64 * EXPIRY_BYTES
             + self.links.as_ref().map_or(0, Links::bytes)
+    }
+
+    /// The bytes that a new value of a key would add, without its history.
+    pub fn growth(&self, hash: u128, expires: bool) -> u64 {
+        let revision = self.revision(hash);
+        let has_expiry = revision.is_some_and(|it| self.expiry_by_offset.contains_key(&it));
+        u64::from(revision.is_none()) * KEY_BYTES + u64::from(expires && !has_expiry) * EXPIRY_BYTES
     }
 
     fn retained(&self, stored: Option<[u8; 8]>) -> Option<Offset> {

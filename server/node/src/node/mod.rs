@@ -202,6 +202,7 @@ impl Node {
     /// node, since it delays commits and reads.
     pub async fn release_memory(&self) {
         self.broker.reader().drop_caches();
+        self.broker.tables().drop_caches();
         // A storage that fails ends the node by itself.
         let _ = self.storage.drop_caches().await;
         let servers = self.peer_server.iter().chain([&self.server]);
