@@ -26,6 +26,14 @@ settings
 write 'key-index: true, partitions: 2'
 kelda apply -f kelda.yaml --dry-run 2>&1 | grep -o 'with a key index.*'
 #> with a key index, topic t cannot get more partitions: write partitions: 1
+# The broker would refuse these two, after the earlier steps of a plan.
+write 'partitions: 2'
+kelda apply -f kelda.yaml --dry-run 2>&1 | grep -o 'with a key index.*'
+#> with a key index, topic t cannot get more partitions: write partitions: 1
+kelda topic create g.dlq >/dev/null
+echo 'topics: {g.dlq: {compact: true}}' | kelda apply -f - --dry-run 2>&1 | grep -o 'a dead-letter.*'
+#> a dead-letter topic cannot be a table: leave out compact
+kelda topic delete g.dlq --yes >/dev/null
 
 write ''
 kelda apply -f kelda.yaml >/dev/null

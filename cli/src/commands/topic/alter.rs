@@ -1,7 +1,7 @@
 //! `kelda topic alter`.
 
 use clap::Args;
-use kelda_proto::v1::UpdateTopicRequest;
+use kelda_proto::v1::{TablePartition, Topic, UpdateTopicRequest};
 use prost_types::FieldMask;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
 use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
-    output::OutputOption,
+    output::{OutputOption, write_stderr},
 };
 
 /// Change a topic's configuration or replication factor, or add partitions
@@ -51,7 +51,12 @@ impl Alter {
             partition_count: i32::try_from(partitions).unwrap_or(i32::MAX),
             topic_id: None,
         };
+        let before = match self.partitions.is_some() || self.config.config().compact() {
+            true => table::glance(&client, &self.name).await,
+            false => Vec::new(),
+        };
         let topic = client.topics().update(request).await?;
+        self.note_on_records(&topic, &before);
         self.config.note_on_table(&topic);
         if self.config.config().key_index() {
             table::check_new_index(&client, &topic).await;
@@ -59,6 +64,24 @@ impl Alter {
         self.output
             .output
             .print(&topic, |topic| view::sentence(topic, "altered"))
+    }
+
+    /// Says what the change means for the records of a compacted topic. If `before` is unknown, it may have some.
+    fn note_on_records(&self, topic: &Topic, before: &[TablePartition]) {
+        let has_records = before.is_empty() || before.iter().any(|it| table::records(it) > 0);
+        if !has_records || !topic.config.unwrap_or_default().compact() {
+            return;
+        }
+        if self.config.config().compact() {
+            write_stderr(
+                "note: compaction will delete the records that a later one with the same key replaces, also existing ones",
+            );
+        }
+        if self.partitions.is_some_and(|it| it as usize > before.len()) {
+            write_stderr(
+                "warning: keys may now map to other partitions, and their old values stay in the old ones, where later writes and deletions do not replace them",
+            );
+        }
     }
 
     /// The fields to change: those with a new value and those to reset.

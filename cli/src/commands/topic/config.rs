@@ -54,7 +54,7 @@ pub(crate) struct ConfigOptions {
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
     compact_after: Option<i64>,
     /// With --compact: start a pass at the latest when a record has this age; new topics have 7d
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
+    #[arg(long, value_name = "DURATION", value_parser = compact_within)]
     compact_within: Option<i64>,
 }
 
@@ -154,7 +154,7 @@ impl ConfigOptions {
                 "note: retention still deletes each key {} after its last write: --retention forever keeps it",
                 human(retention_ms)
             ));
-        } else if self.compact == Some(false) && retention_ms < 0 {
+        } else if switches.contains(&Some(false)) && !config.compact() && retention_ms < 0 {
             write_stderr("note: the topic now keeps all records: --retention limits their age");
         }
     }
@@ -178,6 +178,13 @@ impl ConfigOptions {
 fn message_size(text: &str) -> Result<i32, String> {
     let bytes = size::size_at_least_one(text)?;
     i32::try_from(bytes).map_err(|_| "the size is too large".to_owned())
+}
+
+fn compact_within(text: &str) -> Result<i64, String> {
+    match milliseconds::<i64>(text)? {
+        0 => Err("the duration must be more than 0".to_owned()),
+        within_ms => Ok(within_ms),
+    }
 }
 
 fn window(text: &str) -> Result<i32, String> {

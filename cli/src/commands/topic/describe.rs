@@ -73,6 +73,7 @@ async fn table_state(client: &Client, topic: &Topic) -> Vec<TablePartition> {
         true => table::glance(client, &topic.name).await,
         false => Vec::new(),
     };
+    table::note_trimmed(&state);
     if is_table(topic) {
         table::warn(&topic.name, &state);
         if state.is_empty() {

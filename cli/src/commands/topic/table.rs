@@ -47,19 +47,31 @@ pub(crate) async fn has_holes(client: &Client, topic: &str) -> bool {
     glance(client, topic).await.iter().any(has_base)
 }
 
-/// Follows counts that are differences of offsets.
-pub(crate) async fn note_holes(client: &Client, topic: &str) {
-    if has_holes(client, topic).await {
+/// Follows counts that are differences of offsets. Returns whether the topic has holes.
+pub(crate) async fn note_holes(client: &Client, topic: &str) -> bool {
+    let found = has_holes(client, topic).await;
+    if found {
         write_stderr(&format!(
             "note: the counts for topic {topic} may include records that compaction has removed"
         ));
     }
+    found
 }
 
 /// The number of its records. After a trim of compacted ones, it may be too high until the next pass.
 pub(super) fn records(it: &TablePartition) -> i64 {
     let compacted_offsets = it.compacted_offset - it.log_start_offset;
     it.compacted_records.min(compacted_offsets) + it.end_offset - it.compacted_offset
+}
+
+/// Follows [`records`]. The state does not tell whether a pass has run since the trim.
+pub(super) fn note_trimmed(partitions: &[TablePartition]) {
+    let is_trimmed = |it: &TablePartition| (1..it.compacted_offset).contains(&it.log_start_offset);
+    if partitions.iter().any(is_trimmed) {
+        write_stderr(
+            "note: the number of records is an upper bound: it may include those that a trim or retention has deleted since the last compaction",
+        );
+    }
 }
 
 /// The lines of `topic describe`. A plain topic has none.

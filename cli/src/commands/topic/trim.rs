@@ -63,14 +63,15 @@ impl Trim {
             partitions: partitions.iter().copied().map(Into::into).collect(),
             topic_id,
         };
+        let has_holes = note_holes(&client, &self.name).await;
+        let deletion = deletion(&self.name, &found, has_holes);
         if self.dry_run {
-            note_holes(&client, &self.name).await;
-            return self.show_trial(&found, &client.groups().preview_trim(preview).await?);
+            let losses = client.groups().preview_trim(preview).await?;
+            return self.show_trial(&found, &deletion, &losses);
         }
         // The broker refuses an offset beyond the end.
         if found.iter().all(|it| it.offset <= it.end_offset) {
-            write_stderr(&format!("note: about to {}", deletion(&self.name, &found)));
-            note_holes(&client, &self.name).await;
+            write_stderr(&format!("note: about to {deletion}"));
             match client.groups().preview_trim(preview).await {
                 Ok(losses) => losses
                     .iter()
@@ -98,7 +99,12 @@ impl Trim {
         self.output.output.print(&trimmed, |trimmed| table(trimmed))
     }
 
-    fn show_trial(&self, found: &[PartitionOffset], losses: &[GroupLoss]) -> Result<(), Failure> {
+    fn show_trial(
+        &self,
+        found: &[PartitionOffset],
+        deletion: &str,
+        losses: &[GroupLoss],
+    ) -> Result<(), Failure> {
         if let Some(it) = found.iter().find(|it| it.offset > it.end_offset) {
             return Err(Failure::failed(format!(
                 "partition {} ends at offset {}: give a lower --before",
@@ -110,10 +116,7 @@ impl Trim {
             log_start_offset: it.offset.max(it.log_start_offset),
             end_offset: it.end_offset,
         }));
-        let mut lines = vec![
-            table(&trimmed),
-            format!("would {}", deletion(&self.name, found)),
-        ];
+        let mut lines = vec![table(&trimmed), format!("would {deletion}")];
         lines.extend(losses.iter().map(|it| loss(it, "would lose")));
         if losses.is_empty() {
             lines.push("no consumer group would lose a record".to_owned());
@@ -170,16 +173,19 @@ fn loss(loss: &GroupLoss, verb: &str) -> String {
     format!("consumer group {} {verb} {records}{waiting}", loss.group)
 }
 
-fn deletion(topic: &str, found: &[PartitionOffset]) -> String {
+fn deletion(topic: &str, found: &[PartitionOffset], has_holes: bool) -> String {
     let (mut deleted, mut held) = (0, 0);
     for partition in found {
         let start = partition.log_start_offset;
         deleted += (partition.offset.min(partition.end_offset) - start).max(0);
         held += partition.end_offset - start;
     }
+    let extent = match has_holes {
+        true => format!("the records at {deleted} of {}", counted(held, "offset")),
+        false => format!("{deleted} of {}", counted(held, "record")),
+    };
     format!(
-        "delete {deleted} of {} in {} of topic {topic}",
-        counted(held, "record"),
+        "delete {extent} in {} of topic {topic}",
         counted(found.len(), "partition")
     )
 }

@@ -208,7 +208,7 @@ impl Planner<'_> {
             );
             return self.refuse(Exit::Failed, &["topics", name, "partitions"], cause);
         }
-        if partitions.is_some() && new.key_index {
+        if partitions.is_some() && (old.key_index || new.key_index) {
             let cause = format!(
                 "with a key index, topic {name} cannot get more partitions: write partitions: {now}"
             );
@@ -241,16 +241,19 @@ impl Planner<'_> {
     }
 
     fn check_table(&mut self, name: &str, config: Effective) {
-        if config.requires_keys() && config.keep_until_settled {
-            let key = if config.compact {
-                "compact"
-            } else {
-                "key-index"
-            };
-            let cause =
-                format!("{key} and keep-until-settled exclude each other: set one to false");
-            self.refuse(Exit::Failed, &["topics", name, key], cause);
-        }
+        let key = match (config.compact, config.key_index) {
+            (true, _) => "compact",
+            (false, true) => "key-index",
+            (false, false) => return,
+        };
+        let cause = if name.ends_with(DEAD_LETTER_SUFFIX) {
+            format!("a dead-letter topic cannot be a table: leave out {key}")
+        } else if config.keep_until_settled {
+            format!("{key} and keep-until-settled exclude each other: set one to false")
+        } else {
+            return;
+        };
+        self.refuse(Exit::Failed, &["topics", name, key], cause);
     }
 
     /// An absent key stands for its default, unless that would delete records sooner.
