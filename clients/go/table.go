@@ -15,7 +15,8 @@ import (
 // needs no key index. It ignores records without a key, and drops those that retention deletes. If a key is in several
 // partitions, the record that the table has read last counts.
 //
-// If it has missed deletions or records, or finds its topic replaced, it empties itself and reads the topic again.
+// If it has missed deletions or records, or finds its topic replaced, it reads the topic again. It keeps its old entries meanwhile,
+// and is not current. After a final error or a close, its reads return that error.
 //
 // It is safe for concurrent use. Its entries share their bytes with the table, so the program must not change those.
 type Table struct {
@@ -28,6 +29,8 @@ type Table struct {
 	mu sync.RWMutex
 	// state is replaced when the table reads its topic again.
 	state *tableState
+	// shown is the state of the reads. It differs until a new state is current.
+	shown *tableState
 	err   *Error
 	// changed is closed and replaced at each change.
 	changed chan struct{}
@@ -37,6 +40,7 @@ type Table struct {
 // context limits only the opening. It fails with [ErrUnknownTopic] if the topic does not exist.
 func (c *Client) NewTable(ctx context.Context, topic string) (*Table, error) {
 	t := &Table{client: c, topic: topic, done: make(chan struct{}), state: newTableState(), changed: make(chan struct{})}
+	t.shown = t.state
 	config := readerConfig{follow: true}
 	f := &feed{
 		progress:   progress{first: config.request(topic), cursors: map[int32]*cursor{}, lender: &lender{}},
@@ -95,43 +99,59 @@ func (t *Table) change(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f()
+	if t.shown != t.state && t.state.isCurrent() {
+		t.shown = t.state
+	}
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
 // Get returns the newest record of a key that the table has read, and whether the key is present. Unless the table is current,
 // a key may be missing or outdated.
-func (t *Table) Get(key string) (entry Entry, found bool) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if element := t.state.entries[key]; element != nil {
-		return *element.Value.(*Entry), true
-	}
-	return Entry{}, false
+func (t *Table) Get(key string) (entry Entry, found bool, err error) {
+	err = t.read(func(state *tableState) {
+		if element := state.entries[key]; element != nil {
+			entry, found = *element.Value.(*Entry), true
+		}
+	})
+	return entry, found, err
 }
 
 // Len returns the number of keys.
-func (t *Table) Len() int {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return len(t.state.entries)
+func (t *Table) Len() (keys int, err error) {
+	err = t.read(func(state *tableState) { keys = len(state.entries) })
+	return keys, err
 }
 
-// All yields the keys and entries that the table had at the start of the loop, in no order. The loop does not hold the table up.
-func (t *Table) All() iter.Seq2[string, Entry] {
-	return func(yield func(string, Entry) bool) {
-		t.mu.RLock()
-		entries := make([]*Entry, 0, len(t.state.entries))
-		for _, element := range t.state.entries {
-			entries = append(entries, element.Value.(*Entry))
+// All yields the entries that the table had at the start of the loop, in no order. The loop does not hold the table up.
+func (t *Table) All() iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		var entries []*Entry
+		err := t.read(func(state *tableState) {
+			entries = make([]*Entry, 0, len(state.entries))
+			for _, element := range state.entries {
+				entries = append(entries, element.Value.(*Entry))
+			}
+		})
+		if err != nil {
+			yield(Entry{}, err)
+			return
 		}
-		t.mu.RUnlock()
 		for _, entry := range entries {
-			if !yield(string(entry.Key), *entry) {
+			if !yield(*entry, nil) {
 				return
 			}
 		}
 	}
+}
+
+func (t *Table) read(look func(*tableState)) error {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.err == nil {
+		look(t.shown)
+	}
+	return t.err.orNil()
 }
 
 // IsCurrent reports whether the table is connected, and has all that was written before it connected.
@@ -191,7 +211,7 @@ func (t *Table) bounds(ctx context.Context) (*keldav1.ListOffsetsResponse, error
 	return t.client.Admin().ListOffsets(ctx, &keldav1.ListOffsetsRequest{Topic: t.topic, Position: Latest().position})
 }
 
-// Close ends the stream; a waiting [Table.Sync] returns [ErrClosed]. The entries stay as they are. The error is always nil.
+// Close ends the stream; a waiting [Table.Sync] and later reads return [ErrClosed]. The error is always nil.
 func (t *Table) Close() error {
 	t.stop(ending{closedError("table")})
 	<-t.done

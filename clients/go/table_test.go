@@ -55,8 +55,8 @@ func (p playedTable) send(offset int64, changes ...string) {
 
 func (p playedTable) text() string {
 	all := map[string]string{}
-	for key, entry := range p.All() {
-		all[key] = fmt.Sprintf("%s@%d", entry.Value, entry.Revision)
+	for entry, err := range p.All() {
+		all[string(must(entry, err).Key)] = fmt.Sprintf("%s@%d", entry.Value, entry.Revision)
 	}
 	return fmt.Sprint(all)
 }
@@ -70,7 +70,7 @@ func (p playedTable) sync(t *testing.T, logStart, end int64) chan error {
 func TestATableIsCurrentOnlyWhileItIsConnectedAndHasCaughtUp(t *testing.T) {
 	p := playTable(t, 5)
 	p.send(0, "a=1", "b=1", "=1")
-	until(t, func() bool { return p.Len() == 2 })
+	until(t, func() bool { return must(p.Len()) == 2 })
 	equal(t, p.IsCurrent(), false)
 	p.send(3, "a=2", "b")
 	until(t, p.IsCurrent)
@@ -78,7 +78,7 @@ func TestATableIsCurrentOnlyWhileItIsConnectedAndHasCaughtUp(t *testing.T) {
 	until(t, func() bool { return !p.IsCurrent() })
 	p.script <- started(5, 7, 60_000)
 	p.send(5, "c=3")
-	until(t, func() bool { return p.Len() == 2 })
+	until(t, func() bool { return must(p.Len()) == 2 })
 	equal(t, p.IsCurrent(), false)
 	p.send(6, "d=4")
 	until(t, p.IsCurrent)
@@ -90,7 +90,7 @@ func TestAPassDuringTheReadingMovesTheEndThatATableMustReach(t *testing.T) {
 	message.GetRecords().EndOffset = 4
 	p.script <- message
 	p.send(2, "b=1")
-	until(t, func() bool { return p.Len() == 1 })
+	until(t, func() bool { return must(p.Len()) == 1 })
 	equal(t, p.IsCurrent(), false)
 	p.send(3, "a=2")
 	until(t, p.IsCurrent)
@@ -116,6 +116,7 @@ func TestAnOutdatedTableReadsItsTopicAgainAndASyncAsksForTheNewEnd(t *testing.T)
 		p.script <- refusal(codes.OutOfRange, reason, 0).Err()
 		p.bounds <- &keldav1.PartitionOffset{EndOffset: 1}
 		equal(t, p.IsCurrent(), false)
+		equal(t, p.text(), "map[a:1@0 b:1@1]")
 		p.script <- started(0, 1, 60_000)
 		p.send(0, "b=2")
 		is(t, await(t, synced), nil)
@@ -136,6 +137,9 @@ func TestAFinalErrorOrACloseEndsATableAndItsSync(t *testing.T) {
 		is(t, await(t, synced), want)
 		is(t, await(t, unanswered), want)
 		is(t, p.Err(), want)
+		_, _, err := p.Get("a")
+		is(t, err, want)
+		is(t, errorOf(p.Len()), want)
 		equal(t, p.IsCurrent(), false)
 	}
 	equal(t, log.count("the table has ended"), 1)

@@ -11,7 +11,8 @@ const optionalBytes = (text?: string) => (text === undefined ? undefined : bytes
 const revision = (number?: number) => (number === undefined ? undefined : BigInt(number));
 
 function condition({ if_revision, if_absent, if_present }: Request) {
-  return { ifRevision: revision(if_revision), ifAbsent: if_absent, ifPresent: if_present };
+  const given = if_revision === undefined ? {} : { ifRevision: BigInt(if_revision) };
+  return { ...given, ifAbsent: if_absent, ifPresent: if_present };
 }
 
 async function collect(source: AsyncIterable<Entry>) {

@@ -17,6 +17,16 @@ test("rows tell large binary keys apart, and a trim spares a key with a newer re
   assert.deepEqual(offsets, [2n, undefined, 2n]);
 });
 
+test("a record that arrives after its trim is dropped", () => {
+  const rows = new Rows();
+  for (const offset of [0, 1, 2]) {
+    const key = Uint8Array.of(offset);
+    rows.apply({ ...consumed("t", 0, BigInt(offset), undefined), key, value: key });
+    rows.trim(0, 2n);
+  }
+  assert.equal(rows.records.size, 1);
+});
+
 test("a writer makes one write at a time, and none for another principal", async () => {
   const writers = new Writers();
   const lend = () => writers.lend(async (writer) => writer);
@@ -27,7 +37,24 @@ test("a writer makes one write at a time, and none for another principal", async
   assert.equal(new Set([first.id, second.id, (await lend()).id]).size, 3);
 });
 
+test("a refused writer is replaced once, unless its write may be stored", async () => {
+  for (const isInDoubt of [false, true]) {
+    const ids = new Set<string>();
+    const written = new Writers().lend(async ({ id }, onDoubt) => {
+      ids.add(id);
+      if (isInDoubt) onDoubt();
+      throw new KeldaError("PERMISSION_DENIED", "", { reason: "SESSION_NOT_OWNED" });
+    });
+    await assert.rejects(written, { reason: "SESSION_NOT_OWNED" });
+    assert.equal(ids.size, isInDoubt ? 1 : 2);
+  }
+});
+
 test("no condition is dropped in silence", () => {
+  assert.equal(conditionOf({}), undefined);
+  for (const options of [{ ifRevision: undefined }, { ifRevision: null }, { ifAbsent: true }]) {
+    assert.equal(conditionOf(options)?.case, "ifAbsent");
+  }
   assert.deepEqual(conditionOf({ ifRevision: 0n }), { case: "ifRevision", value: 0n });
   for (const options of [{ ifRevision: 0n, ifAbsent: true }, { ifRevision: "" as never }]) {
     assert.throws(() => conditionOf(options), { code: "INVALID_ARGUMENT" });

@@ -3,10 +3,12 @@ from broker import Broker, records_message, started
 
 import kelda
 from kelda import errors
+from kelda._net.transport import Transport
 from kelda._reader.progress import Progress
 from kelda._tables.rows import Rows
 from kelda._tables.writers import Writers
 from kelda.v1.consume_service_pb2 import ConsumeRequest, ConsumeResponse
+from kelda.v1.table_service_pb2 import PutKeyRequest, PutKeyResponse
 
 
 def sparse(holes: list[int], deltas: list[int]) -> ConsumeResponse:
@@ -63,6 +65,15 @@ def test_a_trim_drops_only_the_keys_whose_newest_record_it_deletes() -> None:
     assert sorted(rows.records) == [b"a", b"c"]
 
 
+def test_a_record_that_arrives_after_its_trim_is_dropped() -> None:
+    rows = Rows()
+    rows.trim(0, 1)
+    for offset, key in enumerate([b"a", b"b"]):
+        rows.apply(kelda.Record("t", 0, offset, key, b"", (), 0))
+    rows.trim(0, 1)
+    assert list(rows.records) == [b"b"]
+
+
 def test_a_writer_makes_one_write_at_a_time_and_none_for_another_principal() -> None:
     writers = Writers()
     with pytest.raises(errors.TimedOutError), writers.lend() as first, writers.lend() as second:
@@ -77,3 +88,40 @@ def test_a_writer_makes_one_write_at_a_time_and_none_for_another_principal() -> 
 async def test_a_write_with_two_conditions_is_refused(client: kelda.Client) -> None:
     with pytest.raises(errors.InvalidArgumentError, match="one condition"):
         await client.kv("t").put("k", "v", if_revision=0, if_absent=True)
+
+
+def script_puts(monkeypatch: pytest.MonkeyPatch, *failures: Exception) -> list[PutKeyRequest]:
+    sent: list[PutKeyRequest] = []
+
+    async def call_once(
+        _self: Transport, _method: object, request: PutKeyRequest, *_: object
+    ) -> PutKeyResponse:
+        sent.append(PutKeyRequest.FromString(request.SerializeToString()))
+        if len(sent) <= len(failures):
+            raise failures[len(sent) - 1]
+        return PutKeyResponse()
+
+    monkeypatch.setattr(Transport, "call_once", call_once)
+    return sent
+
+
+async def test_none_is_the_revision_of_an_absent_key(
+    client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent, keys = script_puts(monkeypatch), client.kv("t")
+    await keys.put("k", "v")
+    await keys.put("k", "v", if_revision=None)
+    with pytest.raises(errors.InvalidArgumentError, match="None"):
+        await keys.delete("k", if_revision=None)  # type: ignore[arg-type]
+    assert [it.WhichOneof("condition") for it in sent] == [None, "if_absent"]
+
+
+async def test_a_refused_writer_is_replaced_once_unless_its_write_may_be_stored(
+    client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refusal = errors.SessionNotOwnedError("")
+    for first, writers in (errors.NotReadyError(""), 2), (errors.NoLeaderError(""), 1):
+        sent = script_puts(monkeypatch, first, refusal, refusal)
+        with pytest.raises(errors.SessionNotOwnedError):
+            await client.kv("t").put("k", "v")
+        assert len({it.writer.id for it in sent}) == writers

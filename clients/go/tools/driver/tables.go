@@ -93,6 +93,23 @@ func (w *watch) next() (object, error) {
 	}
 }
 
+func tableState(table *kelda.Table, key []byte) (object, error) {
+	isCurrent := table.IsCurrent()
+	state, err := collect(table.All())
+	if err != nil {
+		return nil, err
+	}
+	state["current"] = isCurrent
+	if state["size"], err = table.Len(); err != nil {
+		return nil, err
+	}
+	entry, found, err := table.Get(string(key))
+	if found && key != nil {
+		state["value"] = entry.Value
+	}
+	return state, err
+}
+
 func (d *driver) table(ctx context.Context, r *request, named any) (object, error) {
 	switch r.Op {
 	case "table":
@@ -104,16 +121,7 @@ func (d *driver) table(ctx context.Context, r *request, named any) (object, erro
 	case "table_sync":
 		return nil, named.(*kelda.Table).Sync(ctx)
 	case "table_state":
-		table := named.(*kelda.Table)
-		state, entries := object{"current": table.IsCurrent(), "size": table.Len()}, []object{}
-		for key, entry := range table.All() {
-			entries = append(entries, object{"key": []byte(key), "value": entry.Value})
-		}
-		if entry, found := table.Get(string(r.Key)); found && r.Key != nil {
-			state["value"] = entry.Value
-		}
-		state["entries"] = entries
-		return state, table.Err()
+		return tableState(named.(*kelda.Table), r.Key)
 	case "compact_topic":
 		_, err := d.client.Admin().CompactTopic(ctx, r.Topic)
 		return nil, err

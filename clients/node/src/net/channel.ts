@@ -67,6 +67,8 @@ interface Persistence {
   backoff?: Backoff;
   /** The call must not be repeated after an unknown outcome. */
   once?: boolean;
+  /** Is called before the repeat of an attempt that may have had an effect. */
+  onDoubt?: (() => void) | undefined;
   /** See {@link Channel.outlast}. */
   outlastsRefusals?: boolean;
   /** Gets each failure that is repeated, in place of the log of calls. */
@@ -113,8 +115,9 @@ export class Channel {
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     options: CallOptions = {},
+    onDoubt?: () => void,
   ): Promise<MessageShape<O>> {
-    return this.#unary(method, request, options, false);
+    return this.#unary(method, request, options, { onDoubt });
   }
 
   /** Makes a call that is repeated only if it certainly had no effect. */
@@ -123,7 +126,7 @@ export class Channel {
     request: MessageInitShape<I>,
     options: CallOptions = {},
   ): Promise<MessageShape<O>> {
-    return this.#unary(method, request, options, true);
+    return this.#unary(method, request, options, { once: true });
   }
 
   /**
@@ -142,7 +145,7 @@ export class Channel {
     attempt: (call: Call, leftMs: number) => Promise<T>,
     { scope, timeoutMs = this.timeoutMs, backoff = new Backoff(), ...how }: Persistence,
   ): Promise<T> {
-    const { once, onFailure, outlastsRefusals } = how;
+    const { once, onDoubt, onFailure, outlastsRefusals } = how;
     const deadline = performance.now() + timeoutMs;
     const limit = new Scope(scope);
     let last: KeldaError | undefined;
@@ -167,6 +170,7 @@ export class Channel {
           if (limit.aborted || !KeldaError.is(error) || !error.retryable) throw error;
           if (once && call && !hadNoEffect(error)) throw error;
           if (performance.now() + (error.retryAfterMs ?? 0) >= deadline) throw error;
+          if (call && !hadNoEffect(error)) onDoubt?.();
           call = undefined;
           last = error;
           if (onFailure) onFailure(error);
@@ -195,13 +199,13 @@ export class Channel {
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     options: CallOptions,
-    once: boolean,
+    how: Pick<Persistence, "once" | "onDoubt">,
   ): Promise<MessageShape<O>> {
     const { signal, timeoutMs } = checked("the options of a call", options, CALL_RULES);
     const message = checkedMessage(method.input, request) as MessageInitShape<I>;
     const scope = new Scope(this.scope, signal);
     const attempt = (call: Call, leftMs: number) => call.unary(method, message, leftMs);
-    return this.persist(attempt, { scope, timeoutMs, once }).finally(() => scope.abort());
+    return this.persist(attempt, { scope, timeoutMs, ...how }).finally(() => scope.abort());
   }
 }
 

@@ -64,8 +64,7 @@ export class KeyValue {
    */
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<bigint> {
     const settings = strictlyChecked("the options of a put", options, PUT_RULES);
-    const absent = settings.ifAbsent ? ({ case: "ifAbsent", value: true } as const) : undefined;
-    const condition = conditionOf(options) ?? absent;
+    const condition = conditionOf(options);
     const pair = { key: checkedBytes("key", key), value: checkedBytes("value", value) };
     const record = checkedRecord({ ...pair, headers: settings.headers, ttlMs: settings.ttlMs });
     const traced = await this.#trace?.(record);
@@ -73,8 +72,8 @@ export class KeyValue {
     const request = { topic: this.#topic, ...pair, headers, ttlMs, condition };
     const { signal, timeoutMs } = settings;
     try {
-      const { revision } = await this.#writers.lend((writer) =>
-        this.#channel.call(method.putKey, { ...request, writer }, { signal, timeoutMs }),
+      const { revision } = await this.#writers.lend((writer, onDoubt) =>
+        this.#channel.call(method.putKey, { ...request, writer }, { signal, timeoutMs }, onDoubt),
       );
       traced?.endSpan?.();
       return present(revision);
@@ -92,9 +91,10 @@ export class KeyValue {
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<bigint> {
     const { signal, timeoutMs } = strictlyChecked("the options of a delete", options, DELETE_RULES);
     const condition = conditionOf(options);
+    if (condition?.case === "ifAbsent") throw invalid("a delete needs a bigint as ifRevision");
     const request = { topic: this.#topic, key: checkedBytes("key", key), condition };
-    const { revision } = await this.#writers.lend((writer) =>
-      this.#channel.call(method.deleteKey, { ...request, writer }, { signal, timeoutMs }),
+    const { revision } = await this.#writers.lend((writer, onDoubt) =>
+      this.#channel.call(method.deleteKey, { ...request, writer }, { signal, timeoutMs }, onDoubt),
     );
     return present(revision);
   }

@@ -14,8 +14,11 @@ import type { Bytes, Header } from "../record.js";
 
 /** Options of a delete, with at most one condition. */
 export interface DeleteOptions extends CallOptions {
-  /** Writes only if the key has this revision. */
-  ifRevision?: bigint | undefined;
+  /**
+   * Writes only if the key has this revision. An explicit `undefined` or `null` is that of an absent
+   * key: a put then has the condition `ifAbsent`, and a delete is refused.
+   */
+  ifRevision?: bigint | undefined | null;
   /** Writes only if the key is present. */
   ifPresent?: boolean | undefined;
 }
@@ -65,12 +68,13 @@ export const REVISIONS_RULES: Rules<RevisionsOptions> = { ...CALL_RULES, after: 
 export const WATCH_RULES: Rules<WatchOptions> = { key: BYTES, prefix: BYTES, signal: SIGNAL };
 
 /** Takes the caller's own options, since a revision that is dropped in silence protects nothing. */
-export function conditionOf({ ifRevision, ifPresent, ifAbsent }: PutOptions) {
-  if ([ifRevision != null, ifPresent, ifAbsent].filter(Boolean).length > 1) {
-    throw invalid("give at most one condition");
-  }
+export function conditionOf(options: PutOptions) {
+  const { ifRevision, ifPresent, ifAbsent } = options;
+  const conditions = ["ifRevision" in options, ifPresent, ifAbsent].filter(Boolean).length;
+  if (conditions === 0) return undefined;
+  if (conditions > 1) throw invalid("give at most one condition");
   if (ifPresent) return { case: "ifPresent", value: true } as const;
-  if (ifRevision == null) return undefined;
+  if (ifRevision == null) return { case: "ifAbsent", value: true } as const;
   check("ifRevision", ifRevision, REVISION);
   return { case: "ifRevision", value: ifRevision } as const;
 }

@@ -21,7 +21,8 @@ export class Rows {
     const name = nameOf(key);
     const old = this.records.get(name);
     if (old) this.#offsets[old.partition]?.delete(name);
-    if (value === undefined) {
+    // The news of a trim may overtake the records that were read before it.
+    if (value === undefined || offset < (this.#starts[partition] ?? 0n)) {
       this.records.delete(name);
       return;
     }

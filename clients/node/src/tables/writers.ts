@@ -12,16 +12,23 @@ interface Writer {
 export class Writers {
   #idle: Writer[] = [];
 
-  /** Gives a writer to all attempts of one write. */
-  async lend<T>(write: (writer: Writer) => Promise<T>): Promise<T> {
+  /** Gives a writer to one write. It replaces a refused one once, unless an attempt may be stored. */
+  async lend<T>(
+    write: (writer: Writer, onDoubt: () => void) => Promise<T>,
+    isFirst = true,
+  ): Promise<T> {
     const idle = this.#idle;
     const { id, sequence } = idle.pop() ?? { id: randomId(), sequence: 0 };
+    let mayReplace = isFirst;
     try {
-      return await write({ id, sequence });
+      return await write({ id, sequence }, () => {
+        mayReplace = false;
+      });
     } catch (error) {
       // After a change of the principal, the broker would refuse the others too.
       if (KeldaError.is(error, "SESSION_NOT_OWNED") || KeldaError.is(error, "PRODUCER_FENCED")) {
         this.#idle = [];
+        if (mayReplace) return this.lend(write, false);
       }
       throw error;
     } finally {

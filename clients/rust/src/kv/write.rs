@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kelda_proto::v1::delete_key_request::Condition as DeleteIf;
 use kelda_proto::v1::put_key_request::Condition as PutIf;
 use kelda_proto::v1::{DeleteKeyRequest, ErrorReason, Header, KeyWriter, LogRecord, PutKeyRequest};
+use tonic::{Response, Status};
 
 use super::{Kv, copy, revision, wire_revision};
 use crate::append::trace;
@@ -14,6 +15,7 @@ use crate::client::table_service;
 use crate::error::Error;
 use crate::producer::RecordPosition;
 use crate::random;
+use crate::transport::Channel;
 
 const IDLE_WRITERS_MAX: usize = 4096;
 
@@ -97,7 +99,6 @@ impl Kv {
             ..LogRecord::default()
         };
         let span = trace(&self.topic, &mut record);
-        let writer = self.client.parts.writers.take();
         let request = PutKeyRequest {
             topic: self.topic.clone(),
             key: record.key,
@@ -110,17 +111,17 @@ impl Kv {
                 Condition::IfAbsent => Some(PutIf::IfAbsent(true)),
                 Condition::IfPresent => Some(PutIf::IfPresent(true)),
             },
-            writer: Some(writer.clone()),
             json_value: options.json_value,
             topic_id: self.topic_id,
             ..Default::default()
         };
-        let called = self.client.call(|channel| {
-            let request = self.client.request(request.clone());
+        let called = self.write(|channel, writer| {
+            let mut request = request.clone();
+            request.writer = Some(writer);
+            let request = self.client.request(request);
             async move { table_service(channel).put_key(request).await }
         });
-        let result = Box::pin(called).await.result;
-        self.client.parts.writers.release(writer, &result);
+        let result = Box::pin(called).await;
         if let Some(span) = span {
             span.end(result.as_ref().map(|it| RecordPosition {
                 partition: it.partition.cast_unsigned(),
@@ -144,37 +145,65 @@ impl Kv {
                 return Err(Error::Argument { advice });
             }
         };
-        let writer = self.client.parts.writers.take();
         let request = DeleteKeyRequest {
             topic: self.topic.clone(),
             key: Some(copy(key)),
             condition,
-            writer: Some(writer.clone()),
             topic_id: self.topic_id,
             ..Default::default()
         };
-        let called = self.client.call(|channel| {
-            let request = self.client.request(request.clone());
+        let called = self.write(|channel, writer| {
+            let mut request = request.clone();
+            request.writer = Some(writer);
+            let request = self.client.request(request);
             async move { table_service(channel).delete_key(request).await }
         });
-        let result = Box::pin(called).await.result;
-        self.client.parts.writers.release(writer, &result);
+        let result = Box::pin(called).await;
         revision(result?.revision)
     }
+
+    /// Gives a writer to the attempts of one write.
+    async fn write<T, F, Answer>(&self, mut attempt: F) -> Result<T, Error>
+    where
+        F: FnMut(Channel, KeyWriter) -> Answer,
+        Answer: Future<Output = Result<Response<T>, Status>>,
+    {
+        let pool = &self.client.parts.writers;
+        let (mut writer, mut is_replaced) = (pool.take(), false);
+        loop {
+            let called = self.client.call(|it| attempt(it, writer.clone())).await;
+            pool.release(writer, &called.result);
+            // The broker would not recognise a new writer's repeat of an attempt that it has stored.
+            if is_replaced || called.unsure || !refuses_writer(&called.result) {
+                return called.result;
+            }
+            (writer, is_replaced) = (new_writer(), true);
+        }
+    }
+}
+
+fn new_writer() -> KeyWriter {
+    KeyWriter {
+        id: format!("{:016x}{:016x}", random::number(), random::number()),
+        sequence: 0,
+    }
+}
+
+fn refuses_writer<T>(result: &Result<T, Error>) -> bool {
+    matches!(
+        result.as_ref().err().and_then(Error::reason),
+        Some(ErrorReason::SessionNotOwned | ErrorReason::ProducerFenced)
+    )
 }
 
 impl Writers {
     fn take(&self) -> KeyWriter {
-        self.idle().pop().unwrap_or_else(|| KeyWriter {
-            id: format!("{:016x}{:016x}", random::number(), random::number()),
-            sequence: 0,
-        })
+        self.idle().pop().unwrap_or_else(new_writer)
     }
 
     fn release<T>(&self, writer: KeyWriter, result: &Result<T, Error>) {
         let mut idle = self.idle();
-        let reason = result.as_ref().err().and_then(Error::reason);
-        if let Some(ErrorReason::SessionNotOwned | ErrorReason::ProducerFenced) = reason {
+        if refuses_writer(result) {
             // After a change of the client's principal, the other writers would be refused too.
             idle.clear();
         } else if let Some(sequence) = writer.sequence.checked_add(1)

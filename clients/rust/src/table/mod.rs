@@ -24,7 +24,8 @@ type Shared = watch::Sender<Result<Rows, Error>>;
 /// The newest record of each key of a topic, in the memory of this process. Made by [`Client::table`].
 ///
 /// It reads as a following [`crate::Reader`] does, so it needs no key index. If it has missed deletions, or its topic was
-/// replaced, it starts again empty. Any other error of the reader ends it, and its calls then return that error. Dropping it closes it.
+/// replaced, it starts again, and keeps its old records until the new ones are current. Any other error of the reader ends it,
+/// and its calls then return that error. Dropping it closes it.
 pub struct Table {
     client: Client,
     topic: String,
@@ -64,17 +65,17 @@ impl Client {
 impl Table {
     /// Returns the newest record of a key, or nothing if the table lacks it. Its offset is the key's revision.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Record>, Error> {
-        self.read(|rows| rows.by_key.get(key.as_ref()).cloned())
+        self.read(|rows| rows.shown().get(key.as_ref()).cloned())
     }
 
     /// Returns the number of keys.
     pub fn size(&self) -> Result<usize, Error> {
-        self.read(|rows| rows.by_key.len())
+        self.read(|rows| rows.shown().len())
     }
 
     /// Returns the records of all keys, in any order. They share their bytes with the table.
     pub fn records(&self) -> Result<Vec<Record>, Error> {
-        self.read(|rows| rows.by_key.values().cloned().collect())
+        self.read(|rows| rows.shown().values().cloned().collect())
     }
 
     /// Whether it is connected, and has read up to the ends that it saw when it connected. Otherwise keys may be missing or old.
@@ -171,7 +172,12 @@ async fn follow(
         else {
             return Err(error);
         };
-        change(shared, |rows| *rows = Rows::default());
+        change(shared, |rows| {
+            if !rows.is_rebuilding() {
+                backoff.reset();
+            }
+            rows.rebuild();
+        });
         consumer = loop {
             pause_for(backoff.pause(None)).await;
             match open(client, topic).await {

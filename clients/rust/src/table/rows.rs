@@ -12,7 +12,9 @@ use crate::reader::Record;
 pub(super) struct Rows {
     /// Absent until a stream has started.
     pub(super) topic_id: Option<u64>,
-    pub(super) by_key: HashMap<Bytes, Record>,
+    by_key: HashMap<Bytes, Record>,
+    /// During a rebuild: the records from before it.
+    former: Option<HashMap<Bytes, Record>>,
     /// The keys by partition and offset, so that a trim visits only those that it removes.
     by_place: BTreeMap<(u32, u64), Bytes>,
     next_offsets: HashMap<u32, u64>,
@@ -22,6 +24,20 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    pub(super) fn shown(&self) -> &HashMap<Bytes, Record> {
+        self.former.as_ref().unwrap_or(&self.by_key)
+    }
+
+    pub(super) fn is_rebuilding(&self) -> bool {
+        self.former.is_some()
+    }
+
+    /// Starts again, and shows the same records until it is current.
+    pub(super) fn rebuild(&mut self) {
+        let old = std::mem::take(self);
+        self.former = Some(old.former.unwrap_or(old.by_key));
+    }
+
     pub(super) fn is_current(&self) -> bool {
         self.is_connected && self.awaited.is_empty()
     }
@@ -47,6 +63,13 @@ impl Rows {
 
     /// Takes the outcome of one step of its consumer.
     pub(super) fn take(&mut self, event: Option<Event>, consumer: &Consumer) {
+        self.note(event, consumer);
+        if self.is_current() {
+            self.former = None;
+        }
+    }
+
+    fn note(&mut self, event: Option<Event>, consumer: &Consumer) {
         if let Some(Event::Records {
             partition,
             records,
@@ -74,9 +97,8 @@ impl Rows {
         }
     }
 
-    /// An older node does not name the topic's id.
     fn is_of(&self, ends: &ListOffsetsResponse) -> bool {
-        ends.topic_id == 0 || self.topic_id == Some(ends.topic_id)
+        self.topic_id == Some(ends.topic_id)
     }
 
     fn next_offset(&self, partition: u32) -> u64 {

@@ -35,6 +35,11 @@ class _Default(float):
 DEFAULT_TIMEOUT: float = _Default(60)
 
 
+def may_have_effect(error: KeldaError) -> bool:
+    """Whether an attempt that has failed with this retryable error may have had an effect."""
+    return error.code in _UNKNOWN_OUTCOME and not isinstance(error, _WITHOUT_EFFECT)
+
+
 class Transport:
     """Makes calls and opens streams on the nodes of a cluster."""
 
@@ -111,9 +116,8 @@ class Transport:
             except KeldaError as error:
                 if self._nodes is not None:
                     self._nodes.check_trust()
-                is_unknown = error.code in _UNKNOWN_OUTCOME and not isinstance(error, _WITHOUT_EFFECT)
                 pause = backoff.pause(error, deadline - monotonic())
-                if pause is None or (node is not None and is_unknown and not idempotent):
+                if pause is None or (node is not None and may_have_effect(error) and not idempotent):
                     (wait or self._wait).end()
                     raise
                 (wait or self._wait).failed(error, began)

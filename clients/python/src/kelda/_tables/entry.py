@@ -1,11 +1,11 @@
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
 from kelda._record import Record
 from kelda.errors._base import require_type
 from kelda.v1.table_service_pb2 import KeyEntry
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, repr=False)
 class Entry(Record):
     """A record of a key. That of a deletion has no value."""
 
@@ -20,6 +20,10 @@ class Entry(Record):
     def revision(self) -> int:
         """Its offset, for `if_revision`. The revisions of a key rise, but are not consecutive; 0 is one."""
         return self.offset
+
+    def __repr__(self) -> str:
+        shown = ", ".join(f"{it.name}={getattr(self, it.name)!r}" for it in fields(self) if it.repr)
+        return f"Entry(revision={self.revision}, {shown})"
 
 
 @dataclass(frozen=True)

@@ -1,16 +1,23 @@
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
+from types import EllipsisType
+from typing import TypeVar
 
+import grpc
 from google.protobuf.message import Message
 
 from kelda import _tracing
-from kelda._net.transport import Transport
+from kelda._net.nodes import Node
+from kelda._net.stream import Response
+from kelda._net.transport import Transport, may_have_effect
 from kelda._tables.entry import Current, Entry, to_entry, to_key
 from kelda._tables.watch import watch
-from kelda._tables.writers import Writers
+from kelda._tables.writers import REFUSALS, Writers
 from kelda._values import Headers, to_wire
-from kelda.errors import KeyNotFoundError
+from kelda.errors import KeldaError, KeyNotFoundError
 from kelda.errors._base import require, require_type
 from kelda.v1 import table_service_pb2 as tables
+
+_Write = TypeVar("_Write", tables.PutKeyRequest, tables.DeleteKeyRequest)
 
 
 class KeyValue:
@@ -41,7 +48,7 @@ class KeyValue:
         key: bytes | str,
         value: bytes | str | Message,
         *,
-        if_revision: int | None = None,
+        if_revision: int | EllipsisType | None = ...,
         if_absent: bool = False,
         if_present: bool = False,
         ttl_ms: int | None = None,
@@ -52,7 +59,7 @@ class KeyValue:
         Args:
             key: The key.
             value: As in `Producer.send`, but not None.
-            if_revision: Write only if the key has this revision.
+            if_revision: Write only if the key has this revision. None is that of an absent key.
             if_absent: Write only if the key is absent.
             if_present: Write only if the key is present.
             ttl_ms: The broker deletes the key after so much time, unless it has changed.
@@ -69,16 +76,14 @@ class KeyValue:
         request = tables.PutKeyRequest(
             topic=self._topic, key=record.key, value=record.value, headers=record.headers, ttl_ms=ttl_ms
         )
-        if if_revision is not None:
+        if isinstance(if_revision, int):
             request.if_revision = if_revision
-        elif if_absent:
+        elif if_absent or if_revision is None:
             request.if_absent = True
         elif if_present:
             request.if_present = True
         try:
-            with self._writers.lend() as writer:
-                request.writer.CopyFrom(writer)
-                response = await self._transport.call(lambda node: node.tables.PutKey, request)
+            response = await self._write(lambda node: node.tables.PutKey, request)
         except BaseException as error:
             _tracing.end_sends(spans, None, error)
             raise
@@ -86,18 +91,41 @@ class KeyValue:
         return response.revision
 
     async def delete(
-        self, key: bytes | str, *, if_revision: int | None = None, if_present: bool = False
+        self, key: bytes | str, *, if_revision: int | EllipsisType = ..., if_present: bool = False
     ) -> int:
         """Deletes a key, with a condition as in `put`. Returns the revision of the tombstone."""
+        require(if_revision is not None, "if_revision of a delete must not be None")
         _check_condition(if_revision, if_present)
         request = tables.DeleteKeyRequest(topic=self._topic, key=to_key(key))
-        if if_revision is not None:
+        if isinstance(if_revision, int):
             request.if_revision = if_revision
         elif if_present:
             request.if_present = True
-        with self._writers.lend() as writer:
-            request.writer.CopyFrom(writer)
-            return (await self._transport.call(lambda node: node.tables.DeleteKey, request)).revision
+        return (await self._write(lambda node: node.tables.DeleteKey, request)).revision
+
+    async def _write(
+        self, method: Callable[[Node], "grpc.aio.UnaryUnaryMultiCallable[_Write, Response]"], request: _Write
+    ) -> Response:
+        """Replaces a refused writer once, unless an attempt may have been stored."""
+        may_replace = True
+
+        async def attempt(node: Node, deadline: float) -> Response:
+            nonlocal may_replace
+            try:
+                return await self._transport.call_once(method, request, node, deadline)
+            except KeldaError as error:
+                may_replace &= not may_have_effect(error)
+                raise
+
+        while True:
+            try:
+                with self._writers.lend() as writer:
+                    request.writer.CopyFrom(writer)
+                    return await self._transport.repeat(attempt)
+            except REFUSALS:
+                if not may_replace:
+                    raise
+                may_replace = False
 
     async def list(self, prefix: bytes | str = b"") -> AsyncIterator[Entry]:
         """Iterates over the present keys. It scans the topic; a key that changes meanwhile may come again."""
@@ -146,9 +174,10 @@ class KeyValue:
         return watch(self._transport, request)
 
 
-def _check_condition(revision: int | None, *others: bool) -> None:
-    _check_revision(revision, "if_revision")
-    require(sum(map(bool, (revision is not None, *others))) <= 1, "give at most one condition")
+def _check_condition(revision: int | EllipsisType | None, *others: bool) -> None:
+    if revision is not ...:
+        _check_revision(revision, "if_revision")
+    require(sum(map(bool, (revision is not ..., *others))) <= 1, "give at most one condition")
 
 
 def _check_revision(revision: int | None, name: str) -> None:

@@ -19,7 +19,8 @@ class Rows:
             return
         if (old := self.records.get(key)) is not None:
             del self._offsets[old.partition][key]
-        if record.value is None:
+        # The news of a trim may overtake the records that were read before it.
+        if record.value is None or record.offset < self._starts.get(record.partition, 0):
             self.records.pop(key, None)
         else:
             self.records[key] = record

@@ -26,7 +26,8 @@ class Table(Resource):
     """The newest record of each key of a topic, in memory. `Client.table` makes it.
 
     It follows the topic as a reader does, so it needs no key index. It is empty at first: await `sync`. It
-    has `len` and `in`, and iterates over a snapshot of its records. The offset of a record is its revision.
+    has `len`, `in` and `[key]`, and iterates over a snapshot of its records. The offset of a record is its
+    revision.
 
     If it has missed deletions or records, or its topic was replaced, it reads the topic again. It keeps its
     old records meanwhile, and is not current. After a final error or a close, its reads raise.
@@ -54,6 +55,12 @@ class Table(Resource):
         """Returns the newest record of a key that it has read, or None if the key is absent."""
         self._check()
         return self._shown.records.get(to_key(key))
+
+    def __getitem__(self, key: bytes | str) -> Record:
+        record = self.get(key)
+        if record is None:
+            raise KeyError(key)
+        return record
 
     def __contains__(self, key: bytes | str) -> bool:
         return self.get(key) is not None

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from kelda.errors import ProducerFencedError, SessionNotOwnedError
 from kelda.v1.table_service_pb2 import KeyWriter
 
+REFUSALS = (ProducerFencedError, SessionNotOwnedError)
 _IDLE_MAX = 1024
 _SEQUENCE_MAX = 2**31 - 1
 
@@ -23,7 +24,7 @@ class Writers:
         writer = idle.pop() if idle else KeyWriter(id=uuid.uuid4().hex)
         try:
             yield writer
-        except (ProducerFencedError, SessionNotOwnedError):
+        except REFUSALS:
             # After a change of the principal, the broker would refuse the others too.
             self._idle = deque(maxlen=_IDLE_MAX)
             raise

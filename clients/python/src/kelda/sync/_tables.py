@@ -30,6 +30,9 @@ class Table(_Closing[AsyncTable]):
     def get(self, key: bytes | str) -> Record | None:
         return self._inner.get(key)
 
+    def __getitem__(self, key: bytes | str) -> Record:
+        return self._inner[key]
+
     def __contains__(self, key: bytes | str) -> bool:
         return key in self._inner
 

@@ -99,7 +99,7 @@ public final class KeyValue {
     request.addAllHeaders((fits ? traced : plain).getHeadersList());
     var method = TableServiceGrpc.getPutKeyMethod();
     try {
-      var response = writers.lend(it -> admin.repeat(method, request.setWriter(it).build()));
+      var response = writers.write(nodes, method, it -> request.setWriter(it).build());
       spanEnd.complete(new Receipt(response.getPartition(), response.getRevision()));
       return response.getRevision();
     } catch (KeldaException e) {
@@ -138,7 +138,7 @@ public final class KeyValue {
   public long delete(byte[] key, KeyCondition condition) {
     var request = condition.delete().setTopic(topic).setKey(ByteString.copyFrom(key));
     var method = TableServiceGrpc.getDeleteKeyMethod();
-    return writers.lend(it -> admin.repeat(method, request.setWriter(it).build())).getRevision();
+    return writers.write(nodes, method, it -> request.setWriter(it).build()).getRevision();
   }
 
   /**

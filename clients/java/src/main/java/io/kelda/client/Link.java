@@ -25,6 +25,7 @@ final class Link<Q, R> implements AutoCloseable {
   private boolean hasOpened;
   private Call<Q, R> call;
   private boolean isOpen;
+  private boolean isInDoubt;
 
   /** For a call that is idempotent, or the first stream of a producer. */
   Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal) {
@@ -79,6 +80,11 @@ final class Link<Q, R> implements AutoCloseable {
     return isOpen;
   }
 
+  /** Whether an attempt before the present one may have had an effect. */
+  boolean isInDoubt() {
+    return isInDoubt;
+  }
+
   /** As {@link Call#poll}. After an error, the owner reopens or closes. */
   R poll() {
     R message = call.poll();
@@ -128,6 +134,7 @@ final class Link<Q, R> implements AutoCloseable {
     boolean isHarmless = isSafe == null || !call.wasSent() || isSafe.test(error);
     long now = Clock.now();
     long startAt = patience.retryAt(error, isHarmless && call.mayRepeat(error), now);
+    isInDoubt |= call.wasSent() && !Admin.hadNoEffect(error);
     if (outage != null) {
       outage.fail(error, hasOpened ? call.waitedSince(error, now) : bornAt, now);
     }

@@ -4,6 +4,7 @@ import io.kelda.v1.ConsumeGap;
 import io.kelda.v1.ConsumeRecords;
 import io.kelda.v1.ConsumeRequest;
 import io.kelda.v1.ConsumeResponse;
+import io.kelda.v1.ListOffsetsResponse;
 import io.kelda.v1.LogRecord;
 import io.kelda.v1.PartitionPosition;
 import io.kelda.v1.PartitionStart;
@@ -66,6 +67,12 @@ final class Progress {
   boolean hasCaughtUp() {
     ends.entrySet().removeIf(it -> offset(it.getKey()) >= it.getValue());
     return ends.isEmpty();
+  }
+
+  boolean hasReached(ListOffsetsResponse wanted) {
+    return topicId == wanted.getTopicId()
+        && wanted.getOffsetsList().stream()
+            .allMatch(it -> offsets.getOrDefault(it.getPartition(), 0L) >= it.getOffset());
   }
 
   void takeLogStarts(BiConsumer<Integer, Long> taker) {

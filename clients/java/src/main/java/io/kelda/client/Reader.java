@@ -145,6 +145,11 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
     this.observer = observer;
   }
 
+  /** Makes a waiting read call the observer again. */
+  void wake() {
+    signal.raise();
+  }
+
   /** After a final error of its stream: starts again, with the patience of a running reader. */
   void restart() {
     synchronized (progress) {

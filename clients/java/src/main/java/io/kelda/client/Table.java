@@ -9,6 +9,7 @@ import io.kelda.v1.ListOffsetsResponse;
 import io.kelda.v1.TopicServiceGrpc;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.IdentityHashMap;
 import java.util.Iterator;
 import java.util.Map;
 import java.util.Optional;
@@ -43,9 +44,11 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
   /** It differs from {@code rows} during a rebuild. */
   private volatile Rows shown = rows;
 
-  /** The table has all records before it. Null while the table is not current. */
-  private volatile Position current;
+  /** The ends for which syncs wait, under the lock {@code changed}. */
+  private final Set<ListOffsetsResponse> awaited =
+      Collections.newSetFromMap(new IdentityHashMap<>());
 
+  private volatile boolean isCurrent;
   private volatile Throwable failure;
 
   Table(Nodes nodes, String topic) {
@@ -58,7 +61,7 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
 
   /** {@return whether it is connected, and has all that the topic had when it connected} */
   public boolean isCurrent() {
-    return current != null && failure == null;
+    return isCurrent && failure == null;
   }
 
   /**
@@ -110,11 +113,7 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
       requireOpen();
       asked = rows;
       ends = ends(deadline);
-      synchronized (changed) {
-        while (asked == rows && !hasReached(ends)) {
-          await(deadline);
-        }
-      }
+      reach(asked, ends, deadline);
     } while (asked != rows);
     for (var end : ends.getOffsetsList()) {
       asked.trim(end.getPartition(), end.getLogStartOffset());
@@ -147,7 +146,7 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
       if (!REBUILDS.contains(e.reason())) {
         throw e;
       }
-      current = null;
+      isCurrent = false;
       rows = new Rows();
       log.warn("the table of {} reads its topic again: {}", topic, e.toString());
       reader.restart();
@@ -157,12 +156,14 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
   private void note(Progress progress, boolean isConnected) {
     progress.takeLogStarts(rows::trim);
     synchronized (changed) {
-      if (isConnected && progress.hasCaughtUp()) {
+      boolean isWhole = isConnected && progress.hasCaughtUp();
+      if (isWhole) {
         shown = rows;
-        current = progress.position();
-      } else {
-        current = null;
+        if (!awaited.isEmpty()) {
+          awaited.removeIf(progress::hasReached);
+        }
       }
+      isCurrent = isWhole;
       changed.notifyAll();
     }
   }
@@ -178,12 +179,21 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
     }
   }
 
-  private boolean hasReached(ListOffsetsResponse ends) {
-    Position at = current;
-    return at != null
-        && at.topicId() == ends.getTopicId()
-        && ends.getOffsetsList().stream()
-            .allMatch(it -> at.offsets().getOrDefault(it.getPartition(), 0L) >= it.getOffset());
+  /** Waits until the table has reached these ends, or has begun a rebuild. */
+  private void reach(Rows asked, ListOffsetsResponse ends, long deadline) {
+    synchronized (changed) {
+      awaited.add(ends);
+    }
+    reader.wake();
+    synchronized (changed) {
+      try {
+        while (asked == rows && awaited.contains(ends)) {
+          await(deadline);
+        }
+      } finally {
+        awaited.remove(ends);
+      }
+    }
   }
 
   private void await(long deadline) {

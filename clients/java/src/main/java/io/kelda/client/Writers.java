@@ -1,5 +1,6 @@
 package io.kelda.client;
 
+import io.grpc.MethodDescriptor;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.KeyWriter;
 import java.util.Deque;
@@ -13,25 +14,32 @@ final class Writers {
 
   private volatile Deque<KeyWriter> idle = new LinkedBlockingDeque<>(IDLE_MAX);
 
-  /** Gives a writer to all attempts of one write. */
-  <T> T lend(Function<KeyWriter, T> write) {
-    Deque<KeyWriter> home = idle;
-    KeyWriter writer = home.pollLast();
-    if (writer == null) {
-      writer = KeyWriter.newBuilder().setId(UUID.randomUUID().toString()).build();
-    }
-    try {
-      return write.apply(writer);
-    } catch (KeldaException e) {
-      // After a change of the principal, the broker would refuse the others too.
-      if (e.reason() == ErrorReason.ERROR_REASON_SESSION_NOT_OWNED
-          || e.reason() == ErrorReason.ERROR_REASON_PRODUCER_FENCED) {
-        idle = new LinkedBlockingDeque<>(IDLE_MAX);
+  /** Makes one write. It replaces a refused writer once, unless an attempt may have been stored. */
+  <Q, R> R write(Nodes nodes, MethodDescriptor<Q, R> method, Function<KeyWriter, Q> requestOf) {
+    for (boolean isFirst = true; ; isFirst = false) {
+      Deque<KeyWriter> home = idle;
+      KeyWriter writer = isFirst ? home.pollLast() : null;
+      if (writer == null) {
+        writer = KeyWriter.newBuilder().setId(UUID.randomUUID().toString()).build();
       }
-      throw e;
-    } finally {
-      if (writer.getSequence() < Integer.MAX_VALUE) {
-        home.offerLast(writer.toBuilder().setSequence(writer.getSequence() + 1).build());
+      Q request = requestOf.apply(writer);
+      var link = new Link<>(nodes, method, request, new Signal());
+      try (link) {
+        return link.await(request);
+      } catch (KeldaException e) {
+        if (e.reason() != ErrorReason.ERROR_REASON_SESSION_NOT_OWNED
+            && e.reason() != ErrorReason.ERROR_REASON_PRODUCER_FENCED) {
+          throw e;
+        }
+        // After a change of the principal, the broker would refuse the others too.
+        idle = new LinkedBlockingDeque<>(IDLE_MAX);
+        if (!isFirst || link.isInDoubt()) {
+          throw e;
+        }
+      } finally {
+        if (writer.getSequence() < Integer.MAX_VALUE) {
+          home.offerLast(writer.toBuilder().setSequence(writer.getSequence() + 1).build());
+        }
       }
     }
   }
