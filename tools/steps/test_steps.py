@@ -151,7 +151,7 @@ class Suites(unittest.TestCase):
         in_tiers = {step.name for step in self.plan.needed(["test", "test-all"])}
         left = {name for name, step in self.plan.steps.items() if step.run} - in_tiers
         # The first two are parts of root-tests, and the third needs an idle machine.
-        self.assertEqual(left, {"rolling", "s3", "connect-conformance"})
+        self.assertEqual(left, {"rolling", "s3", "linearizability", "connect-conformance"})
 
     def test_the_guards_always_run(self):
         steps = self.plan.needed(["test", "test-all"])
