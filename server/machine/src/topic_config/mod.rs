@@ -251,7 +251,7 @@ pub fn merge(
         .take(UNKNOWN_PATHS_MAX)
         .map(|path| Violation {
             field: "update_mask".to_owned(),
-            message: format!("{path:?} is not one of {}", FIELDS.join(", ")),
+            message: format!("{path:?} is not one of the fields of TopicConfig"),
         })
         .collect();
     let mut merged = choose_each(mask, current, update);
