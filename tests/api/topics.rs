@@ -8,7 +8,7 @@ use kelda_proto::{
     },
 };
 use prost_types::FieldMask;
-use support::{TestNode, assert_refused, config, record};
+use support::{TestNode, assert_refused, config, record, wait::eventually};
 use tonic::{Code, Status};
 
 fn create(name: &str) -> CreateTopicRequest {
@@ -369,7 +369,13 @@ async fn added_partitions_are_empty_and_those_before_keep_their_records() {
 async fn a_change_of_which_a_part_is_refused_changes_nothing() {
     let node = TestNode::ephemeral().await;
     node.create_topic("orders", 2).await;
-    let before = get(&node, "orders").await.expect("there");
+    let before = eventually("the replicas have reported", async || {
+        let topic = get(&node, "orders").await.expect("there");
+        let mut replicas = topic.partitions.iter().flat_map(|it| &it.replicas);
+        let is_known = replicas.all(|it| it.behind_ms.is_some());
+        is_known.then_some(topic)
+    })
+    .await;
     let good = UpdateTopicRequest {
         name: "orders".to_owned(),
         config: Some(TopicConfig {

@@ -320,6 +320,9 @@ async fn after_a_restore_up_to_a_time_no_consumer_group_skips_the_new_records() 
     assert_eq!(values(&workers.take(1).await), ["leased"]);
     // Its offset belongs to another record now.
     assert_fails(retry(workers).await, ErrorReason::GroupMismatch);
+    site.kelda(&format!("dlq retry {GROUP} --until {until}"))
+        .await;
+    assert_eq!(values(&workers.take(1).await), ["dead"]);
     produce(
         &site.channel,
         TOPIC,
@@ -328,9 +331,6 @@ async fn after_a_restore_up_to_a_time_no_consumer_group_skips_the_new_records() 
     )
     .await;
     assert_eq!(values(&workers.take(2).await), ["new", "newer"]);
-    site.kelda(&format!("dlq retry {GROUP} --until {until}"))
-        .await;
-    assert_eq!(values(&workers.take(1).await), ["dead"]);
     site.kelda(&format!("dlq redrive {GROUP}")).await;
     assert_eq!(values(&workers.take(1).await), ["bad"]);
 }
