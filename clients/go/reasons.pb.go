@@ -181,7 +181,7 @@ const (
 	// A topic with a key index cannot get more partitions.
 	ErrPartitionsFixed Reason = "PARTITIONS_FIXED"
 	// The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
-	// new values of present keys.
+	// new values of present keys that add no time to live.
 	ErrKeyIndexFull Reason = "KEY_INDEX_FULL"
 	// The partition's leader is still reading its log into the key index.
 	ErrKeyIndexLoading Reason = "KEY_INDEX_LOADING"

@@ -254,6 +254,7 @@ type RestoreRecordsRequest struct {
 	// Oldest offset that readers are to see, the same in all requests of a partition. It may lie inside the first batch.
 	LogStartOffset int64 `protobuf:"varint,4,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	// Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log.
+	// Sparse ones have at most 524,288 records together. Lost offsets before a sparse batch MUST come in its request.
 	Batches []*RestoredBatch `protobuf:"bytes,5,rep,name=batches,proto3" json:"batches,omitempty"`
 	// The partition has no records to restore, and its next record is to get log_start_offset. Only without batches.
 	NoRecords bool `protobuf:"varint,6,opt,name=no_records,json=noRecords,proto3" json:"no_records,omitempty"`

@@ -213,7 +213,7 @@ const (
 	// A topic with a key index cannot get more partitions.
 	ErrorReason_ERROR_REASON_PARTITIONS_FIXED ErrorReason = 82
 	// The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
-	// new values of present keys.
+	// new values of present keys that add no time to live.
 	ErrorReason_ERROR_REASON_KEY_INDEX_FULL ErrorReason = 83
 	// The partition's leader is still reading its log into the key index.
 	ErrorReason_ERROR_REASON_KEY_INDEX_LOADING ErrorReason = 84

@@ -393,8 +393,8 @@ type PutKeyRequest struct {
 	Headers []*Header `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
 	// The leader deletes the key so long after the append, unless it has changed. It exists until that tombstone is committed. Above 0.
 	TtlMs *int64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
-	// If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response may
-	// still arrive, and is stored if if_absent or if_present holds by then.
+	// If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response,
+	// also one between nodes, may still arrive, and is stored if if_absent or if_present holds by then.
 	//
 	// Types that are valid to be assigned to Condition:
 	//

@@ -48,7 +48,7 @@ type TableServiceClient interface {
 	// As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key.
 	DeleteKey(ctx context.Context, in *DeleteKeyRequest, opts ...grpc.CallOption) (*DeleteKeyResponse, error)
 	// Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-	// out, but comes again if it changes after its page.
+	// out, but may come again if it changes after its page.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error)
 	// Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
 	// topic, a key has only its newest record.
@@ -183,7 +183,7 @@ type TableServiceServer interface {
 	// As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key.
 	DeleteKey(context.Context, *DeleteKeyRequest) (*DeleteKeyResponse, error)
 	// Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-	// out, but comes again if it changes after its page.
+	// out, but may come again if it changes after its page.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error)
 	// Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
 	// topic, a key has only its newest record.

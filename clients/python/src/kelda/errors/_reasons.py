@@ -1309,7 +1309,7 @@ class KeyIndexFullError(KeldaError):
     """KEY_INDEX_FULL.
 
     The key indexes of the partition's leader have used up their memory. The partition takes deletions,
-    and if it is compacted, new values of present keys.
+    and if it is compacted, new values of present keys that add no time to live.
 
     Advice: delete keys or old records, or raise --key-index-bytes.
 

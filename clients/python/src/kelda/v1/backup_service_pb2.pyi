@@ -164,7 +164,9 @@ class RestoreRecordsRequest(_message.Message):
     """With sparse batches, which MUST precede all other stored ones of the partition: its PartitionPosition.tombstone_horizon."""
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredBatch]:
-        """Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log."""
+        """Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log.
+        Sparse ones have at most 524,288 records together. Lost offsets before a sparse batch MUST come in its request.
+        """
 
     def __init__(
         self,

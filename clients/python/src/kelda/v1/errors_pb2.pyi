@@ -216,7 +216,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """A topic with a key index cannot get more partitions."""
     ERROR_REASON_KEY_INDEX_FULL: _ErrorReason.ValueType  # 83
     """The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
-    new values of present keys.
+    new values of present keys that add no time to live.
     """
     ERROR_REASON_KEY_INDEX_LOADING: _ErrorReason.ValueType  # 84
     """The partition's leader is still reading its log into the key index."""
@@ -436,7 +436,7 @@ ERROR_REASON_PARTITIONS_FIXED: ErrorReason.ValueType  # 82
 """A topic with a key index cannot get more partitions."""
 ERROR_REASON_KEY_INDEX_FULL: ErrorReason.ValueType  # 83
 """The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
-new values of present keys.
+new values of present keys that add no time to live.
 """
 ERROR_REASON_KEY_INDEX_LOADING: ErrorReason.ValueType  # 84
 """The partition's leader is still reading its log into the key index."""

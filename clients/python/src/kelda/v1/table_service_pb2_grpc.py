@@ -116,7 +116,7 @@ class TableServiceServicer:
 
     def ListKeys(self, request, context):
         """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-        out, but comes again if it changes after its page.
+        out, but may come again if it changes after its page.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

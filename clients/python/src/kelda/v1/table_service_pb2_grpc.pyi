@@ -48,7 +48,7 @@ class TableServiceStub:
     """As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key."""
     ListKeys: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.ListKeysRequest, _table_service_pb2.ListKeysResponse]
     """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-    out, but comes again if it changes after its page.
+    out, but may come again if it changes after its page.
     """
     ListKeyRevisions: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.ListKeyRevisionsRequest, _table_service_pb2.ListKeyRevisionsResponse]
     """Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
@@ -89,7 +89,7 @@ class TableServiceAsyncStub(TableServiceStub):
     """As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key."""
     ListKeys: _aio.UnaryUnaryMultiCallable[_table_service_pb2.ListKeysRequest, _table_service_pb2.ListKeysResponse]  # type: ignore[assignment]
     """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-    out, but comes again if it changes after its page.
+    out, but may come again if it changes after its page.
     """
     ListKeyRevisions: _aio.UnaryUnaryMultiCallable[_table_service_pb2.ListKeyRevisionsRequest, _table_service_pb2.ListKeyRevisionsResponse]  # type: ignore[assignment]
     """Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
@@ -151,7 +151,7 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_table_service_pb2.ListKeysResponse, _abc.Awaitable[_table_service_pb2.ListKeysResponse]]:
         """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-        out, but comes again if it changes after its page.
+        out, but may come again if it changes after its page.
         """
 
     @_abc_1.abstractmethod

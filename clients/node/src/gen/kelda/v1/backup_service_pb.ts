@@ -171,6 +171,7 @@ export type RestoreRecordsRequest = Message<"kelda.v1.RestoreRecordsRequest"> & 
 
   /**
    * Each begins where the one before it ends: at most 4,096, with 8 MiB of records together. None: only asks for the end of the log.
+   * Sparse ones have at most 524,288 records together. Lost offsets before a sparse batch MUST come in its request.
    *
    * @generated from field: repeated kelda.v1.RestoredBatch batches = 5;
    */

@@ -661,7 +661,7 @@ export enum ErrorReason {
 
   /**
    * The key indexes of the partition's leader have used up their memory. The partition takes deletions, and if it is compacted,
-   * new values of present keys.
+   * new values of present keys that add no time to live.
    *
    * @generated from enum value: ERROR_REASON_KEY_INDEX_FULL = 83;
    */

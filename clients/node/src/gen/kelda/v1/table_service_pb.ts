@@ -226,8 +226,8 @@ export type PutKeyRequest = Message<"kelda.v1.PutKeyRequest"> & {
   ttlMs?: bigint | undefined;
 
   /**
-   * If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response may
-   * still arrive, and is stored if if_absent or if_present holds by then.
+   * If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response,
+   * also one between nodes, may still arrive, and is stored if if_absent or if_present holds by then.
    *
    * @generated from oneof kelda.v1.PutKeyRequest.condition
    */
@@ -1082,7 +1082,7 @@ export const TableService: GenService<{
   },
   /**
    * Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-   * out, but comes again if it changes after its page.
+   * out, but may come again if it changes after its page.
    *
    * @generated from rpc kelda.v1.TableService.ListKeys
    */
