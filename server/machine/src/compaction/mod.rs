@@ -5,6 +5,7 @@ mod due;
 mod mark;
 mod pack;
 mod pass;
+mod repeats;
 mod restored;
 mod rows;
 mod source;

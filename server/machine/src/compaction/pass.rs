@@ -14,7 +14,7 @@ use super::{Record, Source, mark::Marks, pack::Packer};
 /// The memory of a pass.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// For the hashes of keys, at 24 to 32 bytes each. More keys take more rounds.
+    /// For the hashes of keys, at 21 to 28 bytes each. More keys take more rounds.
     pub key_bytes: usize,
     /// Records of one carry, before compression.
     pub carry_bytes: usize,
@@ -27,6 +27,8 @@ pub struct Pass<H> {
     offsets: Range<Offset>,
     tombstones_before: Offset,
     old_base_end: Offset,
+    /// The ordinals of appended records are lowered by this, so that they follow those of the base and take few bits.
+    unused_ordinals: u64,
     next: Offset,
     is_marking: bool,
     /// The records that the first round has read, and their stored bytes.
@@ -43,17 +45,21 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
         let (pass, base) = (state.pass?, state.base.unwrap_or_default());
         let offset = |stored: i64| Offset(stored.cast_unsigned());
         let next = offset(pass.next_offset);
+        let first_appended = next.max(offset(base.end_offset));
+        let unused_ordinals = first_appended.0.saturating_sub(base.record_count);
+        let ordinal_count = offset(pass.end_offset).0.saturating_sub(unused_ordinals);
         Some(Self {
             number: state.pass_count,
             offsets: next..offset(pass.end_offset),
             tombstones_before: offset(pass.tombstones_before),
             old_base_end: offset(base.end_offset),
+            unused_ordinals,
             next,
             is_marking: true,
             seen_records: 0,
             seen_bytes: 0,
             hash,
-            marks: Marks::new(limits.key_bytes),
+            marks: Marks::new(limits.key_bytes, ordinal_count),
             packer: Packer::new(next, limits.carry_bytes),
         })
     }
@@ -130,18 +136,22 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
 
     fn take(&mut self, record: Record<'_>) {
         let key = || queue_fields(record.encoded).key;
+        let is_new = record.offset >= self.old_base_end;
+        let ordinal = match is_new {
+            true => record.offset.0 - self.unused_ordinals,
+            false => record.ordinal,
+        };
         if self.is_marking {
             if let Some(key) = key() {
-                self.marks.see((self.hash)(key), record.ordinal);
+                self.marks.see((self.hash)(key), ordinal);
             }
-        } else if !self.marks.is_replaced(record.ordinal) {
+        } else if !self.marks.is_replaced(ordinal) {
             let is_tombstone = value_of(record.encoded).is_none() && key().is_some();
             // The last record stays, so that every hole ends at a record, and readers reach the end.
             let is_last = record.offset.0 + 1 == self.offsets.end.0;
             if is_tombstone && record.offset < self.tombstones_before && !is_last {
                 self.packer.drop_tombstone(record.offset);
             } else {
-                let is_new = record.offset >= self.old_base_end;
                 self.packer.push(record, is_tombstone && is_new);
             }
         }
