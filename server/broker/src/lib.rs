@@ -100,7 +100,7 @@ pub struct Config {
     pub members_interval: Duration,
     /// Memory for the hashes of keys in a pass of compaction.
     pub compaction_bytes: usize,
-    /// Bytes that passes read and write in a second.
+    /// Bytes that passes read and write in a second, unless they fall behind.
     pub compaction_rate: u64,
     /// Memory for the key indexes of all replicas.
     pub key_index_bytes: u64,

@@ -7,13 +7,13 @@ use kelda_server::config::Config;
 use support::{TestNode, config, record, wait::eventually};
 
 use super::{begin_pass, offsets, read, size, wait_until, write};
-use crate::fixtures::{alter, compact, compacted, create, indexed, keyed, produce};
+use crate::fixtures::{alter, compact, compacted, create, describe, indexed, keyed, produce};
 
 /// <https://github.com/apache/kafka/pull/1725>
 #[tokio::test]
 async fn kafka_1725_ten_times_more_keys_than_the_budget_take_one_pass() {
-    const BUDGET: usize = 64 << 10;
-    const KEYS: i64 = 10 * BUDGET as i64 / 24;
+    const BUDGET: usize = 32 << 10;
+    const KEYS: i64 = 10 * BUDGET as i64 / 16;
     let node = TestNode::start(Config {
         compaction_bytes: BUDGET,
         ..config(None)
@@ -114,6 +114,24 @@ async fn a_pass_keeps_its_rate_and_rests_while_compaction_is_off() {
     assert_eq!(stopped.compacted_offset, 0);
     alter(channel, compacted()).await.unwrap();
     wait_until(channel, "the pass ends", |it| it.compacted_records == 512).await;
+}
+
+#[tokio::test]
+async fn a_pass_that_falls_behind_a_producer_exceeds_its_rate() {
+    let node = TestNode::start(Config {
+        compaction_bytes_per_second: 1024,
+        ..config(None)
+    })
+    .await;
+    let channel = &node.channel;
+    create(channel, 1, compacted()).await;
+    let value = "v".repeat(512 << 10);
+    // At its rate, the pass would take half an hour.
+    eventually("a pass ends", async || {
+        produce(channel, [keyed("a", Some(&value))]).await.unwrap();
+        (describe(channel).await.unwrap()[0].compacted_offset > 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

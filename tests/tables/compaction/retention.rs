@@ -7,7 +7,7 @@ use kelda_server::config::Config;
 use support::{TestNode, config, wait::eventually};
 
 use super::{offsets, read, size, wait_until, write};
-use crate::fixtures::{TOPIC, alter, compact, compacted, create, indexed};
+use crate::fixtures::{TOPIC, alter, compact, compacted, create, describe, indexed};
 
 async fn start(topic: TopicConfig) -> TestNode {
     let retention_interval = Duration::from_millis(10);
@@ -42,6 +42,9 @@ async fn a_topic_that_has_grown_shrinks_by_itself_and_a_pass_frees_a_trim() {
     };
     node.topics().delete_records(request).await.unwrap();
     assert_eq!(offsets(channel).await, [1022, 1023]);
+    let trimmed = &describe(channel).await.unwrap()[0];
+    assert_eq!(trimmed.compacted_records, 2);
+    assert!(trimmed.compacted_bytes < base.compacted_bytes);
     compact(channel).await;
     assert!(size(channel).await < 3000);
 }

@@ -1,31 +1,28 @@
-//! Drives the open pass of a log to its end, in small steps and at the node's rate.
+//! Drives the open pass of a log to its end, step by step.
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 
 use kelda_admission::Client;
-use kelda_machine::compaction::{Limits, Pass, Source};
+use kelda_machine::compaction::{Limits, Pass, Situation, Source};
 use kelda_proto::{
     batch,
     internal::v1::partition_command::{Carry, Command},
 };
 use kelda_storage::{Damage, Part};
 use kelda_types::Offset;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use super::turn::{Stop, Turn};
+use super::{
+    compacted_logs,
+    pace::{CHECK_INTERVAL, Pace},
+    turn::{Stop, Turn},
+};
 use crate::{Error, tables::hash::KeyHasher};
 
-/// Records of a carry before compression. A get reads a whole one, so topics with a key index have small ones.
-const CARRY_BYTES: usize = 128 << 10;
+/// Records of a carry before compression. It fits into a gentle commit, and into the smallest block of LZ4.
+const CARRY_BYTES: usize = 60 << 10;
+/// A get reads a whole carry, so topics with a key index have small ones.
 const INDEXED_CARRY_BYTES: usize = 16 << 10;
-/// Bytes of one read or one commit. An append that shares the commit waits for all of them.
-const STEP_BYTES_MAX: u64 = 256 << 10;
-/// At a low rate, the steps get smaller instead of rarer.
-const STEPS_PER_SECOND_MIN: u64 = 16;
-/// A pause notices after this time that its pass is outdated.
-const SLEEP_MAX: Duration = Duration::from_millis(100);
-/// A pass that is behind its rate catches up by at most this time.
-const BURST_MAX: Duration = Duration::from_millis(20);
 
 /// The part of a pass that moves to a worker thread and back.
 struct Work<H> {
@@ -59,7 +56,8 @@ impl<H: Fn(&[u8]) -> u128> Work<H> {
     /// The carries of one commit, and their bytes.
     fn take_carries(&mut self) -> (Vec<(Carry, Part)>, u64) {
         let (mut carries, mut bytes) = (Vec::new(), 0);
-        while bytes < self.step_bytes
+        while let Some((_, next)) = self.carries.front()
+            && (carries.is_empty() || bytes + next.bytes.len() <= self.step_bytes)
             && let Some((carry, part)) = self.carries.pop_front()
         {
             bytes += part.bytes.len();
@@ -71,7 +69,7 @@ impl<H: Fn(&[u8]) -> u128> Work<H> {
 }
 
 impl Turn<'_> {
-    pub(super) async fn copy(&self) -> Result<(), Stop> {
+    pub(super) async fn copy(&self, situation: &Situation) -> Result<(), Stop> {
         let (compactor, log) = (self.compactor, self.log);
         let limits = Limits {
             key_bytes: compactor.key_bytes,
@@ -83,26 +81,29 @@ impl Turn<'_> {
         };
         let hasher = KeyHasher::default();
         let hash = move |key: &[u8]| hasher.hash(key);
-        let step_bytes = compactor.bytes_per_second / STEPS_PER_SECOND_MIN;
+        let pass_bytes = situation.state.base.map_or(0, |it| it.bytes) + situation.backlog.bytes;
+        let mut pace = Pace::new(compactor.bytes_per_second, pass_bytes, Instant::now());
         let mut work = Work {
             pass: Pass::resume(&log.raft_group.compaction(), limits, hash).ok_or(Stop::Outdated)?,
             sources: VecDeque::new(),
             carries: VecDeque::new(),
             packed_bytes: 0,
-            step_bytes: step_bytes.clamp(1, STEP_BYTES_MAX) as usize,
+            step_bytes: 0,
         };
         let (raft_group, client) = (log.raft_group.group(), Client::default());
-        let (mut due, mut has_written) = (Instant::now(), false);
+        let mut has_written = false;
         loop {
-            log.compaction.advance(work.pass.progress_percent().min(99));
+            pace.progress_percent = work.pass.progress_percent();
+            log.compaction.advance(pace.progress_percent.min(99));
+            work.step_bytes = pace.commit_bytes();
             let log_start = log.bounds().log_start;
             let next = work.pass.next_offset(log_start);
             if let Some(next) = next.filter(|_| work.packed_bytes < work.step_bytes) {
                 if work.sources.is_empty() {
-                    work.sources = self.read(next, work.step_bytes).await?.into();
+                    work.sources = self.read(next, pace.read_bytes()).await?.into();
                     let bytes = work.sources.iter().map(|it| it.bytes() as u64).sum();
                     raft_group.metrics().tables().pass_read(bytes);
-                    self.pace(&mut due, bytes).await?;
+                    self.wait(&mut pace, bytes).await?;
                 }
                 let now_ms = raft_group.now_ms();
                 let step = compactor
@@ -118,13 +119,15 @@ impl Turn<'_> {
                     self.check_room(work.pass.estimated_bytes())?;
                 }
                 let (carries, bytes) = work.take_carries();
-                self.pace(&mut due, bytes).await?;
+                self.wait(&mut pace, bytes).await?;
                 // A queue may have been created or reset during the pass.
                 let is_last = next.is_none() && work.carries.is_empty();
                 if is_last && !self.survey_with_needs().await?.situation.may_resume() {
                     return Err(Stop::Outdated);
                 }
+                let started = Instant::now();
                 self.write(carries, bytes).await?;
+                pace.rest(started, Instant::now());
             }
         }
     }
@@ -167,16 +170,21 @@ impl Turn<'_> {
         }
     }
 
-    /// Moves `due` by the time that so many bytes take, and waits until then.
-    async fn pace(&self, due: &mut Instant, bytes: u64) -> Result<(), Stop> {
-        *due += due.elapsed().saturating_sub(BURST_MAX);
-        *due += Duration::from_secs_f64(bytes as f64 / self.compactor.bytes_per_second as f64);
+    /// Waits until the pace allows so many bytes.
+    async fn wait(&self, pace: &mut Pace, bytes: u64) -> Result<(), Stop> {
+        pace.spend(bytes, Instant::now());
         loop {
             self.check_current()?;
-            if *due <= Instant::now() {
+            let pause = pace.pause(Instant::now(), || {
+                let logs = compacted_logs(&self.compactor.lookup).into_iter();
+                logs.filter(|it| it.may_lead())
+                    .map(|it| ((it.topic_id, it.number), it.raft_group.view().end_bytes))
+                    .collect()
+            });
+            if pause.is_zero() {
                 return Ok(());
             }
-            sleep_until((*due).min(Instant::now() + SLEEP_MAX)).await;
+            sleep(pause.min(CHECK_INTERVAL)).await;
         }
     }
 }

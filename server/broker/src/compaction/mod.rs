@@ -1,10 +1,11 @@
 //! Runs the passes of compaction (ADR 0056), one at a time. In each round, every partition that this node leads gets one turn.
 //!
 //! `survey.rs` measures a log for the rule in `kelda_machine::compaction`, `turn.rs` acts on its answer, and `copy.rs` reads
-//! and proposes. Until a pass is due, all of this is local and wakes no Raft group.
+//! and proposes as `pace.rs` allows. Until a pass is due, all of this is local and wakes no Raft group.
 
 mod copy;
 mod gauges;
+mod pace;
 mod status;
 mod survey;
 mod turn;
@@ -121,13 +122,27 @@ impl Compactor {
         }
         let view = log.raft_group.view();
         let base = log.raft_group.compaction().base.unwrap_or_default();
+        // Only a read could count the rest of a carry that is trimmed in part, so its offsets are the bound.
+        let first = log.raft_group.with_carries(|rows| {
+            rows.iter()
+                .find(|it| it.end_offset > view.log_start.0)
+                .copied()
+        });
+        let (trimmed_records, trimmed_bytes) = first.map_or((0, 0), |row| {
+            let left = row.end_offset - view.log_start.0;
+            let within = u64::from(row.record_count).saturating_sub(left);
+            (row.records_before + within, row.bytes_before)
+        });
         TablePartition {
             partition: log.number.0,
             log_start_offset: view.log_start.into(),
             end_offset: view.end.into(),
             compacted_offset: view.keep_from.offset.into(),
-            compacted_records: base.record_count.cast_signed(),
-            compacted_bytes: base.bytes.cast_signed(),
+            compacted_records: base
+                .record_count
+                .saturating_sub(trimmed_records)
+                .cast_signed(),
+            compacted_bytes: base.bytes.saturating_sub(trimmed_bytes).cast_signed(),
             tombstone_horizon: view.tombstone_horizon.into(),
             has_lost_records: log.raft_group.with_carries(|rows| {
                 rows.iter()

@@ -117,14 +117,14 @@ impl Turn<'_> {
             situation, hold, ..
         } = self.survey_with_needs().await?;
         if situation.may_resume() {
-            self.copy().await?;
+            self.copy(&situation).await?;
             return Ok(Outcome::Again);
         }
         let start = situation.next_pass(is_requested);
         let start = start.ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
         log.compaction.advance(0);
         self.commit(vec![(Command::StartPass(start), None)]).await?;
-        self.copy().await?;
+        self.copy(&situation).await?;
         // Other passes leave it to the next round, which spares a slow follower a snapshot.
         if is_requested {
             let raft_group = log.raft_group.clone();
