@@ -1,7 +1,7 @@
 //! Conditions, repeats and times to live.
 
 use futures::future::join_all;
-use support::{TestNode, config, wait::eventually};
+use support::{TestNode, config, pages::metric, wait::eventually};
 
 use super::*;
 use crate::fixtures::{compact, create, indexed, keyed, produce};
@@ -95,4 +95,29 @@ async fn keys_and_their_times_to_live_survive_a_pass_and_a_restart() {
     });
     refused::<()>(Err(ended.await), ErrorReason::KeyNotFound);
     assert_eq!(get(&node.channel, "renewed").await.unwrap(), before);
+}
+
+#[tokio::test]
+async fn writes_to_a_present_key_share_entries_but_none_follows_its_deletion() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    create(channel, 1, indexed()).await;
+    put(channel, "a", "").await.unwrap();
+    let update = || send(channel, request("a", "", Some(Condition::IfPresent(true))));
+    let updates = |count| join_all((0..count).map(|_: u32| update()));
+    let entries = || metric(node.node.address(), "kelda_storage_commit_entries_total");
+    let before = entries().await.unwrap();
+    assert!(updates(100).await.iter().all(Result::is_ok));
+    assert!(entries().await.unwrap() - before < 100.0);
+
+    let deletion = v1::DeleteKeyRequest {
+        topic: TOPIC.into(),
+        key: Some(bytes("a")),
+        condition: Some(v1::delete_key_request::Condition::IfPresent(true)),
+        ..Default::default()
+    };
+    let mut service = tables(channel);
+    let (_, deleted, _) = tokio::join!(updates(10), service.delete_key(deletion), updates(50));
+    deleted.unwrap();
+    refused(get(channel, "a").await, ErrorReason::KeyNotFound);
 }

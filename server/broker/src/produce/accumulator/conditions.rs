@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use kelda_machine::{key_index::holds, partition::Outcome};
-use kelda_proto::batch::{Records, Rules, queue_fields};
+use kelda_proto::batch::{Records, Rules, queue_fields, value_of};
 use kelda_types::Offset;
 
 use super::{Inner, queue::Taken};
@@ -16,6 +16,12 @@ use crate::{
     tables::hash::KeyHasher,
 };
 
+/// What the one record of a write does to its key.
+struct Change {
+    hash: u128,
+    deletes: bool,
+}
+
 impl Inner {
     /// Answers the writes whose condition fails. Those that pass go first in the entry, so its other batches cannot change their
     /// keys before them. The lead must have been confirmed just now.
@@ -23,9 +29,9 @@ impl Inner {
         let batches = std::mem::take(&mut taken.batches).into_iter();
         let (writes, others): (Vec<_>, Vec<_>) = batches.partition(Pending::is_conditional);
         let index = self.index();
-        let hashes: Vec<_> = writes.iter().map(|it| hash(it, &index.hasher)).collect();
+        let changes: Vec<_> = writes.iter().map(|it| change(it, &index.hasher)).collect();
         let looking = index.current_soon(|loaded| {
-            let revisions = hashes.iter().map(|hash| loaded.keys.revision(*hash));
+            let revisions = changes.iter().map(|it| loaded.keys.revision(it.hash));
             (loaded.end, revisions.collect::<Vec<_>>())
         });
         let (end, revisions) = match looking.await {
@@ -37,11 +43,17 @@ impl Inner {
                 return;
             }
         };
-        let (mut written, mut deferred) = (HashSet::new(), Vec::new());
-        for (write, (hash, revision)) in writes.into_iter().zip(hashes.into_iter().zip(revisions)) {
-            if write.key_condition.is_some_and(|it| !holds(it, revision)) {
+        let (mut written, mut deleted, mut deferred) = (HashSet::new(), HashSet::new(), Vec::new());
+        for ((write, change), revision) in writes.into_iter().zip(changes).zip(revisions) {
+            let condition = write.key_condition.unwrap_or_default();
+            // A present key stays so, whichever of the puts before this write are stored.
+            let survives_puts = condition.is_present && condition.revision.is_none();
+            if !holds(condition, revision) {
                 self.answer_mismatch(write, revision);
-            } else if written.insert(hash) {
+            } else if written.insert(change.hash)
+                || (survives_puts && !deleted.contains(&change.hash))
+            {
+                deleted.extend(change.deletes.then_some(change.hash));
                 taken.batches.push(write);
             } else {
                 // The write before it may still be rejected.
@@ -72,11 +84,13 @@ impl Inner {
     }
 }
 
-/// The hash of the key of its one record.
-fn hash(write: &Pending, hasher: &KeyHasher) -> u128 {
+fn change(write: &Pending, hasher: &KeyHasher) -> Change {
     let batch = &write.batch;
     let mut records = Records::new(batch.compression, &batch.records, &Rules::default()).ok();
     let record = records.as_mut().and_then(|it| it.next_record().ok()?);
-    let key = record.and_then(|(encoded, _)| queue_fields(encoded).key);
-    hasher.hash(key.unwrap_or_default())
+    let encoded = record.map(|(encoded, _)| encoded).unwrap_or_default();
+    Change {
+        hash: hasher.hash(queue_fields(encoded).key.unwrap_or_default()),
+        deletes: value_of(encoded).is_none(),
+    }
 }
