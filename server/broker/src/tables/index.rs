@@ -150,12 +150,9 @@ impl Index {
 
     /// Fails if this replica has lost the lead during a call and taken a snapshot, after which live keys look trimmed.
     pub(super) fn view(&self) -> Result<PartitionView, Error> {
-        let view = self.raft_group.view();
-        if view.log_start > view.trimmed_before && !self.raft_group.group().may_lead() {
-            let (leader, address) = (None, None);
-            return Err(Error::NotLeader { leader, address });
-        }
-        Ok(view)
+        servable(self.raft_group.view(), || {
+            self.raft_group.group().may_lead()
+        })
     }
 
     fn reaching(state: &mut State, end: Offset, view: PartitionView) -> Option<&Loaded> {
@@ -203,5 +200,32 @@ impl Index {
             partition: self.partition.number,
             limit_bytes: budget.limit_bytes,
         })
+    }
+}
+
+/// A leader lacks records only after a forced recovery, and then no other replica has them.
+fn servable(view: PartitionView, may_lead: impl FnOnce() -> bool) -> Result<PartitionView, Error> {
+    if view.log_start > view.trimmed_before && !may_lead() {
+        let (leader, address) = (None, None);
+        return Err(Error::NotLeader { leader, address });
+    }
+    Ok(view)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deposed_leader_does_not_take_the_records_that_it_lacks_for_trimmed() {
+        let view = |trimmed_before| PartitionView {
+            log_start: Offset(5),
+            trimmed_before: Offset(trimmed_before),
+            ..PartitionView::default()
+        };
+        let deposed = servable(view(2), || false);
+        assert!(matches!(deposed, Err(Error::NotLeader { .. })));
+        assert!(servable(view(2), || true).is_ok(), "a forced recovery");
+        assert!(servable(view(5), || false).is_ok(), "a trim");
     }
 }

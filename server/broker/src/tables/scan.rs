@@ -18,7 +18,7 @@ use crate::{Error, Reader, TableError, log::Log};
 
 const READ_BYTES: usize = 256 << 10;
 /// A scan ends with the batch that takes its decompressed bytes beyond this.
-const SCANNED_BYTES: u64 = 1 << 20;
+pub(super) const SCANNED_BYTES: u64 = 1 << 20;
 
 struct Scanning {
     log: Arc<Log>,
@@ -102,6 +102,8 @@ impl Scanning {
             }
             self.next = source.offsets().end;
         }
+        // A snapshot may have emptied the index while this waited for a thread.
+        self.log.index().view()?;
         Ok(TableResponse {
             entries: self.entries.taken,
             next_offset: self.next.0,
