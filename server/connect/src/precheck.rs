@@ -9,7 +9,8 @@ use tonic::Status;
 
 use crate::error::malformed;
 
-pub(crate) const PRODUCE_REQUEST: &str = "kelda.v1.ProduceRequest";
+pub(crate) const PRODUCE_REQUESTS: [&str; 2] =
+    ["kelda.v1.ProduceRequest", "kelda.v1.PutKeyRequest"];
 
 type Check = dyn Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync;
 type HasField =
@@ -84,16 +85,12 @@ impl FieldCheck {
 }
 
 /// The topic of a produce in JSON. All else is skipped, which takes no memory.
-pub(crate) fn topic_in(json: &[u8]) -> Result<String, Status> {
+pub(crate) fn topic_in(json: &[u8], message_name: &str) -> Result<String, Status> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     if json.trim_ascii().is_empty() {
         return Ok(String::new());
     }
-    let invalid = |error| {
-        malformed(&format!(
-            "the JSON is not a valid {PRODUCE_REQUEST}: {error}"
-        ))
-    };
+    let invalid = |error| malformed(&format!("the JSON is not a valid {message_name}: {error}"));
     let found: Addressed = serde_json::from_slice(json).map_err(invalid)?;
     Ok(found.topic.unwrap_or_default())
 }

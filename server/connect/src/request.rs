@@ -183,9 +183,9 @@ impl Unread {
             return Ok(message);
         }
         if let Some(precheck) = precheck.filter(Precheck::is_set) {
-            let json = message.clone();
+            let (json, input) = (message.clone(), descriptor.clone());
             let topic;
-            let find = move |room| Ok((topic_in(&json)?, room));
+            let find = move |room| Ok((topic_in(&json, input.full_name())?, room));
             (topic, room) = room.offload(message.len(), find).await?;
             precheck.run(&topic).await?;
         }

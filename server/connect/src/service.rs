@@ -11,7 +11,7 @@ use tonic::{Status, body::Body};
 
 use crate::{
     Backend, Messages, Room,
-    precheck::{PRODUCE_REQUEST, Precheck},
+    precheck::{PRODUCE_REQUESTS, Precheck},
     refusal,
     request::{Codec, Form, Unread, form_of, translate_head},
     response::Responder,
@@ -147,7 +147,7 @@ impl Connect {
         }
         let input = call.method.input();
         // The service itself finds the topic in protobuf.
-        let precheck = (call.codec == Codec::Json && input.full_name() == PRODUCE_REQUEST)
+        let precheck = (call.codec == Codec::Json && PRODUCE_REQUESTS.contains(&input.full_name()))
             .then(|| Precheck::offer(&mut head.extensions));
         let message = Unread::new(call.form, &head, body)?.read(call.codec, input, room, precheck);
         self.backend.call(head, call.path, Box::pin(message)).await

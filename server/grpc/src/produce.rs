@@ -20,13 +20,13 @@ use tower::service_fn;
 use super::{
     framing::{Requests, Single, grpc, refuse_compression, single_response},
     legacy::is_legacy,
-    produce_decoder::{Decoder, malformed},
+    produce_decoder::{Decoder, WithRecords, malformed},
     produce_messages,
     produce_stream::{self, Context},
     status::{status, unimplemented},
 };
 
-/// Field of `ProduceRequest`, also in the first release.
+/// Field of `PutKeyRequest` and of `ProduceRequest`, also in the first release.
 const TOPIC: u32 = 1;
 /// The binary form of a value has at most so many times the bytes of its JSON.
 const JSON_GROWTH_MAX: usize = 6;
@@ -40,7 +40,7 @@ pub(super) struct Produce {
     pub(super) stopping: CancellationToken,
 }
 
-type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+pub(super) type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 impl Produce {
     pub(super) fn call(&self, mut request: http::Request<ReceiveBody<Body>>) -> Answering {
@@ -88,12 +88,7 @@ fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answeri
     if let Some(refusal) = refuse_compression(&head.headers) {
         return future::ready(Ok(refusal)).boxed();
     }
-    if context.authorizer.is_restricted()
-        && let Some(precheck) = head.extensions.get::<Precheck>()
-    {
-        let authorizer = context.authorizer.clone();
-        precheck.set(move |topic| refuse_early(authorizer.clone(), topic.to_owned()).boxed());
-    }
+    set_precheck(&context.authorizer, &head.extensions);
     let http = head.extensions.get::<Translated>().map(|_| head.headers);
     if http.is_some()
         && let Some(fields) = head.extensions.get::<FieldCheck>()
@@ -117,6 +112,15 @@ fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answeri
 }
 
 /// Refuses a caller over plain HTTP before its records are translated.
+pub(super) fn set_precheck(authorizer: &Authorizer, extensions: &http::Extensions) {
+    if authorizer.is_restricted()
+        && let Some(precheck) = extensions.get::<Precheck>()
+    {
+        let authorizer = authorizer.clone();
+        precheck.set(move |topic| refuse_early(authorizer.clone(), topic.to_owned()).boxed());
+    }
+}
+
 async fn refuse_early(authorizer: Authorizer, topic: String) -> Result<(), Status> {
     // Otherwise the handler's own check would be the second one in the audit log.
     if authorizer.allows(Operation::Produce, Resource::Topic(&topic)) {
@@ -139,18 +143,18 @@ async fn has_field(
 }
 
 /// Decodes a request only if the caller may produce to its topic.
-async fn permitted(
-    context: &Context,
+pub(super) async fn permitted<M: WithRecords>(
+    (decoder, authorizer, producer): (&Decoder, &Authorizer, &Producer),
     encoded: Bytes,
-) -> Result<(Proof<may::Produce>, ProduceRequest), Status> {
-    let decoder = &context.decoder;
+    is_json: fn(&M) -> bool,
+) -> Result<(Proof<may::Produce>, M), Status> {
     let topic = decoder.field(&encoded, TOPIC).await?.unwrap_or_default();
     let topic = str::from_utf8(&topic).map_err(|_| malformed("its topic is not UTF-8"))?;
-    let proof = Proof::for_name(&context.authorizer, topic).await;
+    let proof = Proof::for_name(authorizer, topic).await;
     let proof = proof.map_err(|error| status(&error))?;
     let length = encoded.len();
-    let request: ProduceRequest = decoder.decode(encoded).await?;
-    if request.json_values && context.producer.has_schema(&proof) {
+    let request: M = decoder.decode(encoded).await?;
+    if is_json(&request) && producer.has_schema(&proof) {
         let converted = REQUEST_BYTES_MAX.min(JSON_GROWTH_MAX * length);
         decoder.room.add_copies(converted)?;
     }
@@ -166,7 +170,9 @@ async fn produce(
     let encoded = Requests::new(body).encoded().await?;
     let encoded = encoded.ok_or_else(|| malformed("it has no message"))?;
     let length = encoded.len();
-    let (proof, mut request) = permitted(context, encoded).await?;
+    let caller = (&context.decoder, &context.authorizer, &*context.producer);
+    let (proof, mut request) =
+        permitted::<ProduceRequest>(caller, encoded, |it| it.json_values).await?;
     // Callers over plain HTTP take 2xx for stored.
     if request.acks() == Acks::None && http.is_some() {
         request.set_acks(Acks::Quorum);

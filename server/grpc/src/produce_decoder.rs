@@ -17,8 +17,8 @@ use kelda_proto::{
     codec::Guard,
     shape::{Shape, Size, Stopped, last_value},
     v1::{
-        ProduceRequest, ProduceStreamRequest, RecordBatch, produce_append, produce_request,
-        produce_stream_request,
+        ProduceRequest, ProduceStreamRequest, PutKeyRequest, RecordBatch, produce_append,
+        produce_request, produce_stream_request,
     },
 };
 use kelda_types::lock::Locked as _;
@@ -183,5 +183,18 @@ impl WithRecords for ProduceStreamRequest {
             Some(produce_append::Payload::Batch(batch)) => Some(batch),
             _ => None,
         }
+    }
+}
+
+impl WithRecords for PutKeyRequest {
+    const CHECK: Check = |_| Ok(());
+
+    fn shape() -> Shape {
+        static SHAPE: LazyLock<Shape> = LazyLock::new(|| shape_of("/kelda.v1.TableService/PutKey"));
+        *SHAPE
+    }
+
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        None
     }
 }

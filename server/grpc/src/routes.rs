@@ -25,7 +25,7 @@ use kelda_proto::{
         produce_service_server,
         schema_service_server::{self, SchemaServiceServer},
         stats_service_server::{self, StatsServiceServer},
-        table_service_server::{self, TableServiceServer},
+        table_service_server,
         topic_service_server::{self, TopicServiceServer},
     },
 };
@@ -87,7 +87,7 @@ struct Services {
     auth: AuthServiceServer<Auth>,
     stats: StatsServiceServer<StatsApi>,
     schemas: SchemaServiceServer<Schemas>,
-    tables: TableServiceServer<TableApi>,
+    tables: Arc<TableApi>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -141,7 +141,7 @@ impl Routes {
         };
         Self {
             services: Arc::new(Services {
-                tables: TableApi::server(broker, &consume),
+                tables: Arc::new(TableApi::new(broker, &consume)),
                 produce,
                 consume,
                 auth: auth.max_decoding_message_size(REQUEST_BYTES_MAX),
@@ -191,7 +191,7 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
         match service_name(request.uri().path()) {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.serve(request),
-            table_service_server::SERVICE_NAME => services.tables.clone().call(large(request)),
+            table_service_server::SERVICE_NAME => services.tables.serve(request),
             group_service_server::SERVICE_NAME => services.groups.clone().call(small(request)),
             topic_service_server::SERVICE_NAME => services.topics.clone().call(large(request)),
             auth_service_server::SERVICE_NAME => services.auth.clone().call(large(request)),

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use futures::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use kelda_admission::{Client, Pool};
+use kelda_admission::{Client, Pool, ReceiveBody, auth::Authorizer};
 use kelda_broker::{
-    Broker, Error, KEYS_PAGE_BYTES_MAX, KeyReader, KeyWrite, Quotas, Tables, Throttle,
+    Broker, Error, KEYS_PAGE_BYTES_MAX, KeyReader, KeyWrite, Producer, Proof, Quotas, Tables,
+    Throttle, may,
 };
 use kelda_connect::Translated;
 use kelda_consensus::CatalogGroup;
@@ -21,22 +22,28 @@ use kelda_proto::{
     },
 };
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, body::Body};
+use tower::Service as _;
 
 use super::{
     answers::{List, room_of},
     audited::audit,
     consume::Consume,
     consume_stream::Share,
+    framing::{Requests, Single, refuse_compression, single_response},
     groups::{Answered, respond},
+    measured::measured,
+    produce::{Answering, permitted, set_precheck},
+    produce_decoder::{Decoder, malformed},
     produce_messages::idempotency_key,
     proofs::on_name,
-    status::status,
+    status::{status, unimplemented},
 };
 
 /// Reads and writes by key.
 pub(super) struct TableApi {
     tables: Arc<Tables>,
+    producer: Arc<Producer>,
     quotas: Arc<Quotas>,
     catalog: CatalogGroup,
     partitions: Arc<Pool>,
@@ -45,15 +52,52 @@ pub(super) struct TableApi {
 
 impl TableApi {
     /// Its watches share the limits of the streams of `consume`.
-    pub(super) fn server(broker: &Broker, consume: &Consume) -> TableServiceServer<Self> {
-        let service = Self {
+    pub(super) fn new(broker: &Broker, consume: &Consume) -> Self {
+        Self {
             tables: Arc::clone(broker.tables()),
+            producer: Arc::clone(broker.producer()),
             quotas: Arc::clone(broker.quotas()),
             catalog: broker.catalog().clone(),
             partitions: Arc::clone(&consume.partitions),
             stopping: consume.stopping.clone(),
-        };
-        TableServiceServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX)
+        }
+    }
+
+    pub(super) fn serve(self: &Arc<Self>, request: http::Request<ReceiveBody<Body>>) -> Answering {
+        let service = Arc::clone(self);
+        if request.uri().path() == "/kelda.v1.TableService/PutKey" {
+            let putting = service.put(request);
+            return putting
+                .map(|it| Ok(it.unwrap_or_else(Status::into_http)))
+                .boxed();
+        }
+        TableServiceServer::from_arc(service)
+            .max_decoding_message_size(REQUEST_BYTES_MAX)
+            .call(measured(request, REQUEST_BYTES_MAX))
+    }
+
+    /// The generated server would decode the record before the grant is checked.
+    async fn put(
+        self: Arc<Self>,
+        request: http::Request<ReceiveBody<Body>>,
+    ) -> Result<http::Response<Body>, Status> {
+        let (head, body) = request.into_parts();
+        if let Some(refusal) = refuse_compression(&head.headers) {
+            return Ok(refusal);
+        }
+        let authorizer = Authorizer::of(&head.extensions);
+        set_precheck(&authorizer, &head.extensions);
+        let decoder = Decoder::new(body.received(), None);
+        let encoded = Requests::new(Body::new(Single::new(body)))
+            .encoded()
+            .await?;
+        let encoded = encoded.ok_or_else(|| malformed("it has no message"))?;
+        let caller = (&decoder, &authorizer, &*self.producer);
+        let (proof, put) =
+            permitted::<v1::PutKeyRequest>(caller, encoded, |it| it.json_value).await?;
+        let request = Request::from_http(http::Request::from_parts(head, put));
+        let written = self.write(proof, request, false).await?;
+        Ok(single_response(written.get_ref()))
     }
 
     async fn reader<T>(
@@ -73,10 +117,10 @@ impl TableApi {
 
     async fn write(
         &self,
+        proof: Proof<may::Produce>,
         request: Request<v1::PutKeyRequest>,
         is_delete: bool,
     ) -> Answered<v1::PutKeyResponse> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
         let (metadata, extensions, put) = request.into_parts();
         let http = extensions
             .get::<Translated>()
@@ -130,14 +174,25 @@ impl kelda_proto::handlers::TableService for TableApi {
         respond(reader.get(get, &room_of(&request)).await)
     }
 
-    async fn put_key(&self, request: Request<v1::PutKeyRequest>) -> Answered<v1::PutKeyResponse> {
-        self.write(request, false).await
+    async fn batch_get_keys(
+        &self,
+        request: Request<v1::BatchGetKeysRequest>,
+    ) -> Answered<v1::BatchGetKeysResponse> {
+        let get = request.get_ref();
+        let reader = self.reader(&request, &get.topic, get.topic_id).await?;
+        respond(reader.batch_get(get, &room_of(&request)).await)
+    }
+
+    /// [`TableApi::serve`] takes these calls.
+    async fn put_key(&self, _: Request<v1::PutKeyRequest>) -> Answered<v1::PutKeyResponse> {
+        Err(unimplemented())
     }
 
     async fn delete_key(
         &self,
         request: Request<v1::DeleteKeyRequest>,
     ) -> Answered<v1::DeleteKeyResponse> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
         let request = request.map(|delete| v1::PutKeyRequest {
             topic: delete.topic,
             key: delete.key,
@@ -150,7 +205,7 @@ impl kelda_proto::handlers::TableService for TableApi {
             topic_id: delete.topic_id,
             ..v1::PutKeyRequest::default()
         });
-        let written = self.write(request, true).await?;
+        let written = self.write(proof, request, true).await?;
         Ok(written.map(|it| v1::DeleteKeyResponse {
             revision: it.revision,
             partition: it.partition,

@@ -1,12 +1,15 @@
 //! Grants, origins and bad input.
 
+use kelda_proto::v1::PutKeyRequest;
 use kelda_server::config::Config;
 use kelda_types::access::{Operation, Permission, Resource};
 use serde_json::json;
-use support::{TestNode, secure::SecureNode};
+use support::{TestNode, secure::SecureNode, wait::eventually};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use tonic_types::StatusExt as _;
 
 use super::{Table, client::Http, etag, expect, refused};
-use crate::fixtures::{create, indexed};
+use crate::fixtures::{TOPIC, create, indexed, tables};
 
 #[tokio::test]
 async fn reading_and_writing_each_need_only_their_own_grant() {
@@ -48,6 +51,68 @@ async fn reading_and_writing_each_need_only_their_own_grant() {
     expect(put("9").caller(&node.secrets.anonymous()), 401).await;
     let tag = etag(&expect(put("9").caller(&writer), 412).await);
     expect(put(&format!("9, {tag}")).caller(&writer), 200).await;
+}
+
+#[tokio::test]
+async fn the_grant_is_checked_before_a_put_is_decoded() {
+    let node = SecureNode::start().await;
+    let grant = Permission::new(Operation::Produce, Resource::Topic("other"));
+    let token = node.token("neighbour", vec![(&grant).into()]).await;
+    let packed = Http::new(node.address(), "PUT", "/topics/t/keys/k").body("no gzip");
+    let packed = packed.header("content-encoding", "gzip");
+    expect(packed.caller(&node.secrets.bearer(&token)), 403).await;
+    // Both have a malformed header.
+    for (content_type, body) in [
+        ("application/proto", &b"\x0a\x01t\x22\x01\xff"[..]),
+        ("application/json", br#"{"topic": "t", "headers": [1]}"#),
+    ] {
+        for (caller, status) in [
+            (node.secrets.bearer(&token), 403),
+            (node.secrets.admin(), 400),
+        ] {
+            let put = Http::post(node.address(), "/kelda.v1.TableService/PutKey", body);
+            expect(
+                put.header("content-type", content_type).caller(&caller),
+                status,
+            )
+            .await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_conversion_of_json_needs_room_in_the_receive_budget() {
+    let config = Config {
+        receive_bytes: 34 << 20,
+        ..support::config(None)
+    };
+    let table = Table {
+        node: TestNode::start(config).await,
+    };
+    create(&table.node.channel, 1, indexed()).await;
+    table.add_schema().await;
+    // An unfinished request leaves room for the value, but not for its converted form.
+    let mut other = TcpStream::connect(table.node.node.address()).await.unwrap();
+    let head = "POST /kelda.v1.TableService/PutKey HTTP/1.1\r\nhost: localhost\r\n\
+        content-type: application/proto\r\ncontent-length: 13000001\r\n\r\n";
+    other.write_all(head.as_bytes()).await.unwrap();
+    other.write_all(&vec![0; 13_000_000]).await.unwrap();
+    let refusal = async |json_value| {
+        let put = PutKeyRequest {
+            topic: TOPIC.into(),
+            key: Some("k".into()),
+            value: vec![b'x'; 3 << 20].into(),
+            json_value,
+            ..Default::default()
+        };
+        let status = tables(&table.node.channel).put_key(put).await.unwrap_err();
+        status.get_details_error_info().unwrap().reason
+    };
+    eventually("the room is refused", async || {
+        (refusal(true).await == "OVERLOADED").then_some(())
+    })
+    .await;
+    assert_ne!(refusal(false).await, "OVERLOADED");
 }
 
 #[tokio::test]

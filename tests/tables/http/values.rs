@@ -7,6 +7,20 @@ use serde_json::json;
 use super::{Table, client::json, etag, expect, refused};
 use crate::fixtures::{TOPIC, compact, compacted, indexed, keyed, produce};
 
+impl Table {
+    pub(super) async fn add_schema(&self) {
+        let source = "syntax = 'proto3'; message M { int32 n = 1; }";
+        let file = vec![
+            protox::file::File::from_source("m.proto", source)
+                .unwrap()
+                .into(),
+        ];
+        let set = BASE64_STANDARD.encode(prost_types::FileDescriptorSet { file }.encode_to_vec());
+        let update = json!({"topic": TOPIC, "schema": {"descriptorSet": set, "messageName": "M"}});
+        expect(self.rpc("SchemaService/UpdateSchema", &update), 200).await;
+    }
+}
+
 #[tokio::test]
 async fn the_rest_of_the_path_is_the_key() {
     let table = Table::with(3, indexed()).await;
@@ -60,15 +74,7 @@ async fn a_value_comes_back_as_text_and_head_has_its_headers() {
 #[tokio::test]
 async fn a_typed_topic_takes_and_returns_json() {
     let table = Table::start().await;
-    let source = "syntax = 'proto3'; message M { int32 n = 1; }";
-    let file = vec![
-        protox::file::File::from_source("m.proto", source)
-            .unwrap()
-            .into(),
-    ];
-    let set = BASE64_STANDARD.encode(prost_types::FileDescriptorSet { file }.encode_to_vec());
-    let update = json!({"topic": TOPIC, "schema": {"descriptorSet": set, "messageName": "M"}});
-    expect(table.rpc("SchemaService/UpdateSchema", &update), 200).await;
+    table.add_schema().await;
     for (path, value, content_type) in [
         ("/keys/a", "\u{feff}{\"n\": 1}\r\n", "application/json"),
         ("/keys/b", "\x08\x02", "application/protobuf"),

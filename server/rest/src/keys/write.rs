@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use kelda_connect::Precheck;
 use kelda_proto::v1::{
     DeleteKeyRequest, DeleteKeyResponse, ErrorReason, PutKeyRequest, PutKeyResponse,
     delete_key_request, put_key_request::Condition,
@@ -190,7 +191,7 @@ impl WriteKey {
         Ok(source)
     }
 
-    async fn send_put(&self, caller: Caller, source: Source) -> Result<Response<Body>, Status> {
+    async fn send_put(&self, mut caller: Caller, source: Source) -> Result<Response<Body>, Status> {
         let mut request = self.request.clone();
         let is_converted = request.json_value && (caller.type_of)(&request.topic).is_some();
         if is_converted {
@@ -200,8 +201,10 @@ impl WriteKey {
                 .headers
                 .pop_if(|it| it.key == "content-type" && it.value == sent);
         }
+        let precheck = Precheck::offer(&mut caller.head.extensions);
         // The stack polls this after it has admitted the call, so a stranger's body is never buffered.
         let request = async move {
+            precheck.run(&request.topic).await?;
             let (value, mut room) = source.read().await?;
             request.value = value;
             if is_converted && let Some(text) = from_utf16(&request.value) {
