@@ -2,7 +2,6 @@ package kelda
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"time"
 
@@ -32,22 +31,7 @@ type Entry struct {
 	Expired bool
 }
 
-// Get returns the newest record of a key, and whether the key is present.
-func (kv KV) Get(ctx context.Context, key string) (entry Entry, found bool, err error) {
-	request := &keldav1.GetKeyRequest{Topic: kv.topic, Key: []byte(key)}
-	response, err := call[keldav1.GetKeyResponse](ctx, kv.client, keldav1.TableService_GetKey_FullMethodName, request, true)
-	switch {
-	case errors.Is(err, ErrKeyNotFound):
-		return Entry{}, false, nil
-	case err != nil:
-		return Entry{}, false, err
-	case response.GetEntry() == nil:
-		return Entry{}, false, protocolError("the response to a get has no entry")
-	}
-	return entryFromProto(response.GetEntry()), true, nil
-}
-
-// List yields the present keys that start with prefix, by partition and there by revision. The broker scans the topic. A key that
+// List yields the present keys that start with prefix, by partition. The broker scans the topic. A key that
 // changes meanwhile may come again.
 func (kv KV) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 	return pagedEntries(func(token string, topicID *uint64) (entryPage, error) {

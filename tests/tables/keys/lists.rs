@@ -1,6 +1,6 @@
 //! Lists, histories and watches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kelda_proto::v1::watch_keys_request::Keys;
@@ -120,6 +120,86 @@ async fn a_client_that_writes_each_listed_key_gets_it_once() {
         put(channel, &key, "new").await.unwrap();
     };
     assert_eq!(list_with(channel, "", 2, write).await.len(), 5);
+}
+
+#[tokio::test]
+async fn a_list_ends_with_all_keys_although_all_change_between_its_pages() {
+    for compacts in [false, true] {
+        let node = TestNode::ephemeral().await;
+        let channel = &node.channel;
+        create(channel, 1, indexed()).await;
+        let mut request = v1::ListKeysRequest {
+            topic: TOPIC.into(),
+            prefix: bytes("k"),
+            keys_only: compacts,
+            page_size: 7,
+            ..Default::default()
+        };
+        let mut keys = BTreeSet::new();
+        for _ in 0..20 {
+            fill(channel, "k", 30, "v").await;
+            fill(channel, "other", 5, "v").await;
+            if compacts {
+                compact(channel).await;
+            }
+            let page = tables(channel).list_keys(request.clone()).await;
+            let page = page.unwrap().into_inner();
+            assert!(page.entries.len() <= 7);
+            assert!(
+                page.entries
+                    .iter()
+                    .all(|it| it.value.is_none() == request.keys_only)
+            );
+            keys.extend(page.entries.into_iter().map(|it| it.key));
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break;
+            }
+        }
+        assert_eq!((keys.len(), &*request.page_token), (30, ""));
+    }
+}
+
+#[tokio::test]
+async fn a_hot_counter_does_not_keep_a_watch_from_becoming_current() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    create(channel, 1, indexed()).await;
+    let raise = || produce(channel, vec![keyed("counter", Some("v")); 100]);
+    raise().await.unwrap();
+    let reading = async {
+        for keys in [Keys::Key(bytes("counter")), Keys::Prefix(bytes("c"))] {
+            let mut watcher = Watcher::open(channel, keys, "").await.unwrap();
+            let mut map = Map::new();
+            while !watcher.step(&mut map).await {}
+            assert_eq!(map.len(), 1);
+        }
+    };
+    tokio::select! {
+        () = soon("the watches are current", reading) => {}
+        () = async { while raise().await.is_ok() {} } => panic!("a write has failed"),
+    }
+}
+
+#[tokio::test]
+async fn a_long_history_begins_at_its_first_record() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    create(channel, 1, streams()).await;
+    produce(channel, vec![keyed("k", Some("v")); 9000])
+        .await
+        .unwrap();
+    for (after_revision, first) in [(None, 0), (Some(100), 101)] {
+        let request = v1::ListKeyRevisionsRequest {
+            topic: TOPIC.into(),
+            key: Some(bytes("k")),
+            after_revision,
+            page_size: 1,
+            ..Default::default()
+        };
+        let page = tables(channel).list_key_revisions(request).await.unwrap();
+        assert_eq!(page.get_ref().entries[0].revision, Some(first));
+    }
 }
 
 #[tokio::test]

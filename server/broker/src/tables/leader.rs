@@ -1,6 +1,7 @@
 //! Answers questions about a partition at its leader. The router confirms the lease first, which makes them linearizable.
 
 use std::{
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,11 +16,13 @@ use kelda_proto::{
     v1::{KeyEntry, TablePartition},
 };
 use kelda_types::{Offset, PartitionNumber, TopicId};
+use tokio::task::yield_now;
 
 use super::{
     Tables,
     entry::{Entries, entry},
     scan::scan,
+    walk::walk,
 };
 use crate::{Error, PageRecord, Reader, log::Log, partition::Partition, route::LeaderCall};
 
@@ -27,6 +30,8 @@ use crate::{Error, PageRecord, Reader, log::Log, partition::Partition, route::Le
 pub(super) const ATTEMPTS_MAX: usize = 4;
 /// Each revision may need a read from the disk.
 const REVISIONS_TIME: Duration = Duration::from_secs(1);
+/// A search for the start of a history follows so many links, and then lets others use the index.
+const LINKS_AT_ONCE: usize = 4096;
 
 /// A question on behalf of a client.
 pub(super) struct Call<'a> {
@@ -59,7 +64,13 @@ impl LeaderCall for Call<'_> {
             }),
             Some(Question::Revisions(asked)) => Box::pin(self.read_revisions(log, asked)).await,
             Some(Question::Scan(asked)) => {
-                Box::pin(scan(self.reader, log, asked, Entries::new(&self.request))).await
+                let entries = Entries::new(&self.request);
+                match asked.cursor {
+                    Some(cursor) => {
+                        Box::pin(walk(self.reader, log, (asked, cursor), entries)).await
+                    }
+                    None => Box::pin(scan(self.reader, log, asked, entries)).await,
+                }
             }
             Some(Question::Describe(compacts)) => Ok(TableResponse {
                 described: Some(Box::pin(tables.describe_here(log, *compacts)).await?),
@@ -91,10 +102,19 @@ impl Call<'_> {
     ) -> Result<TableResponse, Error> {
         let (hash, started) = (log.index().hasher.hash(&asked.key), Instant::now());
         let count_max = self.request.entries_max as usize + 1;
-        let choose = |keys: &KeyIndex| revisions(keys, hash, asked, count_max);
         'attempts: for _ in 0..ATTEMPTS_MAX {
             let (mut entries, mut next_offset) = (Entries::new(&self.request), 0);
-            for revision in log.index().current(|it| choose(&it.keys)).await? {
+            let mut reached = None;
+            let chosen = loop {
+                let choose =
+                    move |keys: &KeyIndex| revisions(keys, hash, asked, reached, count_max);
+                match log.index().current(|it| choose(&it.keys)).await? {
+                    ControlFlow::Break(chosen) => break chosen,
+                    ControlFlow::Continue(revision) => reached = Some(revision),
+                }
+                yield_now().await;
+            };
+            for revision in chosen {
                 let Some(found) = self.reader.record_at(log, revision, entry_of).await? else {
                     continue 'attempts;
                 };
@@ -117,20 +137,32 @@ impl Call<'_> {
     }
 }
 
-fn entry_of(record: PageRecord<'_>) -> KeyEntry {
+pub(super) fn entry_of(record: PageRecord<'_>) -> KeyEntry {
     entry(record.encoded, record.offset, record.append_time_ms)
 }
 
-fn revisions(keys: &KeyIndex, hash: u128, asked: &Revisions, count_max: usize) -> Vec<Offset> {
+/// The revisions of a page, or the one that the search for its first has reached.
+fn revisions(
+    keys: &KeyIndex,
+    hash: u128,
+    asked: &Revisions,
+    reached: Option<Offset>,
+    count_max: usize,
+) -> ControlFlow<Vec<Offset>, Offset> {
     let from = Offset(asked.from_offset);
-    let first = keys.revision(hash).and_then(|newest| {
-        if asked.continues && keys.has_history() && (keys.log_start()..=newest).contains(&from) {
-            return Some(from);
-        }
-        keys.back_from(newest).take_while(|it| *it >= from).last()
-    });
+    let Some(newest) = keys.revision(hash) else {
+        return ControlFlow::Break(Vec::new());
+    };
+    let is_linked = |it: &Offset| keys.has_history() && (keys.log_start()..=newest).contains(it);
+    let known = reached.or(asked.continues.then_some(from));
+    let start = known.filter(is_linked).unwrap_or(newest);
+    let mut earlier = keys.back_from(start).take_while(|it| *it >= from);
+    let first = earlier.by_ref().take(LINKS_AT_ONCE).last();
+    if let Some(next) = earlier.next() {
+        return ControlFlow::Continue(next);
+    }
     let all = first.into_iter().flat_map(|it| keys.forward_from(it));
-    all.take(count_max).collect()
+    ControlFlow::Break(all.take(count_max).collect())
 }
 
 impl Reader {
@@ -184,5 +216,22 @@ impl Tables {
             let _ = counting.await;
         }
         Ok(described)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_history_is_searched_in_steps_that_a_trim_may_overtake() {
+        let mut keys = KeyIndex::new(true);
+        (0..=LINKS_AT_ONCE as u64 + 5).for_each(|it| keys.put(7, Offset(it), None));
+        let step = |keys: &KeyIndex, reached| revisions(keys, 7, &Revisions::default(), reached, 1);
+        let reached = step(&keys, None).continue_value();
+        assert_eq!(reached, Some(Offset(5)));
+        assert_eq!(step(&keys, reached), ControlFlow::Break(vec![Offset(0)]));
+        keys.trim(Offset(9));
+        assert_eq!(step(&keys, reached), ControlFlow::Break(vec![Offset(9)]));
     }
 }

@@ -3,6 +3,7 @@
 //! A read goes to `leader.rs` at the key's partition. A write is a produce, whose condition the leader checks in
 //! `produce/accumulator/conditions.rs`.
 
+mod batch_get;
 mod entry;
 mod get;
 pub(crate) mod hash;
@@ -10,9 +11,11 @@ pub(crate) mod index;
 mod indexer;
 mod keep;
 mod leader;
+mod list;
 mod reads;
 mod scan;
 mod token;
+mod walk;
 mod watch;
 mod writes;
 

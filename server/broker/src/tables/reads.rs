@@ -1,16 +1,13 @@
-//! Gets and lists keys for a client.
+//! Reads keys and their histories for a client.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use kelda_admission::{Answer, Client, Exceeded};
 use kelda_proto::{
     internal::v1::{
         TableResponse,
-        table_request::{KeyScan, Question, Revisions},
+        table_request::{Question, Revisions},
     },
     limits::RECORD_BYTES_MAX,
     v1,
@@ -18,21 +15,16 @@ use kelda_proto::{
 use kelda_telemetry::Trace;
 use kelda_types::{Amount, PartitionNumber};
 
-use super::{
-    Tables, checked_key,
-    entry::{amount, memory},
-    partition_of, token,
-};
+use super::{Tables, checked_key, entry::amount, partition_of, token};
 use crate::{Cost, Error, Proof, Reader, TableError, Throttle, directory::TopicHandle, may};
 
 const PAGE_SIZE_DEFAULT: u64 = 1000;
 const PAGE_SIZE_MAX: u64 = 10_000;
-const PAGE_BYTES: u64 = 1 << 20;
-const PAGE_TIME: Duration = Duration::from_secs(1);
+pub(super) const PAGE_BYTES: u64 = 1 << 20;
 /// The memory of a page of keys, whose last entry may be the largest record.
 pub const KEYS_PAGE_BYTES_MAX: usize = PAGE_BYTES as usize + RECORD_BYTES_MAX;
 /// A get reserves memory only for a larger entry, since the budget has room for few of the largest.
-const UNRESERVED_BYTES_MAX: u64 = 32 << 10;
+pub(super) const UNRESERVED_BYTES_MAX: u64 = 32 << 10;
 
 /// Reads the keys of one topic for one client.
 pub struct KeyReader {
@@ -80,7 +72,7 @@ impl KeyReader {
         })
     }
 
-    async fn newest(
+    pub(super) async fn newest(
         &self,
         request: &v1::GetKeyRequest,
         answer: &Answer,
@@ -100,58 +92,6 @@ impl KeyReader {
         found.entries.pop().ok_or_else(|| {
             let topic = self.proof.name().to_owned();
             TableError::KeyNotFound { topic }.into()
-        })
-    }
-
-    /// A page of the present keys.
-    pub async fn list(&self, request: &v1::ListKeysRequest) -> Result<v1::ListKeysResponse, Error> {
-        let prefix = checked_key("prefix", Some(&request.prefix))?;
-        let position = token::decode(&self.topic, ("page_token", &request.page_token), 3)?;
-        let first: [u64; 3] = position.try_into().unwrap_or_default();
-        let [mut partition, mut from_offset, mut end_offset] = first;
-        let (mut left, started) = (self.page(request.page_size)?, Instant::now());
-        let (mut entries, count) = (Vec::new(), u64::from(self.topic.partition_count()));
-        while partition < count && left.records.min(left.bytes) > 0 && started.elapsed() < PAGE_TIME
-        {
-            let scan = Question::Scan(KeyScan {
-                prefix: prefix.clone(),
-                is_exact: false,
-                keys_only: request.keys_only,
-                from_offset,
-                changes_offset: u64::MAX,
-            });
-            let mut found = self
-                .ask(PartitionNumber(partition as i32), scan, left)
-                .await?;
-            // A client that writes each key that it gets must not get it again.
-            let needed = end_offset.max(found.end_offset);
-            let is_needed = |it: &v1::KeyEntry| it.revision().cast_unsigned() < needed;
-            found.entries.retain(is_needed);
-            match self.deliver(&found) {
-                Ok(()) => {}
-                // The client has paid for getting so far.
-                Err(_) if [partition, from_offset, end_offset] != first => break,
-                Err(exceeded) => return Err(self.throttle.refusal(exceeded)),
-            }
-            end_offset = needed;
-            // A token may name an end that the log has lost in a forced recovery.
-            let is_at_end = found.next_offset == from_offset && found.end_offset <= from_offset;
-            from_offset = found.next_offset;
-            if is_at_end || from_offset >= end_offset {
-                (partition, from_offset, end_offset) = (partition + 1, 0, 0);
-            }
-            left.records = left.records.saturating_sub(found.entries.len() as u64);
-            left.bytes = left
-                .bytes
-                .saturating_sub(found.entries.iter().map(memory).sum());
-            entries.extend(found.entries);
-        }
-        let next = (partition < count).then_some([partition, from_offset, end_offset]);
-        Ok(v1::ListKeysResponse {
-            entries,
-            next_page_token: next.map_or_else(String::new, |it| token::encode(&self.topic, it)),
-            topic_id: self.topic.topic.id.0,
-            schema_version: self.topic.topic.schema_version(),
         })
     }
 

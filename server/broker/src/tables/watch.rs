@@ -141,6 +141,7 @@ impl KeyWatch {
             keys_only: false,
             from_offset: cursor.next,
             changes_offset: cursor.changes,
+            cursor: None,
         });
         let mut most = self.keys.page(i32::MAX)?;
         most.bytes = most.bytes.min(room.limit(MESSAGE_BYTES) as u64);

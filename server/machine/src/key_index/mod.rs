@@ -23,6 +23,8 @@ const EXPIRY_BYTES: u64 = 72;
 pub const GROWTH_MAX: u64 = KEY_BYTES + EXPIRY_BYTES;
 /// One large table would hold up all calls while it grows or is swept.
 const SHARDS: usize = 64;
+/// The rank of a key is its shard, followed by so many bits of its hash.
+const RANK_BITS: u32 = 56;
 
 /// An offset as bytes needs no padding beside its key.
 type Shard = HashMap<KeyHash, [u8; 8], BuildHasherDefault<Prehashed>>;
@@ -127,6 +129,32 @@ impl KeyIndex {
     pub fn revision(&self, hash: u128) -> Option<Offset> {
         let (shard, key) = split(hash);
         self.retained(self.shards[shard].get(&key).copied())
+    }
+
+    /// Up to `count_max` keys from the rank `first` on whose revision is at least `since`, as ranks and revisions in ascending order.
+    /// Also returns the rank to continue at, if any. No write changes the rank of a key.
+    pub fn ranked(
+        &self,
+        first: u64,
+        since: Offset,
+        count_max: usize,
+    ) -> (Vec<(u64, Offset)>, Option<u64>) {
+        let shard = first >> RANK_BITS;
+        let keys = self.shards.get(shard as usize).into_iter().flatten();
+        let wanted = keys.filter_map(|(KeyHash([_, low, high]), stored)| {
+            // Clients see ranks, so these leave out the bits that choose a slot.
+            let bits = (u64::from(*high) << 32 | u64::from(*low)) >> (u64::BITS - RANK_BITS);
+            let (rank, revision) = (shard << RANK_BITS | bits, self.retained(Some(*stored))?);
+            (rank >= first && revision >= since).then_some((rank, revision))
+        });
+        let mut found: Vec<_> = wanted.collect();
+        let mut next = (shard + 1 < SHARDS as u64).then(|| (shard + 1) << RANK_BITS);
+        if found.len() > count_max {
+            let (lowest, (rank, _), _) = found.select_nth_unstable(count_max);
+            (next, found) = (Some(*rank), lowest.to_vec());
+        }
+        found.sort_unstable();
+        (found, next)
     }
 
     /// This revision and the earlier ones of its key since that was last absent, newest first.

@@ -90,3 +90,20 @@ fn a_key_takes_no_more_than_the_budget_counts_and_gives_it_back() {
     assert_eq!(index.bytes(), 0);
     assert!(allocated(&index) < 20_000);
 }
+
+#[test]
+fn the_ranks_pass_each_key_once_although_all_keep_changing() {
+    const COUNT: u64 = 300;
+    let mut index = KeyIndex::new(false);
+    index.put(hash(COUNT as usize), Offset(0), None);
+    let (mut next, mut start, mut seen) = (Some(0), COUNT, Vec::new());
+    while let Some(first) = next {
+        (0..COUNT).for_each(|key| index.put(hash(key as usize), Offset(start + key), None));
+        let (found, after) = index.ranked(first, Offset(1), 2);
+        seen.extend(found.iter().map(|(_, revision)| revision.0 % COUNT));
+        (next, start) = (after, start + COUNT);
+    }
+    seen.sort_unstable();
+    assert_eq!(seen, Vec::from_iter(0..COUNT));
+    assert_eq!(index.ranked(u64::MAX, Offset(0), 2), (Vec::new(), None));
+}
