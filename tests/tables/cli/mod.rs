@@ -63,3 +63,8 @@ async fn commands_count_records_across_holes_and_explain_a_hold() {
 async fn apply_compacts_only_with_consent_and_its_export_changes_nothing() {
     check_transcript(&read("tests/tables/cli/apply.sh")).await;
 }
+
+#[tokio::test]
+async fn a_redrive_overwrites_a_table_only_if_it_names_it() {
+    check_transcript(&read("tests/tables/cli/redrive.sh")).await;
+}

@@ -27,7 +27,8 @@ pub(crate) struct Redrive {
     before: Option<i64>,
     #[command(flatten)]
     filter: Filter,
-    /// Produce them to this topic [default: each to the partition that it came from]
+    /// Produce them to this topic; in a table, they replace newer values [default: each to the partition that it came from, unless
+    /// that is in a table]
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
     /// Most records per second

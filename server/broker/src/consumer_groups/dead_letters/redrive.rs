@@ -143,6 +143,20 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         Ok((proof, self.gateway.lookup.find_topic(topic, None).await?))
     }
 
+    /// The topic of a dead letter, for a redrive that names none. A table is written to only if it is named.
+    async fn source(&self, topic: &str) -> Result<Destination, Error> {
+        let (proof, handle) = self.destination(topic).await?;
+        if handle.config.requires_keys() {
+            let group = self.group();
+            let rule = format!(
+                "must be given, since {topic} is a table, where an old record replaces the newer value of its key: \
+                 retry the dead letters instead (kelda dlq retry {group}), or name the topic to overwrite those values (--to {topic})"
+            );
+            return Err(Error::invalid("topic", rule));
+        }
+        Ok((proof, handle))
+    }
+
     /// Produces a round, and marks the records of the produces that have succeeded.
     async fn send_round(self, round: Round, from: TopicId, log_start: i64) -> Result<Sent, Error> {
         let sending = round
@@ -239,7 +253,7 @@ impl Step<'_> {
         let ((proof, handle), partition) = match &self.target {
             Some(target) => (target.clone(), None),
             None => {
-                let source = self.caller.destination(&message.source_topic).await?;
+                let source = self.caller.source(&message.source_topic).await?;
                 (source, Some(PartitionNumber(message.source_partition)))
             }
         };
