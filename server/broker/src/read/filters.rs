@@ -102,14 +102,9 @@ impl Reader {
                 message: format!("a filter may have at most {EXPRESSION_BYTES_MAX} bytes"),
             });
         }
-        let is_behind = || !text.is_empty() && self.catalog().protocol() < protocol::SECOND;
-        if is_behind() {
-            self.path.lookup.catch_up_soon().boxed().await?;
-        }
-        if is_behind() {
-            return Err(Error::NotUpgraded {
-                protocol: protocol::SECOND,
-            });
+        if !text.is_empty() {
+            let lookup = &self.path.lookup;
+            lookup.require_protocol(protocol::SECOND).boxed().await?;
         }
         Ok(())
     }
