@@ -2,6 +2,7 @@
 
 mod deletions;
 mod groups;
+mod lost;
 mod races;
 mod reads;
 
@@ -61,6 +62,19 @@ fn without_tombstones() -> v1::TopicConfig {
         tombstone_retention_ms: Some(0),
         ..compacted()
     }
+}
+
+async fn trim(node: &TestNode, before: i64) {
+    let trim = v1::PartitionTrim {
+        partition: 0,
+        records: Some(v1::partition_trim::Records::BeforeOffset(before)),
+    };
+    let request = v1::DeleteRecordsRequest {
+        topic: TOPIC.into(),
+        partitions: vec![trim],
+        topic_id: None,
+    };
+    node.topics().delete_records(request).await.unwrap();
 }
 
 fn offsets(records: &Records) -> Vec<i64> {

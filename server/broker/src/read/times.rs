@@ -1,6 +1,6 @@
 //! Finds the offset of a time, and the time of an offset, in this node's replica.
 
-use kelda_proto::{batch, limits::DECOMPRESSED_BYTES_MAX};
+use kelda_proto::{batch, internal::v1::CarryRow, limits::DECOMPRESSED_BYTES_MAX};
 use kelda_storage::{Bracket, Damage, EntryHead, EntryKind, Search};
 use kelda_types::{LogIndex, Offset, OffsetRow};
 
@@ -23,10 +23,43 @@ impl LocalReader {
                 Some(found) => found,
                 None => self.appended_at_time(timestamp_ms).await?,
             };
+            self.check_lost_before(found, timestamp_ms).await?;
             // Otherwise records may have moved into the base between the two searches.
             if self.log.base_version() == version {
                 return Ok(found);
             }
+        }
+    }
+
+    /// Fails with their damage if a time lies between the records around lost carries, as it does for lost batches.
+    async fn check_lost_before(&self, found: Offset, timestamp_ms: i64) -> Result<(), Error> {
+        let log_start = self.bounds().log_start;
+        // The stand-in for a damaged carry has its times, so the search has judged it.
+        let is_untimed = |it: &CarryRow| it.record_count == 0 && it.max_timestamp_ms == 0;
+        let lost = self.log.raft_group.with_carries(|rows| {
+            let rows = rows_from(rows, log_start);
+            let before = &rows[..rows.partition_point(|it| it.end_offset <= found.0)];
+            let first = before.iter().rev().take_while(|it| is_untimed(it)).last()?;
+            Some(Offset(first.start_offset).max(log_start)..Offset(before.last()?.end_offset))
+        });
+        let Some(lost) = lost else { return Ok(()) };
+        // The search has read the found record, so one that cannot be read is another.
+        let next = self
+            .read(lost.end, Offset(lost.end.0 + 1), 0)
+            .await
+            .unwrap_or_default();
+        let is_next = self.first_in(next.clone(), lost.end, i64::MIN).await? == Some(found);
+        if !is_next
+            || self
+                .first_in(next, found, timestamp_ms.saturating_add(1))
+                .await?
+                != Some(found)
+        {
+            return Ok(());
+        }
+        match self.read(lost.start, lost.end, 0).await {
+            Err(Error::OffsetOutOfRange { .. }) => Ok(()),
+            read => read.map(drop),
         }
     }
 
@@ -161,7 +194,7 @@ impl LocalReader {
     }
 
     /// `None` also if the row is damaged.
-    async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
+    pub(super) async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
         match self.log.raft_group.store().find(search).await {
             Err(error) if error.is_corrupt() => Ok(None),
             found => found.map_err(|error| self.log.storage_error(&error)),
