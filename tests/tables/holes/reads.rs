@@ -1,7 +1,7 @@
 //! Fetch, Consume, GetRecord and seeks.
 
 use kelda_legacy::old;
-use kelda_proto::v1::{ErrorReason, RecordFormat, partition_trim, start_position::Position};
+use kelda_proto::v1::{ErrorReason, RecordFormat, start_position::Position};
 use support::{
     assert_refused, config, connect,
     reader::{packed, start},
@@ -193,16 +193,7 @@ async fn a_seek_by_time_finds_neither_compacted_nor_trimmed_records() {
     for (time_ms, offset) in [(1, 1), (30, 1), (31, 3), (41, 5), (51, 6)] {
         assert_eq!(seek(time_ms).await, offset, "{time_ms}");
     }
-    let trim = v1::PartitionTrim {
-        partition: 0,
-        records: Some(partition_trim::Records::BeforeOffset(2)),
-    };
-    let request = v1::DeleteRecordsRequest {
-        topic: TOPIC.into(),
-        partitions: vec![trim],
-        topic_id: None,
-    };
-    node.topics().delete_records(request).await.unwrap();
+    trim(&node, 2).await;
     assert_eq!([seek(1).await, seek(30).await], [2, 3]);
     let got = consume(&node.channel, to_end(TOPIC)).await.unwrap();
     assert_eq!(
@@ -252,4 +243,25 @@ async fn a_damaged_carry_names_its_offsets_and_can_be_skipped() {
         }]
     );
     assert_eq!(offsets(&got.records), [10, 11]);
+}
+
+#[tokio::test]
+async fn the_decoded_holes_and_times_count_in_the_size_of_a_read() {
+    let node = TestNode::ephemeral().await;
+    create(&node.channel, 1, crate::fixtures::indexed()).await;
+    let records = (0..8000).map(|it| keyed(&it.to_string(), Some("v")));
+    produce(&node.channel, records).await.unwrap();
+    compact(&node.channel).await;
+    let request = FetchRequest {
+        format: RecordFormat::Batches.into(),
+        sparse_batches: true,
+        bytes_max: 100_000,
+        ..fetch_at(0)
+    };
+    let got = node.consume().fetch(request).await.unwrap().into_inner();
+    let memory = |it: &v1::StoredBatch| {
+        it.batch.as_ref().unwrap().records.len() + 2 * size_of_val(&it.holes[..])
+    };
+    let bytes: usize = got.batches.iter().map(memory).sum();
+    assert!((50_000..=100_000).contains(&bytes), "{bytes}");
 }

@@ -14,6 +14,9 @@ use super::{
 };
 use crate::{Error, ReadBatch, TableError, log::Log, timing::CATCH_UP_TIMEOUT};
 
+/// Memory for the decoded hole and time of a record. Small records take less themselves.
+const PLACE_BYTES: u64 = (size_of::<u64>() + size_of::<i64>()) as u64;
+
 /// Tells bases apart: a pass that removes a record raises one of its numbers, except the first one over a restored base,
 /// whose replaced records may be served a little longer. A partition without a base has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,9 +109,11 @@ impl Log {
             let mut entries = reading.await.unwrap_or_default().into_iter();
             for row in run {
                 let part = entries.next().and_then(|mut it| it.parts.pop());
-                let part = part.filter(|it| batches.is_empty() || it.bytes.len() <= bytes_max);
+                let places = (u64::from(row.record_count) * PLACE_BYTES) as usize;
+                let part =
+                    part.filter(|it| batches.is_empty() || it.bytes.len() + places <= bytes_max);
                 let Some(part) = part else { return batches };
-                bytes_max = bytes_max.saturating_sub(part.bytes.len());
+                bytes_max = bytes_max.saturating_sub(part.bytes.len() + places);
                 match ReadBatch::from_carry(*row, part.bytes) {
                     Some(batch) => batches.push(batch),
                     None => return batches,
@@ -159,9 +164,10 @@ impl LocalReader {
     ) -> Result<Attempt, Error> {
         let rows = self.log.raft_group.with_carries(|rows| {
             let rows = rows_from(rows, from);
+            let before = |it: &CarryRow| it.bytes_before + it.records_before * PLACE_BYTES;
             let count = rows.partition_point(|it| {
                 it.start_offset < to.0
-                    && it.bytes_before.saturating_sub(rows[0].bytes_before) <= bytes_max as u64
+                    && before(it).saturating_sub(before(&rows[0])) <= bytes_max as u64
             });
             rows[..count].to_vec()
         });
