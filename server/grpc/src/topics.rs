@@ -149,6 +149,9 @@ impl Topics {
     ) -> Result<DeleteRecordsResponse, Error> {
         let trims = trims(&request.partitions)?;
         let topic_id = request.topic_id.map(TopicId);
+        self.consumer_groups
+            .prepare_trim(proof, topic_id, &trims)
+            .await;
         let trimmed = self.topics.delete_records(proof, topic_id, &trims);
         let (topic_id, offsets, deletions) = trimmed.await?;
         self.consumer_groups.count_losses(&deletions).await;

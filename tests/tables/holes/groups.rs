@@ -181,7 +181,63 @@ async fn consumer_groups_of_all_modes_pass_holes_without_a_loss() {
             );
         }
     }
-    assert_eq!(describe(channel, "any").await.1.filtered, 0);
+    for group in ["any", "filtered"] {
+        assert_eq!(describe(channel, group).await.1.filtered, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_queue_counts_only_records_as_filtered() {
+    let (node, _) = node_with_holes().await;
+    let request = v1::ReceiveRequest {
+        filter: "offset == 3 || offset == 11".into(),
+        ..queue("queue", GroupMode::Queue)
+    };
+    assert_eq!(offsets(&drain(&node.channel, &request, 2).await), [3, 11]);
+    assert_eq!(describe(&node.channel, "queue").await.1.filtered, 5);
+}
+
+#[tokio::test]
+async fn a_trim_of_nothing_but_a_hole_is_no_loss() {
+    let (node, kept) = node_with_holes().await;
+    let channel = &node.channel;
+    let request = v1::CreateGroupRequest {
+        group: "queue".into(),
+        topics: topics(),
+        mode: GroupMode::Queue.into(),
+        ..Default::default()
+    };
+    groups(channel).create_group(request).await.unwrap();
+    commit(channel, "log", 0).await;
+    for (before, lost) in [(1, 0), (2, 0), (3, 1)] {
+        trim(&node, before).await;
+        for group in ["queue", "log"] {
+            assert_eq!(describe(channel, group).await.1.skipped, lost, "{group}");
+        }
+    }
+    assert_eq!(
+        drain(channel, &queue("queue", GroupMode::Queue), 6).await,
+        kept[1..]
+    );
+}
+
+#[tokio::test]
+async fn the_used_retention_goes_by_bytes_and_not_by_offsets() {
+    let node = TestNode::ephemeral().await;
+    let config = v1::TopicConfig {
+        retention_bytes: Some(100_000),
+        ..compacted()
+    };
+    create(&node.channel, 1, config).await;
+    write(&node.channel, &"x".repeat(1000)).await;
+    compact(&node.channel).await;
+    let large = keyed("y", Some(&"v".repeat(50_000)));
+    produce(&node.channel, [large]).await.unwrap();
+    trim(&node, 10).await;
+    commit(&node.channel, "log", 999).await;
+    let series = r#"kelda_group_retention_used_ratio{group="log"}"#;
+    let used = eventually("it is measured", || node.metric(series)).await;
+    assert!((0.5..0.51).contains(&used), "{used}");
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ pub(super) const LOSSES_MAX: usize = 1000;
 const DELETIONS_AT_ONCE: usize = 2000;
 /// How long a coordinator may take: it may have to load queues.
 const ANSWER_MS_MAX: u32 = 10_000;
-/// How long a trim waits until its losses are counted.
+/// How long a trim waits for each step of the consumer groups.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A queue may work off a long backlog in so many rounds, if each frees so many records.
@@ -137,6 +137,29 @@ impl ConsumerGroups {
             Some((_, error)) => Err(error.clone()),
             None => Ok(evicted),
         }
+    }
+
+    /// Lets the consumer groups leave the holes that a trim is about to delete. Afterwards, those would look like lost records.
+    pub async fn prepare_trim(
+        &self,
+        proof: &Proof<may::Manage>,
+        topic_id: Option<TopicId>,
+        trims: &[(PartitionNumber, Option<i64>)],
+    ) {
+        let topic = self.catalog.view().shared_topic(proof.name()).cloned();
+        let Some(topic) =
+            topic.filter(|it| it.config.compact() && topic_id.is_none_or(|id| id == it.id))
+        else {
+            return;
+        };
+        let passing = async {
+            // The trim itself reports what is wrong with it.
+            if let Ok(deletions) = self.topics.check_trims(&topic, trims).await {
+                self.ask_all(DeletionStep::PassHoles, &deletions, Plan::default())
+                    .await;
+            }
+        };
+        let _ = timeout(COUNT_TIMEOUT, passing.boxed()).await;
     }
 
     /// Lets the consumer groups count what they have lost. One that does not hear of it counts when it is next looked at.

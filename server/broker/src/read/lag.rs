@@ -8,10 +8,12 @@ use kelda_proto::{
     internal::v1::{ReadRequest, ReadResponse, read_request::Question},
     v1::{GroupPosition, StartPosition},
 };
+use kelda_storage::Search;
+use kelda_types::Offset;
 use tokio::time::sleep;
 
-use super::Reader;
-use crate::{Error, partition::Partition, read::remote::LEADERS_AT_ONCE};
+use super::{Reader, local::LocalReader};
+use crate::{Error, compaction::bytes_before, partition::Partition, read::remote::LEADERS_AT_ONCE};
 
 /// The answers of logs to [`Reader::ask_logs`].
 pub(crate) type Logs = BTreeMap<PartitionId, ReadResponse>;
@@ -49,8 +51,20 @@ impl Reader {
         positions: Vec<(PartitionId, GroupPosition)>,
         wait_max: Duration,
     ) -> Logs {
+        self.ask_at(source, positions, Question::AppendTimeOffset, wait_max)
+            .await
+    }
+
+    /// The answers to a question about each of these positions, as far as they come in time.
+    pub(crate) async fn ask_at(
+        &self,
+        source: Source,
+        positions: Vec<(PartitionId, GroupPosition)>,
+        question: fn(i64) -> Question,
+        wait_max: Duration,
+    ) -> Logs {
         let asking = stream::iter(positions).map(|(id, position)| async move {
-            let question = Question::AppendTimeOffset(position.offset);
+            let question = question(position.offset);
             Some((
                 id,
                 self.ask_source(source, &position.topic, id, question)
@@ -140,6 +154,24 @@ impl Reader {
             ))
         });
         asking.buffered(LEADERS_AT_ONCE).try_collect().await
+    }
+}
+
+impl LocalReader {
+    /// The bytes from an offset on, to within a batch. As for retention, the copy of an open pass does not count.
+    pub(super) async fn bytes_from(&self, from: Offset) -> Result<u64, Error> {
+        let view = self.view();
+        let base = self.log.raft_group.compaction().base.unwrap_or_default();
+        let carry = self.log.carry_at(from.max(view.log_start));
+        let carried = carry.map_or(0, |it| base.bytes.saturating_sub(it.bytes_before));
+        let at = from.max(view.keep_from.offset);
+        if at < view.end
+            && let Some(row) = self.find(Search::Contains(at)).await?
+        {
+            let before = bytes_before(&self.log, &row, at).await;
+            return Ok(carried + view.end_bytes.saturating_sub(before));
+        }
+        Ok(carried)
     }
 }
 

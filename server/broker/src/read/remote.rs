@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::Reader;
 use crate::{
-    Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, partition::Partition,
+    Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, log::Log, partition::Partition,
     route::LeaderCall,
 };
 
@@ -240,25 +240,14 @@ impl Reader {
                 response.offset = reader.resolve(from_position(start)).await?.into();
             }
             Some(Question::Session(session)) => {
-                if log.raft_group.has_other_owner(&session.id, session.owner) {
-                    return Err(Error::SessionNotOwned);
-                }
-                let reached = log.raft_group.session_epoch(&session.id);
-                if let Some(current_epoch) = reached.filter(|reached| *reached > session.epoch) {
-                    return Err(Error::ProducerFenced {
-                        session: session.id.clone(),
-                        epoch: session.epoch,
-                        current_epoch,
-                    });
-                }
+                check_session(log, session)?;
                 response.last_sequence = log.raft_group.last_sequence(&session.id, session.epoch);
             }
             Some(Question::Fetch(fetch)) => {
                 let from = reader.resolve(Start::Offset(fetch.offset)).await?;
                 let bytes_max = fetch.bytes_max.unsigned_abs() as usize;
-                let (batches, base) = reader
-                    .read_versioned(from, Offset(u64::MAX), bytes_max)
-                    .await?;
+                let reading = reader.read_versioned(from, Offset(u64::MAX), bytes_max);
+                let (batches, base) = reading.await?;
                 response.batches = batches.iter().map(ReadBatch::stored).collect();
                 version = Some(base);
             }
@@ -279,6 +268,9 @@ impl Reader {
                 response.append_time_ms = reader.append_time_ms(from).await?;
                 response.hole_count = log.hole_count(from).boxed().await;
                 response.size_bytes = log.raft_group.stored_bytes();
+            }
+            Some(Question::SizeOffset(from)) => {
+                response.size_bytes = reader.bytes_from(offset(*from)).boxed().await?;
             }
             Some(Question::Scan(scan)) => {
                 let id = PartitionId::new(request.topic_id, request.partition);
@@ -327,6 +319,21 @@ impl Reader {
         found.sort_unstable();
         Ok(found)
     }
+}
+
+fn check_session(log: &Log, session: &read_request::Session) -> Result<(), Error> {
+    if log.raft_group.has_other_owner(&session.id, session.owner) {
+        return Err(Error::SessionNotOwned);
+    }
+    let reached = log.raft_group.session_epoch(&session.id);
+    if let Some(current_epoch) = reached.filter(|reached| *reached > session.epoch) {
+        return Err(Error::ProducerFenced {
+            session: session.id.clone(),
+            epoch: session.epoch,
+            current_epoch,
+        });
+    }
+    Ok(())
 }
 
 /// Decodes the error of a read or a trim. An offset out of range gets its own variant again, since callers take their bounds from it.

@@ -175,8 +175,10 @@ impl Scanning {
     fn judge(&mut self, page: &Page) {
         let mut fuel = 0;
         for record in page.records_from(self.found.next_offset) {
+            let before = self.found.records.len();
             // The scan ends in a hole.
             if record.offset >= self.scan.end_offset {
+                self.count_hole(before, self.scan.end_offset);
                 (self.found.next_offset, self.is_over) = (self.scan.end_offset, true);
                 return;
             }
@@ -192,6 +194,7 @@ impl Scanning {
                 Err(error) => self.add(record, error.to_string()),
             };
             if fits {
+                self.count_hole(before, record.offset);
                 self.found.next_offset = record.offset + 1;
                 self.found.scanned_bytes += framed_len(record.encoded.len()) as u64;
             }
@@ -201,6 +204,14 @@ impl Scanning {
             if self.is_over || fuel >= SLICE_FUEL {
                 return;
             }
+        }
+    }
+
+    /// Notes that the unscanned offsets up to `end` are empty. So many found records lie `before` them.
+    fn count_hole(&mut self, before: usize, end: i64) {
+        if end > self.found.next_offset {
+            self.found.holes.resize(before + 1, 0);
+            self.found.holes[before] += end - self.found.next_offset;
         }
     }
 

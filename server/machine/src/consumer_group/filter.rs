@@ -107,7 +107,10 @@ impl ConsumerGroup {
                     self.forget_damage(id, from..from + count);
                     self.skip_to(id, from + count, RecordState::Filtered);
                 }
-                Judged::Hole(count) => self.skip_to(id, from + count, RecordState::Passed),
+                Judged::Hole(count) => {
+                    self.forget_damage(id, from..from + count);
+                    self.skip_to(id, from + count, RecordState::Passed);
+                }
                 Judged::Failed(found, cause) => {
                     self.admit(id, from, &[*found]);
                     self.fail_if_read((id, from), cause);

@@ -109,6 +109,20 @@ impl ConsumerGroup {
         self.note_unread(id);
     }
 
+    /// Moves past offsets that have no record, if it still stands at the first.
+    pub fn pass_hole(&mut self, id: PartitionId, hole: Range<i64>) {
+        let next = self.partitions.get(&id).and_then(|it| it.next());
+        if hole.is_empty() || next != Some(hole.start) {
+            return;
+        }
+        if self.is_queue() {
+            self.skip_to(id, hole.end, RecordState::Passed);
+        } else if self.committed(id).is_none_or(|it| it == hole.start) {
+            // An earlier committed offset stays, so that its reader hears of the gap.
+            self.position_mut(id).offset = Some(hole.end);
+        }
+    }
+
     /// Compaction has removed these records, in a pass that began before the queue came to them. They count as holes, as if the
     /// pass had ended earlier. Only those that the queue has tried are lost.
     pub fn drop_compacted(&mut self, id: PartitionId, offsets: &[i64]) {

@@ -8,7 +8,10 @@ use kelda_proto::{
     internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
     v1::{GroupLoss, GroupPosition},
 };
-use tokio::{task::coop::consume_budget, time::Instant};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout_at},
+};
 
 use super::{
     Coordinator, Tenure, context::CoordinatorContext, dispatch::Serve, eviction::evict,
@@ -144,8 +147,11 @@ impl Round<'_> {
         if outline.catalog_version() > catalog.version() {
             return Err(Error::NotReady);
         }
-        let has_a_say =
-            outline.is_queue() || matches!(self.step, DeletionStep::Preview | DeletionStep::Done);
+        let has_a_say = outline.is_queue()
+            || matches!(
+                self.step,
+                DeletionStep::Preview | DeletionStep::PassHoles | DeletionStep::Done
+            );
         let mut behind = Vec::new();
         if let Some((id, offset)) = outline.needed_letter()
             && let Some(deletion) = self.deletions.get(&id).filter(|it| offset < it.end_offset)
@@ -196,6 +202,9 @@ impl Round<'_> {
                     let hold = evict(running, deletion.clone(), self.deadline).await;
                     answer.holds.push(hold);
                 }
+                DeletionStep::PassHoles => {
+                    let _ = timeout_at(self.deadline, pass_hole(running, deletion).boxed()).await;
+                }
                 DeletionStep::Done => running.with_state(|state, _| state.group.deleted(deletion)),
             }
             consume_budget().await;
@@ -232,6 +241,17 @@ impl Round<'_> {
             .map(|(id, end)| starts[id].hole_count.saturating_sub(end.hole_count));
         holes.sum::<u64>().cast_signed()
     }
+}
+
+/// `None` if the consumer group has read all of the deletion, or its next record cannot be read.
+async fn pass_hole(running: &Running, deletion: &Deletion) -> Option<()> {
+    let id = PartitionId::from(deletion);
+    let start = running.with_state(|state, _| state.group.first_unread(deletion))?;
+    let page = running.reader.page(&deletion.topic, id, start).await.ok()?;
+    let next = page.records_from(start).next()?.offset;
+    let hole = start..next.min(deletion.end_offset);
+    running.with_state(|state, _| state.group.pass_hole(id, hole));
+    Some(())
 }
 
 fn hold(group: &str, deletion: &Deletion, offset: i64) -> Hold {

@@ -181,11 +181,16 @@ pub(super) fn unfiltered<'a>(
     runs
 }
 
-/// All records of a scan that began at offset `next`. A scan does not tell holes from records that do not match.
+/// All records of a scan that began at offset `next`. Of the holes between two matches, a scan tells only the sum.
 pub(super) fn judged(scanned: Scanned, mut next: i64) -> Vec<Judged> {
-    let mut runs = Vec::new();
+    let (mut runs, mut holes) = (Vec::new(), scanned.holes.into_iter());
+    let mut pass = |runs: &mut Vec<Judged>, offsets: i64| {
+        let empty = holes.next().unwrap_or(0);
+        runs.extend((empty > 0).then_some(Judged::Hole(empty)));
+        runs.extend((offsets > empty).then_some(Judged::Unmatched(offsets - empty)));
+    };
     for record in scanned.records {
-        runs.extend((record.offset > next).then_some(Judged::Unmatched(record.offset - next)));
+        pass(&mut runs, record.offset - next);
         next = record.offset + 1;
         let found = found((&record).into());
         match runs.last_mut() {
@@ -194,8 +199,6 @@ pub(super) fn judged(scanned: Scanned, mut next: i64) -> Vec<Judged> {
             _ => runs.push(Judged::Matched(vec![found])),
         }
     }
-    runs.extend(
-        (scanned.next_offset > next).then_some(Judged::Unmatched(scanned.next_offset - next)),
-    );
+    pass(&mut runs, scanned.next_offset - next);
     runs
 }

@@ -9,7 +9,7 @@ use kelda_machine::{
     table,
     topic_config::Effective,
 };
-use kelda_proto::{GROUPS_TOPIC, internal::v1::ReadResponse, v1::GroupPosition};
+use kelda_proto::{GROUPS_TOPIC, internal::v1::read_request::Question, v1::GroupPosition};
 use kelda_telemetry::{GroupState, Lag};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use tokio::time::{Instant, sleep};
@@ -143,7 +143,7 @@ async fn measure(
     let (wall_ms, catalog) = (context.wall_ms(), context.catalog.view());
     let outline = Outline::of(tenure.table.table().rows(name)?, wall_ms, &catalog).ok()?;
     let (members, positions, logs) = inspect(context, tenure, name, &outline).await?;
-    let needed: BTreeMap<_, _> = outline.needed().collect();
+    let needed = needed_bytes(context, &outline, &logs).boxed().await;
     let lag = positions
         .iter()
         .try_fold(Lag::default(), |lag, (id, position)| {
@@ -153,8 +153,7 @@ async fn measure(
                 oldest_ms: lag.oldest_ms.max(position.lag_ms?),
                 retention_used: lag.retention_used.max(retention_used(
                     position,
-                    needed.get(id)?.unwrap_or(0),
-                    logs.get(id)?,
+                    *needed.get(id)?,
                     &config,
                 )),
             })
@@ -217,21 +216,49 @@ async fn inspect(
     })
 }
 
+/// The bytes that a consumer group needs of each log. Only a log with holes is asked: in others, records count as equally large.
+async fn needed_bytes(
+    context: &CoordinatorContext,
+    outline: &Outline,
+    logs: &Logs,
+) -> BTreeMap<PartitionId, f64> {
+    let (catalog, mut bytes, mut asked) = (context.catalog.view(), BTreeMap::new(), Vec::new());
+    for (id, needed) in outline.needed() {
+        let Some(log) = logs.get(&id) else { continue };
+        let offset = needed.unwrap_or(0).max(log.log_start_offset);
+        let share = (log.end_offset - offset).max(0) as f64
+            / (log.end_offset - log.log_start_offset).max(1) as f64;
+        bytes.insert(id, share * log.size_bytes as f64);
+        let position = outline.unread_position(id);
+        let config = catalog
+            .topic(&position.topic)
+            .map(|it| Effective::of(&it.config));
+        if config.is_some_and(|it| {
+            it.retention_bytes.is_some() && (it.compact || log.compacted_offset > 0)
+        }) {
+            asked.push((id, GroupPosition { offset, ..position }));
+        }
+    }
+    let sizes = context
+        .reader
+        .ask_at(
+            Source::QuietReplica,
+            asked,
+            Question::SizeOffset,
+            LAG_TIMEOUT,
+        )
+        .await;
+    bytes.extend(sizes.iter().map(|(id, it)| (*id, it.size_bytes as f64)));
+    bytes
+}
+
 /// The part of its topic's retention that the oldest unprocessed record has used, by age or by size.
-fn retention_used(
-    position: &GroupPosition,
-    needed_offset: i64,
-    log: &ReadResponse,
-    config: &Effective,
-) -> f64 {
+fn retention_used(position: &GroupPosition, needed_bytes: f64, config: &Effective) -> f64 {
     let retention_ms = config.retention_ms.filter(|_| !config.keep_until_settled);
     let by_age = retention_ms.map_or(0.0, |it| position.lag_ms() as f64 / it as f64);
-    // The records count as equally large.
-    let unprocessed = (log.end_offset - needed_offset.max(log.log_start_offset)).max(0);
-    let share = unprocessed as f64 / (log.end_offset - log.log_start_offset).max(1) as f64;
     let by_size = config
         .retention_bytes
-        .map_or(0.0, |it| share * log.size_bytes as f64 / it as f64);
+        .map_or(0.0, |it| needed_bytes / it as f64);
     by_age.max(by_size)
 }
 
