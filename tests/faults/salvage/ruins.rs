@@ -18,6 +18,31 @@ async fn missing_after_salvage(site: &Site) -> Names {
     missing(&saved).await.expect("it serves")
 }
 
+/// A killed node whose last commit is only in its write-ahead log. A checkpoint may follow any commit, and beat the kill.
+async fn killed_before_a_checkpoint() -> Site {
+    // The number of commits decides which of them fills the log.
+    for commits in 1..=20 {
+        let site = Site::with(&images().await.stopped);
+        let metadata = || METADATA.map(|it| fs::read(site.path("data").join(it)).expect("read"));
+        let (node, mut before) = (site.serve("data").await.expect("it starts"), None);
+        for _ in 0..commits {
+            before = Some(metadata());
+            site.run(
+                &format!(
+                    "--server {} produce orders late --partition 0",
+                    node.address
+                ),
+                0,
+            );
+        }
+        drop(node);
+        if before == Some(metadata()) {
+            return site;
+        }
+    }
+    panic!("a checkpoint came before each kill");
+}
+
 fn causes(report: &Value) -> Vec<&Value> {
     let ranges = report["partitions"][0]["ranges"].as_array();
     ranges
@@ -114,8 +139,8 @@ async fn the_offsets_in_a_lost_write_ahead_log_are_not_given_out_again() {
 
 #[tokio::test]
 async fn a_log_that_has_lost_its_last_frame_and_its_commit_marker_has_an_unknown_end() {
-    let image = &images().await.killed;
-    let site = Site::with(image);
+    let site = killed_before_a_checkpoint().await;
+    let image = Image::of(&site.path("data"));
     // A block and the commit marker both have the age of a transaction.
     let marker = fs::read(site.path("data/kelda.mirror.age")).expect("read");
     let is_last = |it: &&Page| it.file.ends_with("kelda.wal") && it.bytes[8..16] >= marker[4..12];
