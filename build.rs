@@ -222,7 +222,8 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec/mod.rs`.
-const GUARDED: [&str; 26] = [
+const GUARDED: [&str; 27] = [
+    "v1.BatchGetKeysRequest",
     "v1.PutKeyRequest",
     "v1.DecodeValuesRequest",
     "v1.GetTopicStatsRequest",

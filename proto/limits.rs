@@ -61,6 +61,8 @@ pub const RESTORE_SPARSE_RECORDS_MAX: usize = 8 * BATCH_RECORDS_MAX;
 pub const ACCESS_PAGE_ITEMS_MAX: usize = 1000;
 /// Most versions of a topic's schema.
 pub const SCHEMA_VERSIONS_MAX: usize = 1000;
+/// Most keys of a `BatchGetKeysRequest`.
+pub const BATCH_GET_KEYS_MAX: usize = 1000;
 /// Most values of a `DecodeValuesRequest`.
 pub const DECODE_VALUES_MAX: usize = 10_000;
 /// Most invalid records that a `ProduceAck` lists.

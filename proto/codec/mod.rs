@@ -15,15 +15,16 @@ use tonic_prost::ProstEncoder;
 use crate::{
     batch::{nested_items, nested_numbers},
     limits::{
-        ACCESS_PAGE_ITEMS_MAX, DECODE_VALUES_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX,
-        PARTITIONS_MAX, RESTORE_BATCHES_MAX, RESTORE_SPARSE_RECORDS_MAX, SCHEMA_VERSIONS_MAX,
+        ACCESS_PAGE_ITEMS_MAX, BATCH_GET_KEYS_MAX, DECODE_VALUES_MAX, GROUP_REQUEST_BYTES_MAX,
+        GROUP_REQUEST_ITEMS_MAX, PARTITIONS_MAX, RESTORE_BATCHES_MAX, RESTORE_SPARSE_RECORDS_MAX,
+        SCHEMA_VERSIONS_MAX,
     },
     v1::{
-        AddGrantsRequest, BeginRestoreRequest, CheckPermissionRequest, CommitOffsetsRequest,
-        ConsumeRequest, CreateGroupRequest, CreateTokenRequest, DecodeValuesRequest,
-        DeleteRecordsRequest, FinishRestoreRequest, GetGroupStatsRequest, GetTopicStatsRequest,
-        ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
-        ProduceStreamRequest, PutKeyRequest, ReceiveRequest, RemoveGrantsRequest,
+        AddGrantsRequest, BatchGetKeysRequest, BeginRestoreRequest, CheckPermissionRequest,
+        CommitOffsetsRequest, ConsumeRequest, CreateGroupRequest, CreateTokenRequest,
+        DecodeValuesRequest, DeleteRecordsRequest, FinishRestoreRequest, GetGroupStatsRequest,
+        GetTopicStatsRequest, ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest,
+        ProduceRequest, ProduceStreamRequest, PutKeyRequest, ReceiveRequest, RemoveGrantsRequest,
         ResetOffsetsRequest, RestoreRecordsRequest, SettleRequest, SubscribeRequest,
         UpdateGroupRequest, UpdateTopicRequest,
     },
@@ -97,6 +98,13 @@ impl Guard for ProduceStreamRequest {
 impl Guard for PutKeyRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         check_records(encoded, &[4])
+    }
+}
+
+impl Guard for BatchGetKeysRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        let refusal = "too many keys: send at most 1,000 at once";
+        check_items(encoded, &[2], BATCH_GET_KEYS_MAX, refusal)
     }
 }
 

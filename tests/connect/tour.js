@@ -250,6 +250,7 @@ async function tables({ call, refused, eventually }, name) {
   );
   const entry = { value, headers, revision: "1" };
   const { topicId } = await call("GetKey", key, { entry });
+  await call("BatchGetKeys", { topic, keys: [""] }, { results: [{ entry }] });
   await call("ListKeys", { topic }, { entries: [entry] });
   await call("ListKeyRevisions", key, { entries: [entry] });
   await call("WatchKeys", key, [{ topicId }], { first: true });

@@ -108,6 +108,11 @@ fn about_tables(call: &str) -> Vec<u8> {
             ttl_ms: Some(1),
             ..Default::default()
         }),
+        "BatchGetKeys" => framed(&v1::BatchGetKeysRequest {
+            topic,
+            keys: vec!["key".into(); 3],
+            topic_id: None,
+        }),
         "CompactTopic" | "DescribeTable" => framed(&v1::CompactTopicRequest {
             topic,
             topic_id: None,

@@ -380,6 +380,180 @@ func (x *GetKeyResponse) GetSchemaVersion() int32 {
 	return 0
 }
 
+// Asks for the values of keys.
+type BatchGetKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// 1 to 1,000 keys, of any partitions. A key may be empty, and may come twice.
+	Keys [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// See TableService.
+	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchGetKeysRequest) Reset() {
+	*x = BatchGetKeysRequest{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchGetKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchGetKeysRequest) ProtoMessage() {}
+
+func (x *BatchGetKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchGetKeysRequest.ProtoReflect.Descriptor instead.
+func (*BatchGetKeysRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BatchGetKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *BatchGetKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *BatchGetKeysRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// The values of the first keys of a request, or of all.
+type BatchGetKeysResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each answered key, in the order of the request.
+	Results []*KeyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// As in GetKeyResponse.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// As in GetKeyResponse.
+	SchemaVersion int32 `protobuf:"varint,3,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchGetKeysResponse) Reset() {
+	*x = BatchGetKeysResponse{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchGetKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchGetKeysResponse) ProtoMessage() {}
+
+func (x *BatchGetKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchGetKeysResponse.ProtoReflect.Descriptor instead.
+func (*BatchGetKeysResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BatchGetKeysResponse) GetResults() []*KeyResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *BatchGetKeysResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *BatchGetKeysResponse) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+// The value of one key among many.
+type KeyResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its newest record. Absent: the key is absent.
+	Entry         *KeyEntry `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyResult) Reset() {
+	*x = KeyResult{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyResult) ProtoMessage() {}
+
+func (x *KeyResult) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyResult.ProtoReflect.Descriptor instead.
+func (*KeyResult) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *KeyResult) GetEntry() *KeyEntry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
 // Asks for a key to be written.
 type PutKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -416,7 +590,7 @@ type PutKeyRequest struct {
 
 func (x *PutKeyRequest) Reset() {
 	*x = PutKeyRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +602,7 @@ func (x *PutKeyRequest) String() string {
 func (*PutKeyRequest) ProtoMessage() {}
 
 func (x *PutKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +615,7 @@ func (x *PutKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKeyRequest.ProtoReflect.Descriptor instead.
 func (*PutKeyRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutKeyRequest) GetTopic() string {
@@ -583,7 +757,7 @@ type PutKeyResponse struct {
 
 func (x *PutKeyResponse) Reset() {
 	*x = PutKeyResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +769,7 @@ func (x *PutKeyResponse) String() string {
 func (*PutKeyResponse) ProtoMessage() {}
 
 func (x *PutKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +782,7 @@ func (x *PutKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKeyResponse.ProtoReflect.Descriptor instead.
 func (*PutKeyResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PutKeyResponse) GetRevision() int64 {
@@ -665,7 +839,7 @@ type DeleteKeyRequest struct {
 
 func (x *DeleteKeyRequest) Reset() {
 	*x = DeleteKeyRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +851,7 @@ func (x *DeleteKeyRequest) String() string {
 func (*DeleteKeyRequest) ProtoMessage() {}
 
 func (x *DeleteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +864,7 @@ func (x *DeleteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeyRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteKeyRequest) GetTopic() string {
@@ -788,7 +962,7 @@ type DeleteKeyResponse struct {
 
 func (x *DeleteKeyResponse) Reset() {
 	*x = DeleteKeyResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +974,7 @@ func (x *DeleteKeyResponse) String() string {
 func (*DeleteKeyResponse) ProtoMessage() {}
 
 func (x *DeleteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +987,7 @@ func (x *DeleteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeyResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteKeyResponse) GetRevision() int64 {
@@ -865,7 +1039,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1051,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1064,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListKeysRequest) GetTopic() string {
@@ -952,7 +1126,7 @@ type ListKeysResponse struct {
 
 func (x *ListKeysResponse) Reset() {
 	*x = ListKeysResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1138,7 @@ func (x *ListKeysResponse) String() string {
 func (*ListKeysResponse) ProtoMessage() {}
 
 func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1151,7 @@ func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListKeysResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListKeysResponse) GetEntries() []*KeyEntry {
@@ -1029,7 +1203,7 @@ type ListKeyRevisionsRequest struct {
 
 func (x *ListKeyRevisionsRequest) Reset() {
 	*x = ListKeyRevisionsRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1215,7 @@ func (x *ListKeyRevisionsRequest) String() string {
 func (*ListKeyRevisionsRequest) ProtoMessage() {}
 
 func (x *ListKeyRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1228,7 @@ func (x *ListKeyRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListKeyRevisionsRequest) GetTopic() string {
@@ -1116,7 +1290,7 @@ type ListKeyRevisionsResponse struct {
 
 func (x *ListKeyRevisionsResponse) Reset() {
 	*x = ListKeyRevisionsResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1302,7 @@ func (x *ListKeyRevisionsResponse) String() string {
 func (*ListKeyRevisionsResponse) ProtoMessage() {}
 
 func (x *ListKeyRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1315,7 @@ func (x *ListKeyRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListKeyRevisionsResponse) GetEntries() []*KeyEntry {
@@ -1196,7 +1370,7 @@ type WatchKeysRequest struct {
 
 func (x *WatchKeysRequest) Reset() {
 	*x = WatchKeysRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1382,7 @@ func (x *WatchKeysRequest) String() string {
 func (*WatchKeysRequest) ProtoMessage() {}
 
 func (x *WatchKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1395,7 @@ func (x *WatchKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeysRequest.ProtoReflect.Descriptor instead.
 func (*WatchKeysRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchKeysRequest) GetTopic() string {
@@ -1314,7 +1488,7 @@ type WatchKeysResponse struct {
 
 func (x *WatchKeysResponse) Reset() {
 	*x = WatchKeysResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1500,7 @@ func (x *WatchKeysResponse) String() string {
 func (*WatchKeysResponse) ProtoMessage() {}
 
 func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1513,7 @@ func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeysResponse.ProtoReflect.Descriptor instead.
 func (*WatchKeysResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchKeysResponse) GetEntries() []*KeyEntry {
@@ -1390,7 +1564,7 @@ type CompactTopicRequest struct {
 
 func (x *CompactTopicRequest) Reset() {
 	*x = CompactTopicRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1576,7 @@ func (x *CompactTopicRequest) String() string {
 func (*CompactTopicRequest) ProtoMessage() {}
 
 func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1589,7 @@ func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicRequest.ProtoReflect.Descriptor instead.
 func (*CompactTopicRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CompactTopicRequest) GetTopic() string {
@@ -1445,7 +1619,7 @@ type CompactTopicResponse struct {
 
 func (x *CompactTopicResponse) Reset() {
 	*x = CompactTopicResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1631,7 @@ func (x *CompactTopicResponse) String() string {
 func (*CompactTopicResponse) ProtoMessage() {}
 
 func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1644,7 @@ func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicResponse.ProtoReflect.Descriptor instead.
 func (*CompactTopicResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CompactTopicResponse) GetPartitions() []*TablePartition {
@@ -1500,7 +1674,7 @@ type DescribeTableRequest struct {
 
 func (x *DescribeTableRequest) Reset() {
 	*x = DescribeTableRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1686,7 @@ func (x *DescribeTableRequest) String() string {
 func (*DescribeTableRequest) ProtoMessage() {}
 
 func (x *DescribeTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1699,7 @@ func (x *DescribeTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTableRequest.ProtoReflect.Descriptor instead.
 func (*DescribeTableRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DescribeTableRequest) GetTopic() string {
@@ -1555,7 +1729,7 @@ type DescribeTableResponse struct {
 
 func (x *DescribeTableResponse) Reset() {
 	*x = DescribeTableResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1741,7 @@ func (x *DescribeTableResponse) String() string {
 func (*DescribeTableResponse) ProtoMessage() {}
 
 func (x *DescribeTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1754,7 @@ func (x *DescribeTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTableResponse.ProtoReflect.Descriptor instead.
 func (*DescribeTableResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DescribeTableResponse) GetPartitions() []*TablePartition {
@@ -1634,7 +1808,7 @@ type TablePartition struct {
 
 func (x *TablePartition) Reset() {
 	*x = TablePartition{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1820,7 @@ func (x *TablePartition) String() string {
 func (*TablePartition) ProtoMessage() {}
 
 func (x *TablePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1833,7 @@ func (x *TablePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TablePartition.ProtoReflect.Descriptor instead.
 func (*TablePartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TablePartition) GetPartition() int32 {
@@ -1789,7 +1963,18 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\x0eGetKeyResponse\x12(\n" +
 	"\x05entry\x18\x01 \x01(\v2\x12.kelda.v1.KeyEntryR\x05entry\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12%\n" +
-	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"\xbf\x03\n" +
+	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"l\n" +
+	"\x13BatchGetKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x1e\n" +
+	"\btopic_id\x18\x03 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"\x87\x01\n" +
+	"\x14BatchGetKeysResponse\x12-\n" +
+	"\aresults\x18\x01 \x03(\v2\x13.kelda.v1.KeyResultR\aresults\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12%\n" +
+	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"5\n" +
+	"\tKeyResult\x12(\n" +
+	"\x05entry\x18\x01 \x01(\v2\x12.kelda.v1.KeyEntryR\x05entry\"\xbf\x03\n" +
 	"\rPutKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\fH\x01R\x03key\x88\x01\x01\x12\x14\n" +
@@ -1927,9 +2112,10 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\x13COMPACTION_HOLD_AGE\x10\x02\x12\x18\n" +
 	"\x14COMPACTION_HOLD_DISK\x10\x03\x12\x1b\n" +
 	"\x17COMPACTION_HOLD_RESTORE\x10\x04\x12\x1b\n" +
-	"\x17COMPACTION_HOLD_FAILURE\x10\x052\xe9\x04\n" +
+	"\x17COMPACTION_HOLD_FAILURE\x10\x052\xbd\x05\n" +
 	"\fTableService\x12@\n" +
-	"\x06GetKey\x12\x17.kelda.v1.GetKeyRequest\x1a\x18.kelda.v1.GetKeyResponse\"\x03\x90\x02\x01\x12;\n" +
+	"\x06GetKey\x12\x17.kelda.v1.GetKeyRequest\x1a\x18.kelda.v1.GetKeyResponse\"\x03\x90\x02\x01\x12R\n" +
+	"\fBatchGetKeys\x12\x1d.kelda.v1.BatchGetKeysRequest\x1a\x1e.kelda.v1.BatchGetKeysResponse\"\x03\x90\x02\x01\x12;\n" +
 	"\x06PutKey\x12\x17.kelda.v1.PutKeyRequest\x1a\x18.kelda.v1.PutKeyResponse\x12D\n" +
 	"\tDeleteKey\x12\x1a.kelda.v1.DeleteKeyRequest\x1a\x1b.kelda.v1.DeleteKeyResponse\x12F\n" +
 	"\bListKeys\x12\x19.kelda.v1.ListKeysRequest\x1a\x1a.kelda.v1.ListKeysResponse\"\x03\x90\x02\x01\x12^\n" +
@@ -1952,63 +2138,70 @@ func file_kelda_v1_table_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_table_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_table_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_kelda_v1_table_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_kelda_v1_table_service_proto_goTypes = []any{
 	(CompactionHold)(0),              // 0: kelda.v1.CompactionHold
 	(*KeyEntry)(nil),                 // 1: kelda.v1.KeyEntry
 	(*KeyWriter)(nil),                // 2: kelda.v1.KeyWriter
 	(*GetKeyRequest)(nil),            // 3: kelda.v1.GetKeyRequest
 	(*GetKeyResponse)(nil),           // 4: kelda.v1.GetKeyResponse
-	(*PutKeyRequest)(nil),            // 5: kelda.v1.PutKeyRequest
-	(*PutKeyResponse)(nil),           // 6: kelda.v1.PutKeyResponse
-	(*DeleteKeyRequest)(nil),         // 7: kelda.v1.DeleteKeyRequest
-	(*DeleteKeyResponse)(nil),        // 8: kelda.v1.DeleteKeyResponse
-	(*ListKeysRequest)(nil),          // 9: kelda.v1.ListKeysRequest
-	(*ListKeysResponse)(nil),         // 10: kelda.v1.ListKeysResponse
-	(*ListKeyRevisionsRequest)(nil),  // 11: kelda.v1.ListKeyRevisionsRequest
-	(*ListKeyRevisionsResponse)(nil), // 12: kelda.v1.ListKeyRevisionsResponse
-	(*WatchKeysRequest)(nil),         // 13: kelda.v1.WatchKeysRequest
-	(*WatchKeysResponse)(nil),        // 14: kelda.v1.WatchKeysResponse
-	(*CompactTopicRequest)(nil),      // 15: kelda.v1.CompactTopicRequest
-	(*CompactTopicResponse)(nil),     // 16: kelda.v1.CompactTopicResponse
-	(*DescribeTableRequest)(nil),     // 17: kelda.v1.DescribeTableRequest
-	(*DescribeTableResponse)(nil),    // 18: kelda.v1.DescribeTableResponse
-	(*TablePartition)(nil),           // 19: kelda.v1.TablePartition
-	(*Header)(nil),                   // 20: kelda.v1.Header
+	(*BatchGetKeysRequest)(nil),      // 5: kelda.v1.BatchGetKeysRequest
+	(*BatchGetKeysResponse)(nil),     // 6: kelda.v1.BatchGetKeysResponse
+	(*KeyResult)(nil),                // 7: kelda.v1.KeyResult
+	(*PutKeyRequest)(nil),            // 8: kelda.v1.PutKeyRequest
+	(*PutKeyResponse)(nil),           // 9: kelda.v1.PutKeyResponse
+	(*DeleteKeyRequest)(nil),         // 10: kelda.v1.DeleteKeyRequest
+	(*DeleteKeyResponse)(nil),        // 11: kelda.v1.DeleteKeyResponse
+	(*ListKeysRequest)(nil),          // 12: kelda.v1.ListKeysRequest
+	(*ListKeysResponse)(nil),         // 13: kelda.v1.ListKeysResponse
+	(*ListKeyRevisionsRequest)(nil),  // 14: kelda.v1.ListKeyRevisionsRequest
+	(*ListKeyRevisionsResponse)(nil), // 15: kelda.v1.ListKeyRevisionsResponse
+	(*WatchKeysRequest)(nil),         // 16: kelda.v1.WatchKeysRequest
+	(*WatchKeysResponse)(nil),        // 17: kelda.v1.WatchKeysResponse
+	(*CompactTopicRequest)(nil),      // 18: kelda.v1.CompactTopicRequest
+	(*CompactTopicResponse)(nil),     // 19: kelda.v1.CompactTopicResponse
+	(*DescribeTableRequest)(nil),     // 20: kelda.v1.DescribeTableRequest
+	(*DescribeTableResponse)(nil),    // 21: kelda.v1.DescribeTableResponse
+	(*TablePartition)(nil),           // 22: kelda.v1.TablePartition
+	(*Header)(nil),                   // 23: kelda.v1.Header
 }
 var file_kelda_v1_table_service_proto_depIdxs = []int32{
-	20, // 0: kelda.v1.KeyEntry.headers:type_name -> kelda.v1.Header
+	23, // 0: kelda.v1.KeyEntry.headers:type_name -> kelda.v1.Header
 	1,  // 1: kelda.v1.GetKeyResponse.entry:type_name -> kelda.v1.KeyEntry
-	20, // 2: kelda.v1.PutKeyRequest.headers:type_name -> kelda.v1.Header
-	2,  // 3: kelda.v1.PutKeyRequest.writer:type_name -> kelda.v1.KeyWriter
-	2,  // 4: kelda.v1.DeleteKeyRequest.writer:type_name -> kelda.v1.KeyWriter
-	1,  // 5: kelda.v1.ListKeysResponse.entries:type_name -> kelda.v1.KeyEntry
-	1,  // 6: kelda.v1.ListKeyRevisionsResponse.entries:type_name -> kelda.v1.KeyEntry
-	1,  // 7: kelda.v1.WatchKeysResponse.entries:type_name -> kelda.v1.KeyEntry
-	19, // 8: kelda.v1.CompactTopicResponse.partitions:type_name -> kelda.v1.TablePartition
-	19, // 9: kelda.v1.DescribeTableResponse.partitions:type_name -> kelda.v1.TablePartition
-	0,  // 10: kelda.v1.TablePartition.hold:type_name -> kelda.v1.CompactionHold
-	3,  // 11: kelda.v1.TableService.GetKey:input_type -> kelda.v1.GetKeyRequest
-	5,  // 12: kelda.v1.TableService.PutKey:input_type -> kelda.v1.PutKeyRequest
-	7,  // 13: kelda.v1.TableService.DeleteKey:input_type -> kelda.v1.DeleteKeyRequest
-	9,  // 14: kelda.v1.TableService.ListKeys:input_type -> kelda.v1.ListKeysRequest
-	11, // 15: kelda.v1.TableService.ListKeyRevisions:input_type -> kelda.v1.ListKeyRevisionsRequest
-	13, // 16: kelda.v1.TableService.WatchKeys:input_type -> kelda.v1.WatchKeysRequest
-	15, // 17: kelda.v1.TableService.CompactTopic:input_type -> kelda.v1.CompactTopicRequest
-	17, // 18: kelda.v1.TableService.DescribeTable:input_type -> kelda.v1.DescribeTableRequest
-	4,  // 19: kelda.v1.TableService.GetKey:output_type -> kelda.v1.GetKeyResponse
-	6,  // 20: kelda.v1.TableService.PutKey:output_type -> kelda.v1.PutKeyResponse
-	8,  // 21: kelda.v1.TableService.DeleteKey:output_type -> kelda.v1.DeleteKeyResponse
-	10, // 22: kelda.v1.TableService.ListKeys:output_type -> kelda.v1.ListKeysResponse
-	12, // 23: kelda.v1.TableService.ListKeyRevisions:output_type -> kelda.v1.ListKeyRevisionsResponse
-	14, // 24: kelda.v1.TableService.WatchKeys:output_type -> kelda.v1.WatchKeysResponse
-	16, // 25: kelda.v1.TableService.CompactTopic:output_type -> kelda.v1.CompactTopicResponse
-	18, // 26: kelda.v1.TableService.DescribeTable:output_type -> kelda.v1.DescribeTableResponse
-	19, // [19:27] is the sub-list for method output_type
-	11, // [11:19] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 2: kelda.v1.BatchGetKeysResponse.results:type_name -> kelda.v1.KeyResult
+	1,  // 3: kelda.v1.KeyResult.entry:type_name -> kelda.v1.KeyEntry
+	23, // 4: kelda.v1.PutKeyRequest.headers:type_name -> kelda.v1.Header
+	2,  // 5: kelda.v1.PutKeyRequest.writer:type_name -> kelda.v1.KeyWriter
+	2,  // 6: kelda.v1.DeleteKeyRequest.writer:type_name -> kelda.v1.KeyWriter
+	1,  // 7: kelda.v1.ListKeysResponse.entries:type_name -> kelda.v1.KeyEntry
+	1,  // 8: kelda.v1.ListKeyRevisionsResponse.entries:type_name -> kelda.v1.KeyEntry
+	1,  // 9: kelda.v1.WatchKeysResponse.entries:type_name -> kelda.v1.KeyEntry
+	22, // 10: kelda.v1.CompactTopicResponse.partitions:type_name -> kelda.v1.TablePartition
+	22, // 11: kelda.v1.DescribeTableResponse.partitions:type_name -> kelda.v1.TablePartition
+	0,  // 12: kelda.v1.TablePartition.hold:type_name -> kelda.v1.CompactionHold
+	3,  // 13: kelda.v1.TableService.GetKey:input_type -> kelda.v1.GetKeyRequest
+	5,  // 14: kelda.v1.TableService.BatchGetKeys:input_type -> kelda.v1.BatchGetKeysRequest
+	8,  // 15: kelda.v1.TableService.PutKey:input_type -> kelda.v1.PutKeyRequest
+	10, // 16: kelda.v1.TableService.DeleteKey:input_type -> kelda.v1.DeleteKeyRequest
+	12, // 17: kelda.v1.TableService.ListKeys:input_type -> kelda.v1.ListKeysRequest
+	14, // 18: kelda.v1.TableService.ListKeyRevisions:input_type -> kelda.v1.ListKeyRevisionsRequest
+	16, // 19: kelda.v1.TableService.WatchKeys:input_type -> kelda.v1.WatchKeysRequest
+	18, // 20: kelda.v1.TableService.CompactTopic:input_type -> kelda.v1.CompactTopicRequest
+	20, // 21: kelda.v1.TableService.DescribeTable:input_type -> kelda.v1.DescribeTableRequest
+	4,  // 22: kelda.v1.TableService.GetKey:output_type -> kelda.v1.GetKeyResponse
+	6,  // 23: kelda.v1.TableService.BatchGetKeys:output_type -> kelda.v1.BatchGetKeysResponse
+	9,  // 24: kelda.v1.TableService.PutKey:output_type -> kelda.v1.PutKeyResponse
+	11, // 25: kelda.v1.TableService.DeleteKey:output_type -> kelda.v1.DeleteKeyResponse
+	13, // 26: kelda.v1.TableService.ListKeys:output_type -> kelda.v1.ListKeysResponse
+	15, // 27: kelda.v1.TableService.ListKeyRevisions:output_type -> kelda.v1.ListKeyRevisionsResponse
+	17, // 28: kelda.v1.TableService.WatchKeys:output_type -> kelda.v1.WatchKeysResponse
+	19, // 29: kelda.v1.TableService.CompactTopic:output_type -> kelda.v1.CompactTopicResponse
+	21, // 30: kelda.v1.TableService.DescribeTable:output_type -> kelda.v1.DescribeTableResponse
+	22, // [22:31] is the sub-list for method output_type
+	13, // [13:22] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_table_service_proto_init() }
@@ -2019,33 +2212,34 @@ func file_kelda_v1_table_service_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_table_service_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kelda_v1_table_service_proto_msgTypes[2].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[4].OneofWrappers = []any{
+	file_kelda_v1_table_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[7].OneofWrappers = []any{
 		(*PutKeyRequest_IfRevision)(nil),
 		(*PutKeyRequest_IfAbsent)(nil),
 		(*PutKeyRequest_IfPresent)(nil),
 	}
-	file_kelda_v1_table_service_proto_msgTypes[5].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[6].OneofWrappers = []any{
+	file_kelda_v1_table_service_proto_msgTypes[8].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[9].OneofWrappers = []any{
 		(*DeleteKeyRequest_IfRevision)(nil),
 		(*DeleteKeyRequest_IfPresent)(nil),
 	}
-	file_kelda_v1_table_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_kelda_v1_table_service_proto_msgTypes[10].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[12].OneofWrappers = []any{
+	file_kelda_v1_table_service_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[13].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[15].OneofWrappers = []any{
 		(*WatchKeysRequest_Key)(nil),
 		(*WatchKeysRequest_Prefix)(nil),
 	}
-	file_kelda_v1_table_service_proto_msgTypes[14].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[16].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[18].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_table_service_proto_rawDesc), len(file_kelda_v1_table_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	TableService_GetKey_FullMethodName           = "/kelda.v1.TableService/GetKey"
+	TableService_BatchGetKeys_FullMethodName     = "/kelda.v1.TableService/BatchGetKeys"
 	TableService_PutKey_FullMethodName           = "/kelda.v1.TableService/PutKey"
 	TableService_DeleteKey_FullMethodName        = "/kelda.v1.TableService/DeleteKey"
 	TableService_ListKeys_FullMethodName         = "/kelda.v1.TableService/ListKeys"
@@ -43,12 +44,17 @@ const (
 type TableServiceClient interface {
 	// Returns the newest record of a key, or KEY_NOT_FOUND.
 	GetKey(ctx context.Context, in *GetKeyRequest, opts ...grpc.CallOption) (*GetKeyResponse, error)
+	// As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+	//
+	// It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+	// after the first key, and before a key that fails. Only a failure of the first key fails the call.
+	BatchGetKeys(ctx context.Context, in *BatchGetKeysRequest, opts ...grpc.CallOption) (*BatchGetKeysResponse, error)
 	// Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce.
 	PutKey(ctx context.Context, in *PutKeyRequest, opts ...grpc.CallOption) (*PutKeyResponse, error)
 	// As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key.
 	DeleteKey(ctx context.Context, in *DeleteKeyRequest, opts ...grpc.CallOption) (*DeleteKeyResponse, error)
 	// Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-	// out, but may come again if it changes after its page.
+	// out. One that changes meanwhile may come more than once, and out of order.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error)
 	// Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
 	// topic, a key has only its newest record.
@@ -79,6 +85,16 @@ func (c *tableServiceClient) GetKey(ctx context.Context, in *GetKeyRequest, opts
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetKeyResponse)
 	err := c.cc.Invoke(ctx, TableService_GetKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tableServiceClient) BatchGetKeys(ctx context.Context, in *BatchGetKeysRequest, opts ...grpc.CallOption) (*BatchGetKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchGetKeysResponse)
+	err := c.cc.Invoke(ctx, TableService_BatchGetKeys_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -178,12 +194,17 @@ func (c *tableServiceClient) DescribeTable(ctx context.Context, in *DescribeTabl
 type TableServiceServer interface {
 	// Returns the newest record of a key, or KEY_NOT_FOUND.
 	GetKey(context.Context, *GetKeyRequest) (*GetKeyResponse, error)
+	// As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+	//
+	// It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+	// after the first key, and before a key that fails. Only a failure of the first key fails the call.
+	BatchGetKeys(context.Context, *BatchGetKeysRequest) (*BatchGetKeysResponse, error)
 	// Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce.
 	PutKey(context.Context, *PutKeyRequest) (*PutKeyResponse, error)
 	// As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key.
 	DeleteKey(context.Context, *DeleteKeyRequest) (*DeleteKeyResponse, error)
 	// Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-	// out, but may come again if it changes after its page.
+	// out. One that changes meanwhile may come more than once, and out of order.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error)
 	// Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
 	// topic, a key has only its newest record.
@@ -212,6 +233,9 @@ type UnimplementedTableServiceServer struct{}
 
 func (UnimplementedTableServiceServer) GetKey(context.Context, *GetKeyRequest) (*GetKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetKey not implemented")
+}
+func (UnimplementedTableServiceServer) BatchGetKeys(context.Context, *BatchGetKeysRequest) (*BatchGetKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BatchGetKeys not implemented")
 }
 func (UnimplementedTableServiceServer) PutKey(context.Context, *PutKeyRequest) (*PutKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PutKey not implemented")
@@ -269,6 +293,24 @@ func _TableService_GetKey_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TableServiceServer).GetKey(ctx, req.(*GetKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TableService_BatchGetKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BatchGetKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TableServiceServer).BatchGetKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TableService_BatchGetKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TableServiceServer).BatchGetKeys(ctx, req.(*BatchGetKeysRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -402,6 +444,10 @@ var TableService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetKey",
 			Handler:    _TableService_GetKey_Handler,
+		},
+		{
+			MethodName: "BatchGetKeys",
+			Handler:    _TableService_BatchGetKeys_Handler,
 		},
 		{
 			MethodName: "PutKey",

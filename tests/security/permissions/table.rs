@@ -53,6 +53,7 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Schema/ListSchemaVersions", "describe topic orders", &message!(ListSchemaVersionsRequest, topic: "orders")),
         rpc("Schema/DecodeValues", "describe topic orders", &message!(DecodeValuesRequest, topic: "orders")),
         rpc("Table/GetKey", "consume topic orders", &message!(GetKeyRequest, topic: "orders")),
+        rpc("Table/BatchGetKeys", "consume topic orders", &message!(BatchGetKeysRequest, topic: "orders")),
         rpc("Table/PutKey", "produce topic orders", &message!(PutKeyRequest, topic: "orders")),
         rpc("Table/DeleteKey", "produce topic orders", &message!(DeleteKeyRequest, topic: "orders")),
         rpc("Table/ListKeys", "consume topic orders", &message!(ListKeysRequest, topic: "orders")),

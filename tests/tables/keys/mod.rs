@@ -1,5 +1,6 @@
 //! The calls about keys, from bare stubs.
 
+mod batches;
 mod limits;
 mod lists;
 mod writes;

@@ -1474,6 +1474,12 @@ type GetKeyRequest = stubs.GetKeyRequest
 
 type GetKeyResponse = stubs.GetKeyResponse
 
+type BatchGetKeysRequest = stubs.BatchGetKeysRequest
+
+type BatchGetKeysResponse = stubs.BatchGetKeysResponse
+
+type KeyResult = stubs.KeyResult
+
 type PutKeyRequest = stubs.PutKeyRequest
 
 type PutKeyRequest_IfRevision = stubs.PutKeyRequest_IfRevision
@@ -1521,6 +1527,8 @@ type TablePartition = stubs.TablePartition
 var File_kelda_v1_table_service_proto = stubs.File_kelda_v1_table_service_proto
 
 const TableService_GetKey_FullMethodName = stubs.TableService_GetKey_FullMethodName
+
+const TableService_BatchGetKeys_FullMethodName = stubs.TableService_BatchGetKeys_FullMethodName
 
 const TableService_PutKey_FullMethodName = stubs.TableService_PutKey_FullMethodName
 

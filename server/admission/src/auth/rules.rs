@@ -60,7 +60,7 @@ impl Rule {
             | ("ConsumeService", "Fetch" | "GetRecord" | "Consume" | "Subscribe")
             | ("TopicService", "GetTopic" | "ListOffsets")
             | ("TableService", "GetKey" | "ListKeys" | "ListKeyRevisions" | "WatchKeys")
-            | ("TableService", "DescribeTable")
+            | ("TableService", "BatchGetKeys" | "DescribeTable")
             | ("SchemaService", "GetSchema" | "ListSchemaVersions" | "DecodeValues")
             | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
             | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")

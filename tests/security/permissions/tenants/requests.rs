@@ -83,6 +83,7 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Schema/DecodeValues", 2, r#"{"topic": "<topic>", "topicId": <id>, "values": ["CgF4", "/w=="]}"#),
 
     request("Table/GetKey", 1, r#"{"topic": "<topic>", "topicId": <id>, "key": "eA=="}"#),
+    request("Table/BatchGetKeys", 1, r#"{"topic": "<topic>", "topicId": <id>, "keys": ["eA=="]}"#),
     request("Table/PutKey", 1, r#"{"topic": "<topic>", "topicId": <id>, "key": "eA=="}"#),
     request("Table/DeleteKey", 1, r#"{"topic": "<topic>", "topicId": <id>, "key": "eA=="}"#),
     request("Table/ListKeys", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),

@@ -46,6 +46,11 @@ class TableServiceStub:
                 request_serializer=kelda_dot_v1_dot_table__service__pb2.GetKeyRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_table__service__pb2.GetKeyResponse.FromString,
                 _registered_method=True)
+        self.BatchGetKeys = channel.unary_unary(
+                '/kelda.v1.TableService/BatchGetKeys',
+                request_serializer=kelda_dot_v1_dot_table__service__pb2.BatchGetKeysRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_table__service__pb2.BatchGetKeysResponse.FromString,
+                _registered_method=True)
         self.PutKey = channel.unary_unary(
                 '/kelda.v1.TableService/PutKey',
                 request_serializer=kelda_dot_v1_dot_table__service__pb2.PutKeyRequest.SerializeToString,
@@ -100,6 +105,16 @@ class TableServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def BatchGetKeys(self, request, context):
+        """As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+
+        It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+        after the first key, and before a key that fails. Only a failure of the first key fails the call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PutKey(self, request, context):
         """Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce.
         """
@@ -116,7 +131,7 @@ class TableServiceServicer:
 
     def ListKeys(self, request, context):
         """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-        out, but may come again if it changes after its page.
+        out. One that changes meanwhile may come more than once, and out of order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -164,6 +179,11 @@ def add_TableServiceServicer_to_server(servicer, server):
                     servicer.GetKey,
                     request_deserializer=kelda_dot_v1_dot_table__service__pb2.GetKeyRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_table__service__pb2.GetKeyResponse.SerializeToString,
+            ),
+            'BatchGetKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.BatchGetKeys,
+                    request_deserializer=kelda_dot_v1_dot_table__service__pb2.BatchGetKeysRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_table__service__pb2.BatchGetKeysResponse.SerializeToString,
             ),
             'PutKey': grpc.unary_unary_rpc_method_handler(
                     servicer.PutKey,
@@ -235,6 +255,33 @@ class TableService:
             '/kelda.v1.TableService/GetKey',
             kelda_dot_v1_dot_table__service__pb2.GetKeyRequest.SerializeToString,
             kelda_dot_v1_dot_table__service__pb2.GetKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BatchGetKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.TableService/BatchGetKeys',
+            kelda_dot_v1_dot_table__service__pb2.BatchGetKeysRequest.SerializeToString,
+            kelda_dot_v1_dot_table__service__pb2.BatchGetKeysResponse.FromString,
             options,
             channel_credentials,
             insecure,

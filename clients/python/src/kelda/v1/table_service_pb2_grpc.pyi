@@ -42,13 +42,19 @@ class TableServiceStub:
     def __new__(cls, channel: _aio.Channel) -> TableServiceAsyncStub: ...
     GetKey: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.GetKeyRequest, _table_service_pb2.GetKeyResponse]
     """Returns the newest record of a key, or KEY_NOT_FOUND."""
+    BatchGetKeys: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.BatchGetKeysRequest, _table_service_pb2.BatchGetKeysResponse]
+    """As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+
+    It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+    after the first key, and before a key that fails. Only a failure of the first key fails the call.
+    """
     PutKey: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.PutKeyRequest, _table_service_pb2.PutKeyResponse]
     """Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce."""
     DeleteKey: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.DeleteKeyRequest, _table_service_pb2.DeleteKeyResponse]
     """As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key."""
     ListKeys: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.ListKeysRequest, _table_service_pb2.ListKeysResponse]
     """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-    out, but may come again if it changes after its page.
+    out. One that changes meanwhile may come more than once, and out of order.
     """
     ListKeyRevisions: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.ListKeyRevisionsRequest, _table_service_pb2.ListKeyRevisionsResponse]
     """Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
@@ -83,13 +89,19 @@ class TableServiceAsyncStub(TableServiceStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetKey: _aio.UnaryUnaryMultiCallable[_table_service_pb2.GetKeyRequest, _table_service_pb2.GetKeyResponse]  # type: ignore[assignment]
     """Returns the newest record of a key, or KEY_NOT_FOUND."""
+    BatchGetKeys: _aio.UnaryUnaryMultiCallable[_table_service_pb2.BatchGetKeysRequest, _table_service_pb2.BatchGetKeysResponse]  # type: ignore[assignment]
+    """As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+
+    It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+    after the first key, and before a key that fails. Only a failure of the first key fails the call.
+    """
     PutKey: _aio.UnaryUnaryMultiCallable[_table_service_pb2.PutKeyRequest, _table_service_pb2.PutKeyResponse]  # type: ignore[assignment]
     """Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce."""
     DeleteKey: _aio.UnaryUnaryMultiCallable[_table_service_pb2.DeleteKeyRequest, _table_service_pb2.DeleteKeyResponse]  # type: ignore[assignment]
     """As PutKey, with a tombstone. Without a condition, it also succeeds for an absent key."""
     ListKeys: _aio.UnaryUnaryMultiCallable[_table_service_pb2.ListKeysRequest, _table_service_pb2.ListKeysResponse]  # type: ignore[assignment]
     """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-    out, but may come again if it changes after its page.
+    out. One that changes meanwhile may come more than once, and out of order.
     """
     ListKeyRevisions: _aio.UnaryUnaryMultiCallable[_table_service_pb2.ListKeyRevisionsRequest, _table_service_pb2.ListKeyRevisionsResponse]  # type: ignore[assignment]
     """Lists the records of one key since it was last absent, oldest first, without a scan. An absent key has none. On a compacted
@@ -129,6 +141,18 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
         """Returns the newest record of a key, or KEY_NOT_FOUND."""
 
     @_abc_1.abstractmethod
+    def BatchGetKeys(
+        self,
+        request: _table_service_pb2.BatchGetKeysRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_table_service_pb2.BatchGetKeysResponse, _abc.Awaitable[_table_service_pb2.BatchGetKeysResponse]]:
+        """As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+
+        It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+        after the first key, and before a key that fails. Only a failure of the first key fails the call.
+        """
+
+    @_abc_1.abstractmethod
     def PutKey(
         self,
         request: _table_service_pb2.PutKeyRequest,
@@ -151,7 +175,7 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_table_service_pb2.ListKeysResponse, _abc.Awaitable[_table_service_pb2.ListKeysResponse]]:
         """Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-        out, but may come again if it changes after its page.
+        out. One that changes meanwhile may come more than once, and out of order.
         """
 
     @_abc_1.abstractmethod

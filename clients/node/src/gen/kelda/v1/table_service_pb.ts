@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/table_service.proto.
  */
 export const file_kelda_v1_table_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS90YWJsZV9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLmAQoIS2V5RW50cnkSCwoDa2V5GAEgASgMEhIKBXZhbHVlGAIgASgMSACIAQESFQoIcmV2aXNpb24YAyABKANIAYgBARIRCglwYXJ0aXRpb24YBCABKAUSIQoHaGVhZGVycxgFIAMoCzIQLmtlbGRhLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYBiABKAMSGwoOZXhwaXJlX3RpbWVfbXMYByABKANIAogBARIPCgdleHBpcmVkGAggASgIQggKBl92YWx1ZUILCglfcmV2aXNpb25CEQoPX2V4cGlyZV90aW1lX21zIikKCUtleVdyaXRlchIKCgJpZBgBIAEoCRIQCghzZXF1ZW5jZRgCIAEoBSJcCg1HZXRLZXlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhUKCHRvcGljX2lkGAMgASgESAGIAQFCBgoEX2tleUILCglfdG9waWNfaWQiXQoOR2V0S2V5UmVzcG9uc2USIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSLPAgoNUHV0S2V5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgNrZXkYAiABKAxIAYgBARINCgV2YWx1ZRgDIAEoDBIhCgdoZWFkZXJzGAQgAygLMhAua2VsZGEudjEuSGVhZGVyEhMKBnR0bF9tcxgFIAEoA0gCiAEBEhUKC2lmX3JldmlzaW9uGAYgASgDSAASEwoJaWZfYWJzZW50GAcgASgISAASFAoKaWZfcHJlc2VudBgIIAEoCEgAEhcKD2lkZW1wb3RlbmN5X2tleRgJIAEoCRIjCgZ3cml0ZXIYCiABKAsyEy5rZWxkYS52MS5LZXlXcml0ZXISEgoKanNvbl92YWx1ZRgLIAEoCBIVCgh0b3BpY19pZBgMIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgkKB190dGxfbXNCCwoJX3RvcGljX2lkImwKDlB1dEtleVJlc3BvbnNlEhUKCHJldmlzaW9uGAEgASgDSACIAQESEQoJcGFydGl0aW9uGAIgASgFEhEKCWR1cGxpY2F0ZRgDIAEoCBIQCgh0b3BpY19pZBgEIAEoBEILCglfcmV2aXNpb24i1wEKEERlbGV0ZUtleVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoDa2V5GAIgASgMSAGIAQESFQoLaWZfcmV2aXNpb24YAyABKANIABIUCgppZl9wcmVzZW50GAQgASgISAASFwoPaWRlbXBvdGVuY3lfa2V5GAUgASgJEiMKBndyaXRlchgGIAEoCzITLmtlbGRhLnYxLktleVdyaXRlchIVCgh0b3BpY19pZBgHIAEoBEgCiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgsKCV90b3BpY19pZCJvChFEZWxldGVLZXlSZXNwb25zZRIVCghyZXZpc2lvbhgBIAEoA0gAiAEBEhEKCXBhcnRpdGlvbhgCIAEoBRIRCglkdXBsaWNhdGUYAyABKAgSEAoIdG9waWNfaWQYBCABKARCCwoJX3JldmlzaW9uIo4BCg9MaXN0S2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSDgoGcHJlZml4GAIgASgMEhEKCWtleXNfb25seRgDIAEoCBIRCglwYWdlX3NpemUYBCABKAUSEgoKcGFnZV90b2tlbhgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJ6ChBMaXN0S2V5c1Jlc3BvbnNlEiMKB2VudHJpZXMYASADKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSEAoIdG9waWNfaWQYAyABKAQSFgoOc2NoZW1hX3ZlcnNpb24YBCABKAUivQEKF0xpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhsKDmFmdGVyX3JldmlzaW9uGAMgASgDSAGIAQESEQoJcGFnZV9zaXplGAQgASgFEhIKCnBhZ2VfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAogBAUIGCgRfa2V5QhEKD19hZnRlcl9yZXZpc2lvbkILCglfdG9waWNfaWQiggEKGExpc3RLZXlSZXZpc2lvbnNSZXNwb25zZRIjCgdlbnRyaWVzGAEgAygLMhIua2VsZGEudjEuS2V5RW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhAKCHRvcGljX2lkGAMgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAQgASgFIpoBChBXYXRjaEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KA2tleRgCIAEoDEgAEhAKBnByZWZpeBgDIAEoDEgAEhQKDGNoYW5nZXNfb25seRgEIAEoCBIUCgxyZXN1bWVfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAYgBAUIGCgRrZXlzQgsKCV90b3BpY19pZCKJAQoRV2F0Y2hLZXlzUmVzcG9uc2USIwoHZW50cmllcxgBIAMoCzISLmtlbGRhLnYxLktleUVudHJ5Eg8KB2N1cnJlbnQYAiABKAgSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhAKCHRvcGljX2lkGAQgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgFIkgKE0NvbXBhY3RUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiVgoUQ29tcGFjdFRvcGljUmVzcG9uc2USLAoKcGFydGl0aW9ucxgBIAMoCzIYLmtlbGRhLnYxLlRhYmxlUGFydGl0aW9uEhAKCHRvcGljX2lkGAIgASgEIkkKFERlc2NyaWJlVGFibGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQFCCwoJX3RvcGljX2lkIlcKFURlc2NyaWJlVGFibGVSZXNwb25zZRIsCgpwYXJ0aXRpb25zGAEgAygLMhgua2VsZGEudjEuVGFibGVQYXJ0aXRpb24SEAoIdG9waWNfaWQYAiABKAQigAMKDlRhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgDEhIKCmVuZF9vZmZzZXQYAyABKAMSGAoQY29tcGFjdGVkX29mZnNldBgEIAEoAxIZChFjb21wYWN0ZWRfcmVjb3JkcxgFIAEoAxIXCg9jb21wYWN0ZWRfYnl0ZXMYBiABKAMSGQoRdG9tYnN0b25lX2hvcml6b24YByABKAMSEgoKY29tcGFjdGluZxgIIAEoCBIYChBwcm9ncmVzc19wZXJjZW50GAkgASgFEiYKBGhvbGQYCiABKA4yGC5rZWxkYS52MS5Db21wYWN0aW9uSG9sZBIWCglrZXlfY291bnQYCyABKANIAIgBARITCgtpbmRleF9ieXRlcxgMIAEoAxIZChFtaXNwbGFjZWRfcmVjb3JkcxgNIAEoAxIYChBoYXNfbG9zdF9yZWNvcmRzGA4gASgIQgwKCl9rZXlfY291bnQqwgEKDkNvbXBhY3Rpb25Ib2xkEh8KG0NPTVBBQ1RJT05fSE9MRF9VTlNQRUNJRklFRBAAEiIKHkNPTVBBQ1RJT05fSE9MRF9DT05TVU1FUl9HUk9VUBABEhcKE0NPTVBBQ1RJT05fSE9MRF9BR0UQAhIYChRDT01QQUNUSU9OX0hPTERfRElTSxADEhsKF0NPTVBBQ1RJT05fSE9MRF9SRVNUT1JFEAQSGwoXQ09NUEFDVElPTl9IT0xEX0ZBSUxVUkUQBTLpBAoMVGFibGVTZXJ2aWNlEkAKBkdldEtleRIXLmtlbGRhLnYxLkdldEtleVJlcXVlc3QaGC5rZWxkYS52MS5HZXRLZXlSZXNwb25zZSIDkAIBEjsKBlB1dEtleRIXLmtlbGRhLnYxLlB1dEtleVJlcXVlc3QaGC5rZWxkYS52MS5QdXRLZXlSZXNwb25zZRJECglEZWxldGVLZXkSGi5rZWxkYS52MS5EZWxldGVLZXlSZXF1ZXN0Ghsua2VsZGEudjEuRGVsZXRlS2V5UmVzcG9uc2USRgoITGlzdEtleXMSGS5rZWxkYS52MS5MaXN0S2V5c1JlcXVlc3QaGi5rZWxkYS52MS5MaXN0S2V5c1Jlc3BvbnNlIgOQAgESXgoQTGlzdEtleVJldmlzaW9ucxIhLmtlbGRhLnYxLkxpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0GiIua2VsZGEudjEuTGlzdEtleVJldmlzaW9uc1Jlc3BvbnNlIgOQAgESRgoJV2F0Y2hLZXlzEhoua2VsZGEudjEuV2F0Y2hLZXlzUmVxdWVzdBobLmtlbGRhLnYxLldhdGNoS2V5c1Jlc3BvbnNlMAESTQoMQ29tcGFjdFRvcGljEh0ua2VsZGEudjEuQ29tcGFjdFRvcGljUmVxdWVzdBoeLmtlbGRhLnYxLkNvbXBhY3RUb3BpY1Jlc3BvbnNlElUKDURlc2NyaWJlVGFibGUSHi5rZWxkYS52MS5EZXNjcmliZVRhYmxlUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlVGFibGVSZXNwb25zZSIDkAIBQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_record]);
+  fileDesc("ChxrZWxkYS92MS90YWJsZV9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLmAQoIS2V5RW50cnkSCwoDa2V5GAEgASgMEhIKBXZhbHVlGAIgASgMSACIAQESFQoIcmV2aXNpb24YAyABKANIAYgBARIRCglwYXJ0aXRpb24YBCABKAUSIQoHaGVhZGVycxgFIAMoCzIQLmtlbGRhLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYBiABKAMSGwoOZXhwaXJlX3RpbWVfbXMYByABKANIAogBARIPCgdleHBpcmVkGAggASgIQggKBl92YWx1ZUILCglfcmV2aXNpb25CEQoPX2V4cGlyZV90aW1lX21zIikKCUtleVdyaXRlchIKCgJpZBgBIAEoCRIQCghzZXF1ZW5jZRgCIAEoBSJcCg1HZXRLZXlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhUKCHRvcGljX2lkGAMgASgESAGIAQFCBgoEX2tleUILCglfdG9waWNfaWQiXQoOR2V0S2V5UmVzcG9uc2USIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSJWChNCYXRjaEdldEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEgwKBGtleXMYAiADKAwSFQoIdG9waWNfaWQYAyABKARIAIgBAUILCglfdG9waWNfaWQiZgoUQmF0Y2hHZXRLZXlzUmVzcG9uc2USJAoHcmVzdWx0cxgBIAMoCzITLmtlbGRhLnYxLktleVJlc3VsdBIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSIuCglLZXlSZXN1bHQSIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeSLPAgoNUHV0S2V5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgNrZXkYAiABKAxIAYgBARINCgV2YWx1ZRgDIAEoDBIhCgdoZWFkZXJzGAQgAygLMhAua2VsZGEudjEuSGVhZGVyEhMKBnR0bF9tcxgFIAEoA0gCiAEBEhUKC2lmX3JldmlzaW9uGAYgASgDSAASEwoJaWZfYWJzZW50GAcgASgISAASFAoKaWZfcHJlc2VudBgIIAEoCEgAEhcKD2lkZW1wb3RlbmN5X2tleRgJIAEoCRIjCgZ3cml0ZXIYCiABKAsyEy5rZWxkYS52MS5LZXlXcml0ZXISEgoKanNvbl92YWx1ZRgLIAEoCBIVCgh0b3BpY19pZBgMIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgkKB190dGxfbXNCCwoJX3RvcGljX2lkImwKDlB1dEtleVJlc3BvbnNlEhUKCHJldmlzaW9uGAEgASgDSACIAQESEQoJcGFydGl0aW9uGAIgASgFEhEKCWR1cGxpY2F0ZRgDIAEoCBIQCgh0b3BpY19pZBgEIAEoBEILCglfcmV2aXNpb24i1wEKEERlbGV0ZUtleVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoDa2V5GAIgASgMSAGIAQESFQoLaWZfcmV2aXNpb24YAyABKANIABIUCgppZl9wcmVzZW50GAQgASgISAASFwoPaWRlbXBvdGVuY3lfa2V5GAUgASgJEiMKBndyaXRlchgGIAEoCzITLmtlbGRhLnYxLktleVdyaXRlchIVCgh0b3BpY19pZBgHIAEoBEgCiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgsKCV90b3BpY19pZCJvChFEZWxldGVLZXlSZXNwb25zZRIVCghyZXZpc2lvbhgBIAEoA0gAiAEBEhEKCXBhcnRpdGlvbhgCIAEoBRIRCglkdXBsaWNhdGUYAyABKAgSEAoIdG9waWNfaWQYBCABKARCCwoJX3JldmlzaW9uIo4BCg9MaXN0S2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSDgoGcHJlZml4GAIgASgMEhEKCWtleXNfb25seRgDIAEoCBIRCglwYWdlX3NpemUYBCABKAUSEgoKcGFnZV90b2tlbhgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJ6ChBMaXN0S2V5c1Jlc3BvbnNlEiMKB2VudHJpZXMYASADKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSEAoIdG9waWNfaWQYAyABKAQSFgoOc2NoZW1hX3ZlcnNpb24YBCABKAUivQEKF0xpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhsKDmFmdGVyX3JldmlzaW9uGAMgASgDSAGIAQESEQoJcGFnZV9zaXplGAQgASgFEhIKCnBhZ2VfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAogBAUIGCgRfa2V5QhEKD19hZnRlcl9yZXZpc2lvbkILCglfdG9waWNfaWQiggEKGExpc3RLZXlSZXZpc2lvbnNSZXNwb25zZRIjCgdlbnRyaWVzGAEgAygLMhIua2VsZGEudjEuS2V5RW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhAKCHRvcGljX2lkGAMgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAQgASgFIpoBChBXYXRjaEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KA2tleRgCIAEoDEgAEhAKBnByZWZpeBgDIAEoDEgAEhQKDGNoYW5nZXNfb25seRgEIAEoCBIUCgxyZXN1bWVfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAYgBAUIGCgRrZXlzQgsKCV90b3BpY19pZCKJAQoRV2F0Y2hLZXlzUmVzcG9uc2USIwoHZW50cmllcxgBIAMoCzISLmtlbGRhLnYxLktleUVudHJ5Eg8KB2N1cnJlbnQYAiABKAgSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhAKCHRvcGljX2lkGAQgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgFIkgKE0NvbXBhY3RUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiVgoUQ29tcGFjdFRvcGljUmVzcG9uc2USLAoKcGFydGl0aW9ucxgBIAMoCzIYLmtlbGRhLnYxLlRhYmxlUGFydGl0aW9uEhAKCHRvcGljX2lkGAIgASgEIkkKFERlc2NyaWJlVGFibGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQFCCwoJX3RvcGljX2lkIlcKFURlc2NyaWJlVGFibGVSZXNwb25zZRIsCgpwYXJ0aXRpb25zGAEgAygLMhgua2VsZGEudjEuVGFibGVQYXJ0aXRpb24SEAoIdG9waWNfaWQYAiABKAQigAMKDlRhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgDEhIKCmVuZF9vZmZzZXQYAyABKAMSGAoQY29tcGFjdGVkX29mZnNldBgEIAEoAxIZChFjb21wYWN0ZWRfcmVjb3JkcxgFIAEoAxIXCg9jb21wYWN0ZWRfYnl0ZXMYBiABKAMSGQoRdG9tYnN0b25lX2hvcml6b24YByABKAMSEgoKY29tcGFjdGluZxgIIAEoCBIYChBwcm9ncmVzc19wZXJjZW50GAkgASgFEiYKBGhvbGQYCiABKA4yGC5rZWxkYS52MS5Db21wYWN0aW9uSG9sZBIWCglrZXlfY291bnQYCyABKANIAIgBARITCgtpbmRleF9ieXRlcxgMIAEoAxIZChFtaXNwbGFjZWRfcmVjb3JkcxgNIAEoAxIYChBoYXNfbG9zdF9yZWNvcmRzGA4gASgIQgwKCl9rZXlfY291bnQqwgEKDkNvbXBhY3Rpb25Ib2xkEh8KG0NPTVBBQ1RJT05fSE9MRF9VTlNQRUNJRklFRBAAEiIKHkNPTVBBQ1RJT05fSE9MRF9DT05TVU1FUl9HUk9VUBABEhcKE0NPTVBBQ1RJT05fSE9MRF9BR0UQAhIYChRDT01QQUNUSU9OX0hPTERfRElTSxADEhsKF0NPTVBBQ1RJT05fSE9MRF9SRVNUT1JFEAQSGwoXQ09NUEFDVElPTl9IT0xEX0ZBSUxVUkUQBTK9BQoMVGFibGVTZXJ2aWNlEkAKBkdldEtleRIXLmtlbGRhLnYxLkdldEtleVJlcXVlc3QaGC5rZWxkYS52MS5HZXRLZXlSZXNwb25zZSIDkAIBElIKDEJhdGNoR2V0S2V5cxIdLmtlbGRhLnYxLkJhdGNoR2V0S2V5c1JlcXVlc3QaHi5rZWxkYS52MS5CYXRjaEdldEtleXNSZXNwb25zZSIDkAIBEjsKBlB1dEtleRIXLmtlbGRhLnYxLlB1dEtleVJlcXVlc3QaGC5rZWxkYS52MS5QdXRLZXlSZXNwb25zZRJECglEZWxldGVLZXkSGi5rZWxkYS52MS5EZWxldGVLZXlSZXF1ZXN0Ghsua2VsZGEudjEuRGVsZXRlS2V5UmVzcG9uc2USRgoITGlzdEtleXMSGS5rZWxkYS52MS5MaXN0S2V5c1JlcXVlc3QaGi5rZWxkYS52MS5MaXN0S2V5c1Jlc3BvbnNlIgOQAgESXgoQTGlzdEtleVJldmlzaW9ucxIhLmtlbGRhLnYxLkxpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0GiIua2VsZGEudjEuTGlzdEtleVJldmlzaW9uc1Jlc3BvbnNlIgOQAgESRgoJV2F0Y2hLZXlzEhoua2VsZGEudjEuV2F0Y2hLZXlzUmVxdWVzdBobLmtlbGRhLnYxLldhdGNoS2V5c1Jlc3BvbnNlMAESTQoMQ29tcGFjdFRvcGljEh0ua2VsZGEudjEuQ29tcGFjdFRvcGljUmVxdWVzdBoeLmtlbGRhLnYxLkNvbXBhY3RUb3BpY1Jlc3BvbnNlElUKDURlc2NyaWJlVGFibGUSHi5rZWxkYS52MS5EZXNjcmliZVRhYmxlUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlVGFibGVSZXNwb25zZSIDkAIBQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_record]);
 
 /**
  * A record of a key.
@@ -185,6 +185,97 @@ export const GetKeyResponseSchema: GenMessage<GetKeyResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_table_service, 3);
 
 /**
+ * Asks for the values of keys.
+ *
+ * @generated from message kelda.v1.BatchGetKeysRequest
+ */
+export type BatchGetKeysRequest = Message<"kelda.v1.BatchGetKeysRequest"> & {
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * 1 to 1,000 keys, of any partitions. A key may be empty, and may come twice.
+   *
+   * @generated from field: repeated bytes keys = 2;
+   */
+  keys: Uint8Array[];
+
+  /**
+   * See TableService.
+   *
+   * @generated from field: optional uint64 topic_id = 3;
+   */
+  topicId?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.BatchGetKeysRequest.
+ * Use `create(BatchGetKeysRequestSchema)` to create a new message.
+ */
+export const BatchGetKeysRequestSchema: GenMessage<BatchGetKeysRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 4);
+
+/**
+ * The values of the first keys of a request, or of all.
+ *
+ * @generated from message kelda.v1.BatchGetKeysResponse
+ */
+export type BatchGetKeysResponse = Message<"kelda.v1.BatchGetKeysResponse"> & {
+  /**
+   * One for each answered key, in the order of the request.
+   *
+   * @generated from field: repeated kelda.v1.KeyResult results = 1;
+   */
+  results: KeyResult[];
+
+  /**
+   * As in GetKeyResponse.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * As in GetKeyResponse.
+   *
+   * @generated from field: int32 schema_version = 3;
+   */
+  schemaVersion: number;
+};
+
+/**
+ * Describes the message kelda.v1.BatchGetKeysResponse.
+ * Use `create(BatchGetKeysResponseSchema)` to create a new message.
+ */
+export const BatchGetKeysResponseSchema: GenMessage<BatchGetKeysResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 5);
+
+/**
+ * The value of one key among many.
+ *
+ * @generated from message kelda.v1.KeyResult
+ */
+export type KeyResult = Message<"kelda.v1.KeyResult"> & {
+  /**
+   * Its newest record. Absent: the key is absent.
+   *
+   * @generated from field: kelda.v1.KeyEntry entry = 1;
+   */
+  entry?: KeyEntry | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.KeyResult.
+ * Use `create(KeyResultSchema)` to create a new message.
+ */
+export const KeyResultSchema: GenMessage<KeyResult> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 6);
+
+/**
  * Asks for a key to be written.
  *
  * @generated from message kelda.v1.PutKeyRequest
@@ -291,7 +382,7 @@ export type PutKeyRequest = Message<"kelda.v1.PutKeyRequest"> & {
  * Use `create(PutKeyRequestSchema)` to create a new message.
  */
 export const PutKeyRequestSchema: GenMessage<PutKeyRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 4);
+  messageDesc(file_kelda_v1_table_service, 7);
 
 /**
  * The key is written.
@@ -333,7 +424,7 @@ export type PutKeyResponse = Message<"kelda.v1.PutKeyResponse"> & {
  * Use `create(PutKeyResponseSchema)` to create a new message.
  */
 export const PutKeyResponseSchema: GenMessage<PutKeyResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 5);
+  messageDesc(file_kelda_v1_table_service, 8);
 
 /**
  * Asks for a key to be deleted.
@@ -405,7 +496,7 @@ export type DeleteKeyRequest = Message<"kelda.v1.DeleteKeyRequest"> & {
  * Use `create(DeleteKeyRequestSchema)` to create a new message.
  */
 export const DeleteKeyRequestSchema: GenMessage<DeleteKeyRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 6);
+  messageDesc(file_kelda_v1_table_service, 9);
 
 /**
  * The key is absent.
@@ -447,7 +538,7 @@ export type DeleteKeyResponse = Message<"kelda.v1.DeleteKeyResponse"> & {
  * Use `create(DeleteKeyResponseSchema)` to create a new message.
  */
 export const DeleteKeyResponseSchema: GenMessage<DeleteKeyResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 7);
+  messageDesc(file_kelda_v1_table_service, 10);
 
 /**
  * Asks for keys.
@@ -503,7 +594,7 @@ export type ListKeysRequest = Message<"kelda.v1.ListKeysRequest"> & {
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
 export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 8);
+  messageDesc(file_kelda_v1_table_service, 11);
 
 /**
  * A page of keys.
@@ -545,7 +636,7 @@ export type ListKeysResponse = Message<"kelda.v1.ListKeysResponse"> & {
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
 export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 9);
+  messageDesc(file_kelda_v1_table_service, 12);
 
 /**
  * Asks for the records of a key.
@@ -601,7 +692,7 @@ export type ListKeyRevisionsRequest = Message<"kelda.v1.ListKeyRevisionsRequest"
  * Use `create(ListKeyRevisionsRequestSchema)` to create a new message.
  */
 export const ListKeyRevisionsRequestSchema: GenMessage<ListKeyRevisionsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 10);
+  messageDesc(file_kelda_v1_table_service, 13);
 
 /**
  * A page of the records of a key.
@@ -643,7 +734,7 @@ export type ListKeyRevisionsResponse = Message<"kelda.v1.ListKeyRevisionsRespons
  * Use `create(ListKeyRevisionsResponseSchema)` to create a new message.
  */
 export const ListKeyRevisionsResponseSchema: GenMessage<ListKeyRevisionsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 11);
+  messageDesc(file_kelda_v1_table_service, 14);
 
 /**
  * Asks for values and their changes.
@@ -708,7 +799,7 @@ export type WatchKeysRequest = Message<"kelda.v1.WatchKeysRequest"> & {
  * Use `create(WatchKeysRequestSchema)` to create a new message.
  */
 export const WatchKeysRequestSchema: GenMessage<WatchKeysRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 12);
+  messageDesc(file_kelda_v1_table_service, 15);
 
 /**
  * A message to a watcher.
@@ -757,7 +848,7 @@ export type WatchKeysResponse = Message<"kelda.v1.WatchKeysResponse"> & {
  * Use `create(WatchKeysResponseSchema)` to create a new message.
  */
 export const WatchKeysResponseSchema: GenMessage<WatchKeysResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 13);
+  messageDesc(file_kelda_v1_table_service, 16);
 
 /**
  * Asks for a pass.
@@ -785,7 +876,7 @@ export type CompactTopicRequest = Message<"kelda.v1.CompactTopicRequest"> & {
  * Use `create(CompactTopicRequestSchema)` to create a new message.
  */
 export const CompactTopicRequestSchema: GenMessage<CompactTopicRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 14);
+  messageDesc(file_kelda_v1_table_service, 17);
 
 /**
  * The leaders have the request.
@@ -813,7 +904,7 @@ export type CompactTopicResponse = Message<"kelda.v1.CompactTopicResponse"> & {
  * Use `create(CompactTopicResponseSchema)` to create a new message.
  */
 export const CompactTopicResponseSchema: GenMessage<CompactTopicResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 15);
+  messageDesc(file_kelda_v1_table_service, 18);
 
 /**
  * Asks for the state of a table.
@@ -841,7 +932,7 @@ export type DescribeTableRequest = Message<"kelda.v1.DescribeTableRequest"> & {
  * Use `create(DescribeTableRequestSchema)` to create a new message.
  */
 export const DescribeTableRequestSchema: GenMessage<DescribeTableRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 16);
+  messageDesc(file_kelda_v1_table_service, 19);
 
 /**
  * The state of a table.
@@ -869,7 +960,7 @@ export type DescribeTableResponse = Message<"kelda.v1.DescribeTableResponse"> & 
  * Use `create(DescribeTableResponseSchema)` to create a new message.
  */
 export const DescribeTableResponseSchema: GenMessage<DescribeTableResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 17);
+  messageDesc(file_kelda_v1_table_service, 20);
 
 /**
  * A partition of a table.
@@ -981,7 +1072,7 @@ export type TablePartition = Message<"kelda.v1.TablePartition"> & {
  * Use `create(TablePartitionSchema)` to create a new message.
  */
 export const TablePartitionSchema: GenMessage<TablePartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 18);
+  messageDesc(file_kelda_v1_table_service, 21);
 
 /**
  * Why compaction has stopped before the end of a partition.
@@ -1061,6 +1152,19 @@ export const TableService: GenService<{
     output: typeof GetKeyResponseSchema;
   },
   /**
+   * As GetKey for many keys, at a lower cost. Each key is linearizable alone: the results are no snapshot. An absent key is no error.
+   *
+   * It may answer only the first keys, but at least one; ask again for the rest. It stops at about 1 MiB, at most half a second
+   * after the first key, and before a key that fails. Only a failure of the first key fails the call.
+   *
+   * @generated from rpc kelda.v1.TableService.BatchGetKeys
+   */
+  batchGetKeys: {
+    methodKind: "unary";
+    input: typeof BatchGetKeysRequestSchema;
+    output: typeof BatchGetKeysResponseSchema;
+  },
+  /**
    * Appends a record for a key, and responds when it is fsynced on a quorum. It has the limits and errors of Produce.
    *
    * @generated from rpc kelda.v1.TableService.PutKey
@@ -1082,7 +1186,7 @@ export const TableService: GenService<{
   },
   /**
    * Lists the present keys by partition, and there by revision. It scans the topic. A key that exists throughout is never left
-   * out, but may come again if it changes after its page.
+   * out. One that changes meanwhile may come more than once, and out of order.
    *
    * @generated from rpc kelda.v1.TableService.ListKeys
    */
