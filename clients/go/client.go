@@ -47,6 +47,7 @@ type Client struct {
 	members    registry[*memberRun]
 	producers  registry[*Producer]
 	writers    writerPool
+	gets       getSharer
 	// unseen is the first error of a member whose Run had no caller. The log has all.
 	unseen atomic.Pointer[error]
 }
@@ -99,6 +100,7 @@ func newClient(lists []string, config clientConfig) (*Client, *Error) {
 		logger:        config.logger,
 		warnings:      &warnings{},
 		grace:         stopGrace,
+		gets:          getSharer{topics: map[string]*topicGets{}},
 		tracer:        config.tracerProvider.Tracer(modulePath),
 	}
 	if c.logger == nil {
