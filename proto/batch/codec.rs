@@ -23,6 +23,8 @@ const GROWTH_GUESS: usize = 4;
 /// Largest window of a Zstandard frame that is decompressed in pieces: that of the default level. The library takes it
 /// from the C allocator, which keeps about as much for every thread that has done so.
 const ZSTD_PIECES_WINDOW_MAX: u64 = 2 << 20;
+/// A flag in the size of an LZ4 block.
+const LZ4_UNCOMPRESSED: u32 = 1 << 31;
 
 const NOT_LZ4: Error = malformed("not one whole LZ4 frame");
 const NOT_ZSTD: Error = malformed("not one whole Zstandard frame");
@@ -72,6 +74,26 @@ pub fn decompress(compression: Compression, bytes: &Bytes, limit: usize) -> Resu
         (Cow::Owned(content), None) => Ok(content.into()),
         (Cow::Borrowed(_), None) => Ok(bytes.clone()),
     }
+}
+
+/// Decompresses an LZ4 frame of one block, as this crate writes it, without the large buffers that a decoder of frames clears
+/// first. `None` for more content than `bytes_max` and for any other frame, which [`decompress`] may still take.
+pub fn decompress_small_lz4(frame: &Bytes, bytes_max: usize) -> Option<Bytes> {
+    // The magic number, independent blocks without checksums, 64 KiB a block, and the checksum of that.
+    const HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+    const END_MARK: [u8; 4] = [0; 4];
+
+    let blocks = frame.strip_prefix(&HEADER)?.strip_suffix(&END_MARK)?;
+    let (size, block) = blocks.split_first_chunk::<4>()?;
+    let size = u32::from_le_bytes(*size);
+    if (size & !LZ4_UNCOMPRESSED) as usize != block.len() || block.len() > bytes_max {
+        return None;
+    }
+    if size & LZ4_UNCOMPRESSED != 0 {
+        return Some(frame.slice_ref(block));
+    }
+    let content = lz4_flex::block::decompress(block, bytes_max);
+    content.ok().map(Bytes::from)
 }
 
 /// Opens the content of a batch, with the limit and the errors of [`decompress`]: all of it, or nothing yet and a
@@ -234,7 +256,6 @@ fn lz4_frame_bytes(bytes: &[u8]) -> Option<usize> {
     const CONTENT_SIZE: u8 = 1 << 3;
     const CONTENT_CHECKSUM: u8 = 1 << 2;
     const DICTIONARY: u8 = 1;
-    const UNCOMPRESSED: u32 = 1 << 31;
 
     if bytes.get(..4)? != MAGIC {
         return None;
@@ -249,7 +270,7 @@ fn lz4_frame_bytes(bytes: &[u8]) -> Option<usize> {
         match u32::from_le_bytes(*header) {
             0 => break,
             size => {
-                let size = usize::try_from(size & !UNCOMPRESSED).ok()?;
+                let size = usize::try_from(size & !LZ4_UNCOMPRESSED).ok()?;
                 position = position.checked_add(size + optional(BLOCK_CHECKSUM, 4))?;
             }
         }
@@ -389,6 +410,21 @@ mod tests {
         encoder.write_all(&content).expect("memory");
         let frame = Bytes::from(encoder.finish().expect("memory"));
         assert_eq!(decompress(Compression::Zstd, &frame, LIMIT), Ok(content));
+    }
+
+    #[test]
+    fn only_a_whole_small_lz4_frame_needs_no_decoder() {
+        // One record is stored uncompressed.
+        for content in [content(1), content(500)] {
+            let frame = compress(Compression::Lz4, &content);
+            assert_eq!(decompress_small_lz4(&frame, content.len() - 1), None);
+            for cut in 0..frame.len() {
+                assert_eq!(decompress_small_lz4(&frame.slice(..cut), 1 << 16), None);
+            }
+            assert_eq!(decompress_small_lz4(&frame, 1 << 16), Some(content));
+        }
+        let large = compress(Compression::Lz4, &content(20_000));
+        assert_eq!(decompress_small_lz4(&large, LIMIT), None);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use prost::encoding::encoded_len_varint;
 use crate::limits;
 use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 
-pub use codec::decompress;
+pub use codec::{decompress, decompress_small_lz4};
 pub use records::{Records, scan};
 pub use wire::{QueueFields, header_of, queue_fields, timestamp_of, value_of};
 pub(crate) use wire::{nested_items, nested_numbers};

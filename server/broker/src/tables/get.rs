@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use kelda_proto::v1::{Compression, KeyEntry};
+use kelda_proto::{
+    batch::decompress_small_lz4,
+    v1::{Compression, KeyEntry},
+};
 use kelda_storage::Damage;
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::sync::Semaphore;
@@ -23,6 +26,8 @@ use crate::{Error, Reader, log::Log, read::pages::INLINE_CARRY_BYTES};
 const CACHE_BYTES: u64 = 8 << 20;
 /// Each read holds a whole entry of the log.
 const READS_AT_ONCE: usize = 16;
+/// Holds the records of a carry of an indexed topic, unless the last one is large.
+const SMALL_CARRY_BYTES: usize = 24 << 10;
 
 /// Serves the gets of a node.
 pub(super) struct Getter {
@@ -92,7 +97,15 @@ async fn read(reader: &Reader, log: &Arc<Log>, at: Offset) -> Result<Option<KeyE
         Err(Error::OffsetOutOfRange { .. }) => None,
         batches => batches?.pop(),
     };
-    let Some(batch) = batch else { return Ok(None) };
+    let Some(mut batch) = batch else {
+        return Ok(None);
+    };
+    if batch.sparse.is_some()
+        && batch.compression == i32::from(Compression::Lz4)
+        && let Some(records) = decompress_small_lz4(&batch.records, SMALL_CARRY_BYTES)
+    {
+        (batch.records, batch.compression) = (records, Compression::None.into());
+    }
     let is_quick = match batch.sparse {
         Some(_) => batch.records.len() <= INLINE_CARRY_BYTES,
         None => batch.compression == i32::from(Compression::None),
