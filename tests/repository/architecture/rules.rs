@@ -9,13 +9,14 @@ const SHIPPED: [&str; 6] = [
 ];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 12] = [
+const SERVER: [&str; 13] = [
     "server/admission",
     "server/broker",
     "server/consensus",
     "server/gossip/src",
     "server/grpc",
     "server/jwt",
+    "server/kafka",
     "server/machine",
     "server/node",
     "server/salvage",

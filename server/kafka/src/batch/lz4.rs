@@ -1,0 +1,94 @@
+//! LZ4 frames.
+//!
+//! The library's frame decoder clears a buffer of the announced block size, up to 4 MiB for a batch of a few bytes, and
+//! copies each block twice. So the frame is read here. Its checksums are skipped, since that of the batch covers it.
+
+use std::io::{self, Write};
+
+use lz4_flex::block::{DecompressError, decompress_into, decompress_into_with_dict};
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+
+use super::compression::{Failure, GROWTH};
+use crate::wire::primitives::{array, take};
+
+const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
+const VERSION_1: u8 = 1 << 6;
+const INDEPENDENT_BLOCKS: u8 = 1 << 5;
+const BLOCK_CHECKSUM: u8 = 1 << 4;
+const CONTENT_SIZE: u8 = 1 << 3;
+const CONTENT_CHECKSUM: u8 = 1 << 2;
+const OPTIONS: u8 = INDEPENDENT_BLOCKS | BLOCK_CHECKSUM | CONTENT_SIZE | CONTENT_CHECKSUM;
+const UNCOMPRESSED: u32 = 1 << 31;
+
+/// Writes independent blocks, the only kind that Java reads.
+pub(super) fn compress(content: &[u8]) -> io::Result<Vec<u8>> {
+    let info = FrameInfo::new().block_size(BlockSize::Max64KB);
+    let mut encoder = FrameEncoder::with_frame_info(info, Vec::with_capacity(content.len() / 2));
+    encoder.write_all(content)?;
+    Ok(encoder.finish()?)
+}
+
+pub(super) fn decompress(
+    mut input: &[u8],
+    limit: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), Failure> {
+    let input = &mut input;
+    let [magic @ .., flags, _block_size] = array::<6>(input)?;
+    if magic != MAGIC || flags & !OPTIONS != VERSION_1 {
+        return Err(Failure::Damaged);
+    }
+    let optional = |flag: u8, size: usize| if flags & flag == 0 { 0 } else { size };
+    take(input, optional(CONTENT_SIZE, 8))?;
+    let [_header_checksum] = array(input)?;
+    while let size @ 1.. = u32::from_le_bytes(array(input)?) {
+        let block = take(input, (size & !UNCOMPRESSED) as usize)?;
+        if size & UNCOMPRESSED == 0 {
+            decompress_block(block, flags & INDEPENDENT_BLOCKS == 0, limit, output)?;
+        } else if block.len() <= limit - output.len() {
+            output.extend_from_slice(block);
+        } else {
+            return Err(Failure::TooLarge);
+        }
+        take(input, optional(BLOCK_CHECKSUM, 4))?;
+    }
+    if input.len() != optional(CONTENT_CHECKSUM, 4) {
+        return Err(Failure::Damaged);
+    }
+    Ok(())
+}
+
+fn decompress_block(
+    block: &[u8],
+    is_linked: bool,
+    limit: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), Failure> {
+    const USUAL_BLOCK_BYTES: usize = 64 << 10;
+    const RATIO_MAX: usize = 255;
+
+    let start = output.len();
+    // A usual block fits at the first attempt, and a tiny one gets no more than it can fill.
+    let usual = block.len().saturating_mul(RATIO_MAX).min(USUAL_BLOCK_BYTES);
+    let mut room = block.len().saturating_mul(GROWTH).max(usual);
+    loop {
+        output.resize(start + room.min(limit - start), 0);
+        let (earlier, free) = output.split_at_mut(start);
+        let written = if is_linked {
+            decompress_into_with_dict(block, free, earlier)
+        } else {
+            decompress_into(block, free)
+        };
+        match written {
+            Ok(written) => {
+                output.truncate(start + written);
+                return Ok(());
+            }
+            Err(DecompressError::OutputTooSmall { .. }) if output.len() < limit => {
+                room = room.saturating_mul(GROWTH);
+            }
+            Err(DecompressError::OutputTooSmall { .. }) => return Err(Failure::TooLarge),
+            Err(_) => return Err(Failure::Damaged),
+        }
+    }
+}
