@@ -184,6 +184,16 @@ proptest! {
     }
 
     #[test]
+    fn any_edit_of_a_kafka_message_is_read_or_refused(input in edit()) {
+        checks::kafka_messages(&input);
+    }
+
+    #[test]
+    fn any_edit_of_a_kafka_batch_is_read_or_refused(input in edit()) {
+        checks::kafka_batch(&input);
+    }
+
+    #[test]
     fn any_record_batch_is_read_or_refused(input in prop_oneof![chosen(), records()]) {
         checks::record_batch(&input);
     }
