@@ -16,6 +16,7 @@ use kelda_proto::{
 };
 use kelda_telemetry::Trace;
 use kelda_types::Amount;
+use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -49,11 +50,14 @@ impl KeyReader {
             Err(error) if error.reason() == ErrorReason::KeyNotFound => None,
             found => Some(found?),
         };
-        Ok(v1::BatchGetKeysResponse {
+        let response = v1::BatchGetKeysResponse {
             results: self.results(entry, &request.keys[1..], answer).await,
             topic_id: self.topic.topic.id.0,
             schema_version: self.topic.topic.schema_version(),
-        })
+        };
+        // Entries that were read but did not fit have reserved memory too.
+        answer.shrink_to(response.encoded_len());
+        Ok(response)
     }
 
     async fn results(
