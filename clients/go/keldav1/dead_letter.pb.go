@@ -571,7 +571,8 @@ type RedriveDeadLettersRequest struct {
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Which ones.
 	Filter *DeadLetterFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
+	// Where they go; not the dead-letter topic. Empty: each to the partition that it came from. That is refused for a compacted or
+	// indexed topic, where an old record would replace a newer value.
 	// All readers of the topic see them again; RetryDeadLetters avoids that.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Highest rate: 1 to 1,000,000. 0: 1,000.

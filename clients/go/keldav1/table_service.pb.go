@@ -1782,7 +1782,7 @@ type TablePartition struct {
 	EndOffset int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// The records before this offset are compacted. At least log_start_offset.
 	CompactedOffset int64 `protobuf:"varint,4,opt,name=compacted_offset,json=compactedOffset,proto3" json:"compacted_offset,omitempty"`
-	// Number of the records that the last pass has kept.
+	// Number of the records that the last pass has kept. After a trim, an upper bound of those that are left.
 	CompactedRecords int64 `protobuf:"varint,5,opt,name=compacted_records,json=compactedRecords,proto3" json:"compacted_records,omitempty"`
 	// Their bytes as they are stored.
 	CompactedBytes int64 `protobuf:"varint,6,opt,name=compacted_bytes,json=compactedBytes,proto3" json:"compacted_bytes,omitempty"`

@@ -327,7 +327,8 @@ class RedriveDeadLettersRequest(_message.Message):
     group: _builtins.str
     """Consumer group."""
     topic: _builtins.str
-    """Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
+    """Where they go; not the dead-letter topic. Empty: each to the partition that it came from. That is refused for a compacted or
+    indexed topic, where an old record would replace a newer value.
     All readers of the topic see them again; RetryDeadLetters avoids that.
     """
     records_per_second: _builtins.int

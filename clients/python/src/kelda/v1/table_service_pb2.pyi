@@ -922,7 +922,7 @@ class TablePartition(_message.Message):
     compacted_offset: _builtins.int
     """The records before this offset are compacted. At least log_start_offset."""
     compacted_records: _builtins.int
-    """Number of the records that the last pass has kept."""
+    """Number of the records that the last pass has kept. After a trim, an upper bound of those that are left."""
     compacted_bytes: _builtins.int
     """Their bytes as they are stored."""
     tombstone_horizon: _builtins.int

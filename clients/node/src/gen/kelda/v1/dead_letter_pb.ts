@@ -317,7 +317,8 @@ export type RedriveDeadLettersRequest = Message<"kelda.v1.RedriveDeadLettersRequ
   filter?: DeadLetterFilter | undefined;
 
   /**
-   * Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
+   * Where they go; not the dead-letter topic. Empty: each to the partition that it came from. That is refused for a compacted or
+   * indexed topic, where an old record would replace a newer value.
    * All readers of the topic see them again; RetryDeadLetters avoids that.
    *
    * @generated from field: string topic = 3;

@@ -997,7 +997,7 @@ export type TablePartition = Message<"kelda.v1.TablePartition"> & {
   compactedOffset: bigint;
 
   /**
-   * Number of the records that the last pass has kept.
+   * Number of the records that the last pass has kept. After a trim, an upper bound of those that are left.
    *
    * @generated from field: int64 compacted_records = 5;
    */
