@@ -72,8 +72,15 @@ COMPARISONS = (
         "1,000 records/s, with a pass at its default pace. A start follows `kill -9`, with a warm page cache. Resident "
         "memory is the node's anonymous memory above that of an empty node. [README.md](README.md#tables) has the "
         "method.",
+        "acks share the writer, its checkpoints and the disk with the copy that a pass writes. With "
+        "`--compaction-bytes-per-second 12MiB`, their p99 is about twice that without a pass. The hashes of ten "
+        "million keys exceed the default `--compaction-bytes`, so that pass marks in more than one round.",
         also=".",
         systems=("Kelda", "NATS", "Kafka", "earlier build"),
+        row_bounds={
+            "1": "the node, its pass and the Go client share two cores. The node's largest costs are new pages of the "
+            "page cache, and the checks of each record (`perf`). The rounds differ by more than the miss."
+        },
     ),
     Case(
         "regression",
