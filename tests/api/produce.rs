@@ -89,6 +89,7 @@ async fn a_record_comes_back_as_it_was_sent() {
     let header = |key: &str, value: &'static [u8]| Header {
         key: key.to_owned(),
         value: value.into(),
+        null_value: false,
     };
     let sent = vec![
         LogRecord {

@@ -151,6 +151,7 @@ pub(super) fn with_headers(count: usize) -> v1::LogRecord {
     let header = v1::Header {
         key: "own".to_owned(),
         value: "1".into(),
+        null_value: false,
     };
     v1::LogRecord {
         headers: vec![header; count],

@@ -46,6 +46,7 @@ async fn after_its_last_attempt_a_record_goes_to_the_dead_letter_topic_unchanged
     let headers = vec![v1::Header {
         key: "trace".to_owned(),
         value: vec![0, 255].into(),
+        null_value: false,
     }];
     let poison = v1::LogRecord {
         headers,

@@ -29,6 +29,7 @@ fn record_in(traceparent: String) -> v1::LogRecord {
     let header = |key: &str, value: String| v1::Header {
         key: key.to_owned(),
         value: value.into(),
+        null_value: false,
     };
     v1::LogRecord {
         headers: vec![

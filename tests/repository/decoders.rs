@@ -94,6 +94,7 @@ fn records() -> impl Strategy<Value = Vec<u8>> {
     let header = ("[ab]{0,3}", vec(any::<u8>(), 0..4)).prop_map(|(key, value)| Header {
         key,
         value: value.into(),
+        null_value: false,
     });
     let data = || proptest::option::of(vec(any::<u8>(), 0..8).prop_map(Bytes::from));
     let time = || proptest::option::of(prop_oneof![-9..2000_i64, any::<i64>()]);

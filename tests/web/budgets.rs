@@ -116,6 +116,7 @@ async fn an_ordinary_produce_passes_although_a_small_budget_cannot_hold_it() {
     let header = v1::Header {
         key: "h".to_owned(),
         value: vec![0; 50].into(),
+        null_value: false,
     };
     let records = (0..2200).map(|key: u32| LogRecord {
         key: Some(key.to_string().into()),

@@ -223,6 +223,7 @@ mod tests {
         let header = |key: &str, value: &'static [u8]| Header {
             key: key.to_owned(),
             value: Bytes::from_static(value),
+            null_value: false,
         };
         LogRecord {
             key: Some(Bytes::from_static(b"alice")),
@@ -264,6 +265,7 @@ mod tests {
             headers: vec![Header {
                 key: "\u{9b}".to_owned(),
                 value: code,
+                null_value: false,
             }],
             ..LogRecord::default()
         };

@@ -9,6 +9,7 @@ pub(crate) fn header(text: &str) -> Result<Header, String> {
         Some((key, value)) if !key.is_empty() => Ok(Header {
             key: key.to_owned(),
             value: Bytes::copy_from_slice(value.as_bytes()),
+            null_value: false,
         }),
         _ => Err("expected name=value".to_owned()),
     }

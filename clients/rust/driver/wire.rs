@@ -136,6 +136,7 @@ impl Request {
         let header = |it: &RecordHeader| Header {
             key: it.key.clone(),
             value: it.value.0.clone(),
+            null_value: false,
         };
         self.headers.iter().flatten().map(header).collect()
     }
@@ -173,6 +174,7 @@ impl From<Record> for LogRecord {
         let headers = record.headers.into_iter().flatten().map(|it| Header {
             key: it.key,
             value: it.value.0,
+            null_value: false,
         });
         let made = LogRecord {
             key: record.key.map(|it| it.0),

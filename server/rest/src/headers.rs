@@ -113,6 +113,7 @@ pub(crate) fn record_headers(query: &Query, headers: &HeaderMap) -> Result<Vec<H
     let owned = pairs.into_iter().map(|(key, value)| Header {
         key: key.to_owned(),
         value: Bytes::copy_from_slice(value),
+        null_value: false,
     });
     Ok(owned.collect())
 }

@@ -54,6 +54,9 @@ struct Header<'a> {
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<Base64<'a>>,
+    /// A null `value` would tell a program to look for `value_base64`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    null_value: bool,
 }
 
 /// A cause as JSON and the environment spell it, if it is known.
@@ -127,6 +130,7 @@ impl<'a> From<&'a v1::Header> for Header<'a> {
             key: &header.key,
             value,
             value_base64,
+            null_value: header.nullable_value().is_none(),
         }
     }
 }

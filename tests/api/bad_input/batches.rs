@@ -191,6 +191,7 @@ async fn too_many_headers_and_long_header_keys_are_refused() {
     let header = |key: String| v1::Header {
         key,
         value: Default::default(),
+        null_value: false,
     };
     let many = with(vec![header("k".to_owned()); limits::RECORD_HEADERS_MAX + 1]);
     let long = with(vec![header("k".repeat(limits::HEADER_KEY_BYTES_MAX + 1))]);

@@ -62,6 +62,7 @@ impl Workload {
             call.headers.push(v1::Header {
                 key: "ballast".into(),
                 value: ballast.collect::<bytes::Bytes>(),
+                null_value: false,
             });
             call
         };

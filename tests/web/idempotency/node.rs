@@ -50,6 +50,7 @@ async fn other_content_is_refused_wherever_it_would_go_but_times_and_traces_may_
         headers: vec![v1::Header {
             key: key.to_owned(),
             value: value.into(),
+            null_value: false,
         }],
         ..record("order")
     };
@@ -268,6 +269,7 @@ async fn a_repeat_may_have_its_headers_in_another_order_and_case() {
         let header = |name: &str| v1::Header {
             key: name.to_owned(),
             value: name.to_lowercase().into(),
+            null_value: false,
         };
         let record = v1::LogRecord {
             headers: names.map(header).into(),

@@ -127,6 +127,7 @@ impl Stamps {
         Header {
             key: self.name.clone(),
             value: Bytes::copy_from_slice(value),
+            null_value: false,
         }
     }
 

@@ -82,6 +82,7 @@ mod tests {
             headers: vec![v1::Header {
                 key: "h".to_owned(),
                 value: Bytes::from_static(b"v"),
+                null_value: false,
             }],
             timestamp_ms: Some(5),
             ..Default::default()

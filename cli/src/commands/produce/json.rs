@@ -76,6 +76,8 @@ struct LineHeader {
     key: String,
     value: Option<String>,
     value_base64: Option<String>,
+    #[serde(default)]
+    null_value: bool,
 }
 
 /// A line of a read over HTTP that has no record.
@@ -138,6 +140,7 @@ fn read_with<V: DeserializeOwned>(
         Ok(Header {
             key: header.key,
             value: value.ok_or(Error::NoHeaderValue)?,
+            null_value: header.null_value,
         })
     });
     let record = LogRecord {
@@ -244,10 +247,10 @@ mod tests {
         fn every_record_is_read_as_consume_wrote_it(
             key in option::of(any_bytes()),
             value in option::of(any_bytes()),
-            headers in vec(("[ab]?", any_bytes()), 0..4),
+            headers in vec(("[ab]?", option::of(any_bytes())), 0..4),
             (timestamp_ms, deliver_at_ms, ttl_ms) in any::<(Option<i64>, Option<i64>, Option<i64>)>(),
         ) {
-            let headers = headers.into_iter().map(|(key, value)| Header { key, value }).collect();
+            let headers = headers.into_iter().map(|(key, value)| Header::nullable(key, value)).collect();
             let record = LogRecord { key, value, headers, timestamp_ms, deliver_at_ms, ttl_ms };
             let line = serde_json::to_vec(&Content::from(&record)).expect("plain data");
             prop_assert_eq!(read(&line).expect("it is a record"), (record, None));

@@ -24,6 +24,7 @@ fn record(value: &str, headers: &[(&str, &str)]) -> LogRecord {
     let header = |(key, value): &(&str, &str)| Header {
         key: (*key).to_owned(),
         value: Bytes::copy_from_slice(value.as_bytes()),
+        null_value: false,
     };
     LogRecord {
         value: Some(Bytes::copy_from_slice(value.as_bytes())),

@@ -62,6 +62,7 @@ impl Producer {
         let mark = Header {
             key: EXPIRED_HEADER.to_owned(),
             value: Bytes::from_static(b"true"),
+            null_value: false,
         };
         let batch = PartitionBatch {
             partition,

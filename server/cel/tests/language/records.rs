@@ -14,6 +14,7 @@ fn keys_and_headers_serve_as_strings_and_as_bytes() {
     let headers = headers.map(|(key, value)| Header {
         key: key.into(),
         value: value.into(),
+        null_value: false,
     });
     let record = LogRecord {
         key: Some("abc".into()),
@@ -40,6 +41,7 @@ fn a_header_is_found_by_the_name_that_its_sender_wrote() {
     let headers = headers.map(|(key, value)| Header {
         key: key.into(),
         value: value.into(),
+        null_value: false,
     });
     let record = LogRecord {
         headers: headers.into(),

@@ -30,6 +30,7 @@ fn records() -> (Vec<old::Record>, Vec<new::LogRecord>) {
             headers: vec![new::Header {
                 key: "h".into(),
                 value: "1".into(),
+                null_value: false,
             }],
             timestamp_ms: Some(17),
             ..Default::default()

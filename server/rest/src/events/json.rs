@@ -85,7 +85,11 @@ impl<'a> Event<'a> {
             _ if self.attributes.iter().any(|it| it.key == key) => true,
             _ => {
                 let (key, value) = (key.to_owned(), text(value)?.into());
-                self.attributes.push(Header { key, value });
+                self.attributes.push(Header {
+                    key,
+                    value,
+                    null_value: false,
+                });
                 false
             }
         };

@@ -79,7 +79,11 @@ pub(crate) fn decode_attributes(headers: &HeaderMap, record: &mut LogRecord) -> 
             if let Some(copy) = record.headers.iter_mut().find(is_copy) {
                 copy.value = value.clone();
             }
-            attributes.push(Header { key, value });
+            attributes.push(Header {
+                key,
+                value,
+                null_value: false,
+            });
         }
     }
     attributes.sort_by(|a, b| a.key.cmp(&b.key));
@@ -191,6 +195,7 @@ impl Named {
                 record.headers.push(Header {
                     key: "content-type".to_owned(),
                     value: content_type.into(),
+                    null_value: false,
                 });
             }
             record.value = Some(data.bytes);

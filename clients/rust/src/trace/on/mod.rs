@@ -34,6 +34,7 @@ impl Sending {
             record.headers.push(Header {
                 key: TRACEPARENT.to_owned(),
                 value: format(span.span_context()).into(),
+                null_value: false,
             });
         }
         Some((Sending(span), record))

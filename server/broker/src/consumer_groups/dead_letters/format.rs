@@ -111,6 +111,7 @@ fn header((key, value): (&str, String)) -> Header {
     Header {
         key: key.to_owned(),
         value: value.into(),
+        null_value: false,
     }
 }
 
