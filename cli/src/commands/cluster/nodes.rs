@@ -13,9 +13,10 @@ use crate::{
 /// List the nodes of the cluster
 ///
 /// CATALOG shows the voters of the catalog, one of which is its leader. The cluster needs a majority of them.
+/// A second table lists the nodes that have a Kafka port.
 ///
-/// JSON: an array of objects with id, name, address, version, rack and peer_address (null if there is none), draining,
-/// alive, replica_count, leader_count, lacks_room, ready, catalog_voter, leads_catalog.
+/// JSON: an array of objects with id, name, address, version, rack, peer_address and kafka_address (null if there is none),
+/// draining, alive, replica_count, leader_count, lacks_room, ready, catalog_voter, leads_catalog.
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {
     #[command(flatten)]
@@ -46,7 +47,20 @@ fn table(nodes: &[Node]) -> String {
             catalog_role(node).to_owned(),
         ]);
     }
-    table.render()
+    table.render() + &kafka_table(nodes)
+}
+
+fn kafka_table(nodes: &[Node]) -> String {
+    if nodes.iter().all(|it| it.kafka_address.is_none()) {
+        return String::new();
+    }
+    let mut table = Table::new(["ID", "NAME", "KAFKA ADDRESS"]);
+    for node in nodes {
+        if let Some(address) = &node.kafka_address {
+            table.row([node.id.to_string(), node.name.clone(), address.clone()]);
+        }
+    }
+    format!("\n{}", table.render())
 }
 
 fn catalog_role(node: &Node) -> &'static str {

@@ -2,6 +2,7 @@
 
 pub(super) mod gauges;
 pub(super) mod joining;
+pub(super) mod kafka_address;
 pub(super) mod liveness;
 pub(super) mod placement;
 

@@ -74,6 +74,16 @@ impl NodeStatus {
         self.readiness.is_ready()
     }
 
+    /// Whether another node has been silent for a few seconds.
+    pub fn is_lost(&self, node: NodeId) -> bool {
+        self.raft_groups.is_lost(node)
+    }
+
+    /// The leader of the catalog, if this node hears from it.
+    pub fn catalog_leader(&self) -> Option<NodeId> {
+        self.catalog.group().leader_in_touch()
+    }
+
     /// Id of this node.
     pub fn node_id(&self) -> NodeId {
         self.raft_groups.node()
@@ -134,11 +144,7 @@ impl NodeStatus {
             cluster_digest: None,
             node: found.node,
             ready,
-            catalog_leader_id: self
-                .catalog
-                .group()
-                .leader_in_touch()
-                .map(|leader| leader.0),
+            catalog_leader_id: self.catalog_leader().map(|leader| leader.0),
             node_count: count(catalog.nodes().count()),
             topic_count: count(catalog.topic_count()),
             partition_count: count(catalog.partition_count()),

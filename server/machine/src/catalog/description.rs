@@ -60,7 +60,7 @@ pub fn validate_node(node: &RegisterNode) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn is_address(address: &str) -> bool {
+pub(super) fn is_address(address: &str) -> bool {
     address.len() <= ADDRESS_BYTES_MAX && address.parse::<Address>().is_ok()
 }
 

@@ -88,6 +88,8 @@ pub struct Node {
     pub version: String,
     /// Address for other nodes, host:port.
     pub peer_address: String,
+    /// Address for Kafka's clients, host:port; empty: it has none.
+    pub kafka_address: String,
     /// Where it stands; empty: not said.
     pub rack: String,
     /// Whether it is to be drained.
@@ -439,6 +441,7 @@ impl Catalog {
             Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),
             Some(Command::RecoverPartition(it)) => self.recover_partition(it, command.time_ms),
             Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),
+            Some(Command::SetKafkaAddress(set)) => self.set_kafka_address(set),
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),
             Some(Command::RaiseProtocol(raise)) => self.raise(raise),

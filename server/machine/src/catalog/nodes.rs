@@ -1,9 +1,13 @@
 //! Nodes that join, are drained and are removed.
 
-use kelda_proto::internal::v1::catalog_command::{DrainNode, RegisterNode, RemoveNode};
+use kelda_proto::internal::v1::catalog_command::{
+    DrainNode, RegisterNode, RemoveNode, SetKafkaAddress,
+};
 use kelda_types::NodeId;
 
-use super::{Catalog, Change, NODES_MAX, Node, Rejection, limited, validate_node};
+use super::{
+    Catalog, Change, NODES_MAX, Node, Rejection, description::is_address, limited, validate_node,
+};
 
 impl Catalog {
     pub(super) fn register(&mut self, register: &RegisterNode) -> Result<Change, Rejection> {
@@ -29,6 +33,7 @@ impl Catalog {
             address: register.address.clone(),
             version: register.version.clone(),
             peer_address: register.peer_address.clone(),
+            kafka_address: known.map_or_else(String::new, |known| known.kafka_address.clone()),
             rack: register.rack.clone(),
             // A node that restarts in the middle of it is still to be drained.
             draining: known.is_some_and(|known| known.draining),
@@ -54,6 +59,19 @@ impl Catalog {
     fn joined_with(&self, token: &str) -> Option<&Node> {
         let mut nodes = self.nodes.values().filter(|_| !token.is_empty());
         nodes.find(|node| node.token == token)
+    }
+
+    pub(super) fn set_kafka_address(&mut self, set: &SetKafkaAddress) -> Result<Change, Rejection> {
+        if !set.address.is_empty() && !is_address(&set.address) {
+            return Err(Rejection::Malformed("the Kafka address is not host:port"));
+        }
+        let id = NodeId(set.id);
+        let node = self.nodes.get_mut(&id).ok_or(Rejection::UnknownNode)?;
+        if node.kafka_address == set.address {
+            return Ok(Change::Unchanged);
+        }
+        node.kafka_address.clone_from(&set.address);
+        Ok(Change::NodeRegistered { id })
     }
 
     pub(super) fn drain(&mut self, drain: &DrainNode) -> Result<Change, Rejection> {

@@ -370,6 +370,7 @@ pub(crate) fn from_catalog(node: &Node) -> v1::Node {
         version: node.version.clone(),
         rack: given(&node.rack),
         peer_address: given(&node.peer_address),
+        kafka_address: given(&node.kafka_address),
         draining: node.draining,
         ..v1::Node::default()
     }

@@ -3,6 +3,7 @@
 mod deletions;
 mod format_2;
 mod homes;
+mod kafka_addresses;
 mod moves;
 mod properties;
 mod quotas;

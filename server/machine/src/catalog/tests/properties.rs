@@ -41,6 +41,7 @@ impl Model {
             | Command::BeginRestore(_)
             | Command::AdvanceRestore(_)
             | Command::SetSchema(_)
+            | Command::SetKafkaAddress(_)
             | Command::ResetPartition(_)
             | Command::RecoverPartition(_)
             | Command::RaiseProtocol(_) => false,

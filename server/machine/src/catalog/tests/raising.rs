@@ -4,14 +4,14 @@ use kelda_proto::internal::v1::catalog_command::RaiseProtocol;
 
 use super::*;
 
-fn knows(id: u64, protocol: u32) -> Command {
+pub(super) fn knows(id: u64, protocol: u32) -> Command {
     let Command::RegisterNode(node) = register(id, "host:1") else {
         panic!("it registers a node");
     };
     Command::RegisterNode(RegisterNode { protocol, ..node })
 }
 
-fn raise(protocol: u32) -> Command {
+pub(super) fn raise(protocol: u32) -> Command {
     Command::RaiseProtocol(RaiseProtocol { protocol })
 }
 
