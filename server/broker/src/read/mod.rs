@@ -5,6 +5,8 @@ mod damage;
 pub(super) mod each;
 mod filtered;
 mod filters;
+pub(super) mod finder;
+mod follow;
 pub(super) mod lag;
 pub(super) mod local;
 mod nearby;
