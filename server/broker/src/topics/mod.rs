@@ -3,6 +3,7 @@
 mod checks;
 pub(super) mod creating;
 pub(super) mod describe;
+mod locate;
 mod restore;
 mod stale;
 mod trim;
@@ -35,6 +36,8 @@ use crate::{
     space,
     to_the_end::ChangeRunner,
 };
+
+pub use locate::Location;
 
 /// How long this node may take to carry out a change of the catalog that is committed.
 const CARRY_OUT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -179,7 +182,8 @@ impl TopicAdmin {
         &self.router
     }
 
-    pub(super) fn default_replication_factor(&self) -> i32 {
+    /// Replicas of a topic that asks for no number.
+    pub fn default_replication_factor(&self) -> i32 {
         let nodes = self.catalog.view().present_nodes().count();
         if count(nodes) >= REPLICATION_FACTOR_DEFAULT {
             REPLICATION_FACTOR_DEFAULT
@@ -240,23 +244,20 @@ impl TopicAdmin {
         (topics, next)
     }
 
-    /// Changes a topic: all that is asked, or nothing. Its partitions get another number of replicas later.
-    pub async fn update_topic(
+    /// Checks a change without making it, and returns the topic as it is.
+    pub fn check_update(
         &self,
         proof: &Proof<may::Manage>,
-        change: v1::UpdateTopicRequest,
-    ) -> Result<v1::Topic, Error> {
-        self.readiness.check()?;
+        change: &v1::UpdateTopicRequest,
+    ) -> Result<Arc<Topic>, Error> {
         let name = &change.name;
         proof.check_covers(name)?;
         let topic = Arc::clone(&self.named(name, change.topic_id.map(TopicId))?.topic);
-        let (config, mut mask) = (
-            change.config.unwrap_or_default(),
-            change.update_mask.unwrap_or_default().paths,
-        );
+        let config = change.config.unwrap_or_default();
+        let mask = change.update_mask.as_ref().map_or(&[][..], |it| &it.paths);
         let now = count(topic.partitions.len());
         // Only to say what is wrong: the values are merged where the command is applied, in the order of all updates.
-        let merged = topic_config::merge(&topic.config, &config, &mask);
+        let merged = topic_config::merge(&topic.config, &config, mask);
         let mut violations = violations(merged.err().unwrap_or_default());
         violations.extend(check_table(name, &config).err());
         violations.extend(check_replication_factor(change.replication_factor).err());
@@ -271,6 +272,20 @@ impl TopicAdmin {
         if !violations.is_empty() {
             return Err(Error::InvalidFields(violations));
         }
+        Ok(topic)
+    }
+
+    /// Changes a topic: all that is asked, or nothing. Its partitions get another number of replicas later.
+    pub async fn update_topic(
+        &self,
+        proof: &Proof<may::Manage>,
+        change: v1::UpdateTopicRequest,
+    ) -> Result<v1::Topic, Error> {
+        self.readiness.check()?;
+        let topic = self.check_update(proof, &change)?;
+        let (name, now) = (&change.name, count(topic.partitions.len()));
+        let config = change.config.unwrap_or_default();
+        let mut mask = change.update_mask.unwrap_or_default().paths;
         // The log of the catalog keeps it: each of the few fields once, however often it was named.
         mask.sort_unstable();
         mask.dedup();
