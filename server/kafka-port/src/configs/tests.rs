@@ -1,0 +1,70 @@
+//! Compares the stored settings with what Kafka would do after the same edits.
+
+use kelda_machine::topic_config::{Effective, RETENTION_MS_DEFAULT, merge};
+use kelda_proto::v1::TopicConfig;
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use super::{
+    edit::{DELETE, Edit, SET, audited, edited},
+    mapped::{POLICY, Settings, changed_fields},
+};
+
+const EDITS: &[(&str, Option<&str>)] = &[
+    (POLICY, None),
+    (POLICY, Some("delete")),
+    (POLICY, Some("compact")),
+    (POLICY, Some("compact,delete")),
+    ("retention.ms", None),
+    ("retention.ms", Some("-1")),
+    ("retention.ms", Some("1000")),
+    ("retention.ms", Some("99999999999")),
+    ("retention.bytes", None),
+    ("retention.bytes", Some("1000")),
+];
+
+proptest! {
+    #[test]
+    fn the_policy_reads_back_and_retention_never_deletes_more_than_in_kafka(
+        requests in vec(vec(select(EDITS), 1..4), 1..8),
+    ) {
+        let mut stored = TopicConfig::default();
+        let (mut policy, mut ms, mut bytes) = ("delete", RETENTION_MS_DEFAULT, None);
+        let mut has_forgotten = false;
+        for request in requests {
+            let mut edits = Vec::new();
+            for (name, value) in request {
+                edits.push(Edit { name, value, operation: value.map_or(DELETE, |_| SET) });
+                match name {
+                    POLICY => policy = value.unwrap_or("delete"),
+                    "retention.ms" => ms = value.map_or(RETENTION_MS_DEFAULT, |it| it.parse().unwrap()),
+                    _ => bytes = value.map(|it| it.parse::<u64>().unwrap()),
+                }
+            }
+            let new = edited(&stored, &edits).unwrap();
+            stored = merge(&stored, &new, &changed_fields(&stored, &new)).unwrap();
+            prop_assert_eq!(stored, new);
+
+            let in_force = Effective::of(&stored);
+            prop_assert_eq!(Settings::of(&stored).policy(), policy);
+            // A backup has the settings in force.
+            prop_assert_eq!(Settings::of(&in_force.into()).policy(), policy);
+            let deletes = policy != "compact";
+            has_forgotten |= !deletes;
+            for (limit, in_kafka) in [
+                (in_force.retention_ms.filter(|it| *it < i64::MAX).map(i64::cast_unsigned), u64::try_from(ms).ok()),
+                (in_force.retention_bytes, bytes),
+            ] {
+                prop_assert!(limit == in_kafka.filter(|_| deletes) || (has_forgotten && limit.is_none()));
+            }
+        }
+    }
+}
+
+#[test]
+fn the_audit_log_gets_no_value_of_an_unknown_setting() {
+    let edits = [
+        Edit::set("ssl.key.password", Some("secret")),
+        Edit::set(POLICY, Some("a\nb")),
+    ];
+    assert_eq!(audited(&edits), r#" cleanup.policy="a\nb""#);
+}

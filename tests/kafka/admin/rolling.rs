@@ -1,0 +1,35 @@
+//! The Kafka port during a rolling upgrade.
+
+use support::{
+    cluster::{Build, Cluster, operator},
+    kafka::addresses,
+    releases::LATEST,
+};
+
+use super::served_by;
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn a_node_names_only_itself_until_the_last_old_node_is_upgraded() {
+    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    cluster.create_topic("orders", 4, 1).await;
+    for (at, published) in [(0, 0), (1, 2)] {
+        assert!(cluster[at].terminate().await.success());
+        let options = &mut cluster[at].options;
+        options.build = Build::This;
+        options.ports = options.ports.clone().with_kafka();
+        cluster[at].start();
+        cluster.ready().await;
+        let all = addresses(&cluster);
+        for asked in &all {
+            assert_eq!(served_by(*asked, &all).await.topics[0].partitions.len(), 4);
+        }
+        // The old node still applies the catalog.
+        cluster.create_topic(&format!("step{at}"), 2, 1).await;
+        let nodes = operator::nodes(&cluster, 0).await.unwrap();
+        assert_eq!(
+            nodes.iter().filter(|it| it.kafka_address.is_some()).count(),
+            published
+        );
+    }
+}
