@@ -6,6 +6,7 @@ mod cluster;
 mod directory;
 mod disk;
 mod finding;
+mod kafka;
 mod mount;
 mod own_node;
 mod ports;
@@ -33,7 +34,7 @@ use crate::{
 /// Check whether this machine is fit to run a node, and say how to fix each problem
 ///
 /// It checks the data directory, disk space and speed, fsync, the limit of open files, memory, ports, seeds, versions,
-/// clocks, secrets and the expiry of certificates.
+/// clocks, secrets, the expiry of certificates, and the advertised Kafka addresses.
 /// Run it as the user of the node, before or while the node runs, and with the node's settings: it takes
 /// all flags and environment variables of `kelda serve`. It writes about 32 MiB to a temporary file on the data disk.
 ///
@@ -114,6 +115,7 @@ async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
     };
     findings.extend(of_servers);
     findings.extend(contacts.iter().flat_map(certificates::reported));
+    findings.extend(kafka::check(&contacts, timeout).await);
     findings.push(cluster::versions(&contacts));
     findings.extend(clock::check(&contacts, timeout).await);
     findings

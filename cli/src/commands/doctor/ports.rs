@@ -22,6 +22,7 @@ pub(super) fn check(config: &Config, running: Option<&Node>) -> Vec<Finding> {
                 .legacy_port
                 .map(|port| ("TCP", port, "--legacy-port")),
         );
+        wanted.extend(config.kafka_port.map(|port| ("TCP", port, "--kafka-port")));
     }
     if let Some(raft_port) = config.raft_port()
         && !running.is_some_and(|it| it.peer_address().ends_with(&format!(":{raft_port}")))
