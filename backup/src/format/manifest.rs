@@ -133,7 +133,10 @@ impl Manifest {
     /// The lowest format that holds it, so that earlier versions can read as many backups as possible.
     fn format(&self) -> u32 {
         let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
-        if partitions.clone().any(|it| it.compacted_offset() > 0) {
+        let mut tokens = self.access.iter().flat_map(|it| &it.0.tokens);
+        if partitions.clone().any(|it| it.compacted_offset() > 0)
+            || tokens.any(|it| !it.scram_keys.is_empty())
+        {
             5
         } else if self.cluster.is_some() || partitions.any(|it| !it.since.is_empty()) {
             4

@@ -54,7 +54,7 @@ mod tests {
         internal::v1::catalog_command::{RemoveGrants, RevokeTokens},
         v1,
     };
-    use kelda_types::access::{Operation, Permission, Resource};
+    use kelda_types::access::{Operation, Permission, Resource, SCRAM_KEYS_BYTES};
 
     use super::*;
 
@@ -76,6 +76,7 @@ mod tests {
             tokens: vec![HashedToken {
                 token: Some(token),
                 sha256: vec![0; 32].into(),
+                scram_keys: vec![7; SCRAM_KEYS_BYTES].into(),
             }],
             grants: vec![grant("kept"), grant("removed-later")],
         };
@@ -101,6 +102,7 @@ mod tests {
             }),
         );
         assert_eq!(state.grants, [grant("kept")]);
+        assert_eq!(state.tokens[0].scram_keys, stored.tokens[0].scram_keys);
         assert_eq!(
             state.tokens[0].token.as_ref().unwrap().revoke_time_ms,
             Some(7)

@@ -39,6 +39,7 @@ fn hashed(id: u64) -> v1::HashedToken {
             ..Default::default()
         }),
         sha256: id.to_be_bytes().repeat(4).into(),
+        ..Default::default()
     }
 }
 

@@ -127,6 +127,7 @@ impl Rig {
         );
         let token = v1::HashedToken {
             sha256: token::hash(SECRET).to_vec().into(),
+            scram_keys: Vec::new().into(),
             token: Some(v1::Token {
                 id: id().to_string(),
                 principal: "token:app".to_owned(),

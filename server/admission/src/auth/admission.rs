@@ -11,6 +11,7 @@ use super::{
     call::{Call, is_enforced},
     caller::{Caller, Credentials},
     freshness::Standing,
+    login::Presented,
     rules::Rule,
 };
 use crate::{Client, Kind, Pool, observe::SpanPrincipal};
@@ -52,25 +53,14 @@ impl Waiting {
 impl Admission {
     pub(super) fn begin(authenticator: &Arc<Authenticator>, rule: Rule, head: &Parts) -> Self {
         let (client, now_ms) = (Client::of(&head.extensions), clock::now_ms());
-        let mut headers = head.headers.get_all(AUTHORIZATION).iter();
-        let header = match (headers.next(), headers.next()) {
-            (first, None) => first.map(|it| it.as_bytes()),
-            // Malformed: a proxy in front may have gone by the other one.
-            _ => Some(&[][..]),
-        };
-        let cached = client
-            .auth
-            .caller(header)
-            .filter(|it| it.check(now_ms).is_ok());
-        let (caller, verdict) = cached.map(|it| (it, Ok(()))).unwrap_or_else(|| {
-            let certificate = head.extensions.get();
-            let caller = Arc::new(Caller::identify(authenticator, header, certificate, now_ms));
-            let verdict = caller.check(now_ms);
-            if verdict.is_ok() {
-                client.auth.remember(header, &caller);
+        let (caller, verdict) = match head.extensions.get::<Presented>() {
+            Some(presented) => {
+                let caller = presented.caller(authenticator, now_ms);
+                let verdict = caller.check(now_ms);
+                (caller, verdict)
             }
-            (caller, verdict)
-        });
+            None => look_up(authenticator, &client, head, now_ms),
+        };
         let needs_catch_up = match caller.credentials {
             Credentials::UnknownToken => true,
             Credentials::Refused(_) => false,
@@ -181,6 +171,34 @@ impl Admission {
             .insert(Authorizer::checking(Arc::clone(&call)));
         Ok(call)
     }
+}
+
+/// The caller of a request that brings its own credentials, and whether they hold.
+fn look_up(
+    authenticator: &Arc<Authenticator>,
+    client: &Client,
+    head: &Parts,
+    now_ms: i64,
+) -> (Arc<Caller>, Result<(), Denied>) {
+    let mut headers = head.headers.get_all(AUTHORIZATION).iter();
+    let header = match (headers.next(), headers.next()) {
+        (first, None) => first.map(|it| it.as_bytes()),
+        // Malformed: a proxy in front may have gone by the other one.
+        _ => Some(&[][..]),
+    };
+    let cached = client
+        .auth
+        .caller(header)
+        .filter(|it| it.check(now_ms).is_ok());
+    cached.map(|it| (it, Ok(()))).unwrap_or_else(|| {
+        let certificate = head.extensions.get();
+        let caller = Arc::new(Caller::identify(authenticator, header, certificate, now_ms));
+        let verdict = caller.check(now_ms);
+        if verdict.is_ok() {
+            client.auth.remember(header, &caller);
+        }
+        (caller, verdict)
+    })
 }
 
 fn places(head: &Parts) -> usize {

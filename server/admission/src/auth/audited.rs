@@ -6,18 +6,48 @@ use std::{
 };
 
 use http::{HeaderMap, StatusCode};
+use kelda_proto::v1::ErrorReason;
 use kelda_types::lock::Locked as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::call::Call;
-use crate::{audit::Outcome, guarded::Guard};
+use super::{Authorizer, call::Call};
+use crate::{audit::Outcome, guarded::Guard, reply::Reply};
 
 /// See the module. The call counts as cancelled if this is dropped before its status is known.
 pub struct Audited {
     call: Arc<Call>,
     outcome: Outcome,
     reason: String,
+}
+
+/// A change by a call that usually only reads, and so is not audited. It counts as cancelled if this is dropped before its end.
+pub struct AuditedChange(Option<Audited>);
+
+impl Authorizer {
+    /// Begins an [`AuditedChange`], after its permission was checked. `detail` is as for [`Authorizer::audit_detail`].
+    ///
+    /// # Errors
+    /// If the audit log cannot take another change of this caller yet.
+    pub fn audit_change(&self, detail: String) -> Result<AuditedChange, Box<Reply>> {
+        let change = self.call().map(|it| Arc::new(it.change(detail)));
+        match change.as_ref().and_then(|it| it.held_back()) {
+            Some(refusal) => Err(Box::new(refusal)),
+            None => Ok(AuditedChange(change.as_ref().and_then(Audited::of))),
+        }
+    }
+}
+
+impl AuditedChange {
+    /// Puts it into the audit log.
+    pub fn end(self, error: Option<ErrorReason>) {
+        if let Some(mut audited) = self.0 {
+            (audited.outcome, audited.reason) = match error {
+                None => (Outcome::Succeeded, String::new()),
+                Some(reason) => (Outcome::Failed, reason.name().to_owned()),
+            };
+        }
+    }
 }
 
 impl Audited {

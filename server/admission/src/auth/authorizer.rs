@@ -169,8 +169,16 @@ async fn reconsider(
     if !lacks_grant || !(call.is_enforced || protects_audit) {
         return call.refuse(denied, protects_audit);
     }
-    let is_current = call.caller.authenticator.catch_up().await;
-    match call.acquire(operation, resource) {
+    // A request of Kafka goes on after a refusal, and may name thousands of topics.
+    let is_current = match call.was_current.get() {
+        Some(was_current) => *was_current,
+        None => call.caller.authenticator.catch_up().await,
+    };
+    let acquired = call.acquire(operation, resource);
+    if acquired.is_err() {
+        call.was_current.get_or_init(|| is_current);
+    }
+    match acquired {
         Ok(()) => Ok(()),
         // Clients take a missing grant as final, and another node may know better.
         Err(Denied::Permission { .. }) if !is_current => {

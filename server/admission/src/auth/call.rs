@@ -46,6 +46,8 @@ pub(super) struct Call {
     pub(super) was_authenticated: bool,
     /// Whether it has passed a check of a permission.
     pub(super) was_allowed: AtomicBool,
+    /// Whether the grants were current when it first lacked one.
+    pub(super) was_current: OnceLock<bool>,
     /// Whether it was allowed to delete, trim or alter the audit log.
     manages_audit: AtomicBool,
     /// What an administrative call does.
@@ -102,6 +104,7 @@ impl Call {
             rule,
             uri,
             was_allowed: AtomicBool::new(false),
+            was_current: OnceLock::new(),
             manages_audit: AtomicBool::new(false),
             detail: Mutex::default(),
             permissions: Mutex::default(),
@@ -109,6 +112,22 @@ impl Call {
             ended: OnceLock::new(),
             waker: AtomicWaker::new(),
             responses: Mutex::default(),
+        }
+    }
+
+    /// An administrative write that this call makes on its way, and has the permission for.
+    pub(super) fn change(&self, detail: String) -> Self {
+        let (caller, client) = (Arc::clone(&self.caller), Arc::clone(&self.client));
+        Self {
+            was_allowed: AtomicBool::new(true),
+            detail: Mutex::new(detail),
+            ..Self::new(
+                caller,
+                client,
+                Rule::AuditedWrite,
+                self.uri.clone(),
+                self.was_authenticated,
+            )
         }
     }
 

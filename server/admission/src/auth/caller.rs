@@ -4,9 +4,11 @@ use std::sync::{Arc, OnceLock};
 
 use kelda_jwt::{Refusal, Trust, Verified, check_size};
 use kelda_tls::ClientCertificate;
-use kelda_types::access::{Identity, Operation, Permission, Principal, Resource, TokenId};
+use kelda_types::access::{
+    Identity, Operation, Permission, Principal, Resource, ScramKeys, TokenId,
+};
 
-use super::{Authenticator, Denied, authenticator::View, freshness::Standing, parse, token};
+use super::{Authenticator, Denied, authenticator::View, freshness::Standing, parse, scram, token};
 use crate::Client;
 
 /// See the module.
@@ -90,7 +92,7 @@ impl Caller {
         }
     }
 
-    fn with_secret(mut self, secret: String, now_ms: i64) -> Self {
+    pub(super) fn with_secret(mut self, secret: String, now_ms: i64) -> Self {
         if !secret.starts_with(token::PREFIX) {
             let verifier = self.authenticator.verifier.as_ref();
             return match verifier.map(|it| it.cached(&secret, now_ms)) {
@@ -109,6 +111,17 @@ impl Caller {
             self.identity = Arc::new(Principal::bootstrap_admin().into());
             return self.with(Credentials::Admin(hash));
         }
+        self.with_token(hash)
+    }
+
+    pub(super) fn with_scram(self, proof: &scram::Proof, now_ms: i64) -> Self {
+        match proof.find_token(&self.view.access, now_ms) {
+            Some(hash) => self.with_token(hash),
+            None => self.with(Credentials::UnknownToken),
+        }
+    }
+
+    fn with_token(mut self, hash: [u8; 32]) -> Self {
         let Some(token) = self.view.access.token(&hash) else {
             return self.with(Credentials::UnknownToken);
         };
@@ -214,6 +227,13 @@ impl Caller {
         let principal = &self.identified()?.principal;
         let make = || self.authenticator.parties.client(principal, connection);
         Some(self.client.get_or_init(make))
+    }
+
+    pub(super) fn scram_keys(&self) -> Option<&ScramKeys> {
+        match &self.credentials {
+            Credentials::Token(hash) => self.view.access.token(hash)?.scram_keys.as_ref(),
+            _ => None,
+        }
     }
 
     pub(super) fn token_id(&self) -> Option<String> {

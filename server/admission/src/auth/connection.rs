@@ -103,7 +103,7 @@ fn review(open: &Mutex<OpenCalls>) -> Duration {
 }
 
 /// Takes the same time wherever they differ: behind a proxy, strangers share a connection.
-fn is_same_secret(a: &[u8], b: &[u8]) -> bool {
+pub(super) fn is_same_secret(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && black_box(a.iter().zip(b).fold(0, |sum, (a, b)| sum | (a ^ b))) == 0
 }
 

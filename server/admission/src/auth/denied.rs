@@ -91,6 +91,11 @@ impl Denied {
         }
     }
 
+    /// How long the caller should wait before it tries again, if that is known.
+    pub fn retry_delay(&self) -> Option<Duration> {
+        (*self == Self::TooManyFailures).then_some(RETRY_DELAY)
+    }
+
     /// As an error for a client.
     pub fn reply(&self) -> Reply {
         let reply = Reply::new(self.reason(), self.to_string());

@@ -21,7 +21,7 @@ pub fn hash(secret: &str) -> [u8; 32] {
 }
 
 /// Hides the secrets in a text: each is also a valid name of a topic, so a caller may send one by mistake.
-pub(super) fn masked(mut text: String) -> String {
+pub fn masked(mut text: String) -> String {
     let starts: Vec<_> = text
         .rmatch_indices(PREFIX)
         .map(|(at, _)| at + PREFIX.len())

@@ -4,9 +4,9 @@
 
 use std::{fmt::Display, sync::Arc};
 
-use kelda_admission::auth::token;
+use kelda_admission::auth::{scram, token};
 use kelda_consensus::ChangeError;
-use kelda_machine::{access::Access, catalog::Rejection};
+use kelda_machine::{access::Access, catalog::Rejection, protocol::THIRD};
 use kelda_proto::{
     internal::v1::catalog_command::{Command, RemoveGrants, RevokeTokens},
     limits::ACCESS_PAGE_ITEMS_MAX,
@@ -17,7 +17,7 @@ use kelda_types::access::{Grant, Identity, Invalid, Principal, Token, TokenId};
 use tokio::time::timeout;
 
 use super::{AccessAdmin, invalid};
-use crate::{Error, Proof, catalog, may};
+use crate::{Error, Proof, blocking::run_blocking, catalog, may};
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 const TTL_MS_DEFAULT: i64 = 365 * DAY_MS;
@@ -34,7 +34,7 @@ impl AccessAdmin {
         let secret = token::generate().map_err(|error| Error::Internal {
             detail: format!("no random number: {error}"),
         })?;
-        let token = new_token(request, token::hash(&secret))?;
+        let mut token = new_token(request, token::hash(&secret))?;
         let grants = parse_each("permissions", &request.permissions, |permission| {
             Grant::try_from(&v1::Grant {
                 principal: token.identity.principal.to_string(),
@@ -51,6 +51,10 @@ impl AccessAdmin {
                 listed("; grant ", grants.iter().map(|it| &it.permission)),
             )
         });
+        if self.can_store_scram_keys().await? {
+            let (principal, secret) = (token.identity.principal.clone(), secret.clone());
+            token.scram_keys = Some(run_blocking(move || scram::keys(&principal, &secret)).await?);
+        }
         self.add(std::slice::from_ref(&token), &grants).await?;
         Ok(v1::CreateTokenResponse {
             token: Some((&token).into()),
@@ -177,6 +181,15 @@ impl AccessAdmin {
         Ok(self.current())
     }
 
+    /// Catches up before it says no: a token cannot get the keys later, since nobody keeps its secret.
+    async fn can_store_scram_keys(&self) -> Result<bool, Error> {
+        let is_upgraded = || self.catalog.view().protocol() >= THIRD;
+        if !is_upgraded() {
+            self.newest().await?;
+        }
+        Ok(is_upgraded())
+    }
+
     async fn add(&self, tokens: &[Token], grants: &[Grant]) -> Result<(), Error> {
         let added = v1::AccessExport {
             tokens: tokens.iter().map(Into::into).collect(),
@@ -218,6 +231,7 @@ fn new_token(request: &v1::CreateTokenRequest, sha256: [u8; 32]) -> Result<Token
     let create_time_ms = now_ms();
     Ok(Token {
         sha256,
+        scram_keys: None,
         identity: Arc::new(identity),
         description: request.description.clone(),
         create_time_ms,

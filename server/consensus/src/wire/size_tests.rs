@@ -24,7 +24,7 @@ use kelda_proto::{
     },
 };
 use kelda_types::COUNTER_MAX;
-use kelda_types::access::{Operation, Permission, Resource, TOKEN_GROUPS_MAX};
+use kelda_types::access::{Operation, Permission, Resource, SCRAM_KEYS_BYTES, TOKEN_GROUPS_MAX};
 use prost::Message as _;
 
 use crate::peers::MESSAGE_BYTES_MAX;
@@ -41,6 +41,7 @@ fn node(id: u64) -> CatalogNode {
         address: "a".repeat(ADDRESS_BYTES_MAX),
         version: "v".repeat(64),
         peer_address: "a".repeat(ADDRESS_BYTES_MAX),
+        kafka_address: "a".repeat(ADDRESS_BYTES_MAX),
         rack: "r".repeat(NODE_NAME_BYTES_MAX),
         draining: true,
         token: "t".repeat(64),
@@ -128,6 +129,7 @@ fn token(number: usize) -> HashedToken {
             revoke_time_ms: Some(-1),
         }),
         sha256: (number as u64).to_be_bytes().repeat(4).into(),
+        scram_keys: vec![0; SCRAM_KEYS_BYTES].into(),
     }
 }
 
@@ -197,6 +199,7 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         last_sequence: i64::MAX,
         active_ms: i64::MAX,
         recent: vec![append; SESSION_RECENT_MAX],
+        first_sequence: Some(i32::MAX.into()),
         owner: 1,
     };
     let stamp = IdempotencyStamp {

@@ -14,7 +14,9 @@ use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1};
 
 pub use permission::{Operation, Permission, Resource, Scope};
 pub use principal::{Identity, PRINCIPAL_BYTES_MAX, Principal, find_issuer, is_same_issuer};
-pub use token::{DESCRIPTION_BYTES_MAX, TOKEN_GROUPS_MAX, Token, TokenId};
+pub use token::{
+    DESCRIPTION_BYTES_MAX, SCRAM_KEYS_BYTES, ScramKeys, TOKEN_GROUPS_MAX, Token, TokenId,
+};
 
 /// The topic of the audit log.
 pub const AUDIT_TOPIC: &str = "__audit";

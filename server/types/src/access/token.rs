@@ -10,12 +10,16 @@ use super::{Identity, Invalid, Principal, ensure};
 pub const TOKEN_GROUPS_MAX: usize = 16;
 /// Longest description of a token.
 pub const DESCRIPTION_BYTES_MAX: usize = 256;
+/// Two keys of SHA-256, and two of SHA-512.
+pub const SCRAM_KEYS_BYTES: usize = 2 * (32 + 64);
 
 /// A bearer token. Its times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     /// SHA-256 of its secret.
     pub sha256: [u8; 32],
+    /// `None` if it was created before all nodes supported SCRAM.
+    pub scram_keys: Option<ScramKeys>,
     /// Its bearer.
     pub identity: Arc<Identity>,
     /// Free text.
@@ -27,6 +31,10 @@ pub struct Token {
     /// When it was revoked. A revocation holds whatever the clock says.
     pub revoke_time_ms: Option<i64>,
 }
+
+/// Verifies SCRAM logins, as `HashedToken.scram_keys` says. `Debug` hides it, since its holder can pose as the cluster.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ScramKeys(pub [u8; SCRAM_KEYS_BYTES]);
 
 /// The first 8 bytes of a token's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,8 +94,14 @@ impl TryFrom<&v1::HashedToken> for Token {
             "the id of a token must be the start of its hash",
         )?;
         Self::check_description(&token.description)?;
+        let scram_keys = (*hashed.scram_keys).try_into().ok().map(ScramKeys);
+        ensure(
+            scram_keys.is_some() || hashed.scram_keys.is_empty(),
+            "the SCRAM keys of a token have 192 bytes",
+        )?;
         Ok(Self {
             sha256,
+            scram_keys,
             identity: Arc::new(Identity {
                 principal: Principal::token(&token.principal)?,
                 groups: Self::parse_groups(&token.groups)?,
@@ -117,10 +131,18 @@ impl From<&Token> for v1::Token {
 
 impl From<&Token> for v1::HashedToken {
     fn from(token: &Token) -> Self {
+        let scram_keys = token.scram_keys.as_ref().map(|it| it.0.to_vec());
         Self {
             token: Some(token.into()),
             sha256: token.sha256.to_vec().into(),
+            scram_keys: scram_keys.unwrap_or_default().into(),
         }
+    }
+}
+
+impl fmt::Debug for ScramKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ScramKeys")
     }
 }
 

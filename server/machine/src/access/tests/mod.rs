@@ -1,7 +1,7 @@
 mod properties;
 
 use kelda_proto::internal::v1::{CatalogCommand, catalog_command::Command};
-use kelda_types::access::{Operation, Permission, Resource};
+use kelda_types::access::{Operation, Permission, Resource, SCRAM_KEYS_BYTES};
 
 use super::*;
 use crate::catalog::Catalog;
@@ -20,6 +20,7 @@ fn token(id: u64, expire_time_ms: i64, revoke_time_ms: Option<i64>) -> v1::Hashe
             ..Default::default()
         }),
         sha256: hash(id).to_vec().into(),
+        ..Default::default()
     }
 }
 
@@ -136,4 +137,24 @@ fn a_cluster_with_nodes_of_the_first_protocol_stores_no_token() {
         Catalog::new().apply(&command),
         Err(Rejection::ProtocolTooNew { protocol: 2 })
     );
+}
+
+#[test]
+fn scram_keys_are_whole_need_the_third_protocol_and_survive_a_snapshot() {
+    let with_keys = |bytes| v1::HashedToken {
+        scram_keys: vec![7; bytes].into(),
+        ..token(1, 9, None)
+    };
+    assert!(Access::restore(&[with_keys(SCRAM_KEYS_BYTES - 1)], &[], 1).is_err());
+    let stored = [with_keys(SCRAM_KEYS_BYTES)];
+    let access = Access::restore(&stored, &[], 1).unwrap();
+    assert_eq!(
+        Vec::from_iter(access.tokens().map(v1::HashedToken::from)),
+        stored
+    );
+    let command = CatalogCommand {
+        time_ms: 0,
+        command: Some(Command::AddAccess(page(stored, []))),
+    };
+    assert_eq!(crate::protocol::check(&command, 2), Err(3));
 }

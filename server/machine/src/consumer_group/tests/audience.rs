@@ -31,6 +31,7 @@ pub(super) fn access(grants: &[Granted]) -> Access {
                 ..Default::default()
             }),
             sha256: id.to_be_bytes().repeat(4).into(),
+            ..Default::default()
         }
     };
     let grant = |&(principal, operation, resource): &Granted| v1::Grant {
