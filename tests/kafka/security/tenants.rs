@@ -1,0 +1,134 @@
+//! Two tenants learn nothing of each other, and change nothing of each other.
+
+use kelda_kafka::{Api, Request, messages::*};
+use kelda_types::access::Operation::{Consume, Describe, Manage, Produce};
+
+use super::{
+    every_api::{OPEN, row},
+    requests::*,
+    *,
+};
+
+async fn tenant(node: &SecureNode, name: &str) -> Kafka {
+    let topics = [Produce, Consume, Manage].map(|it| may(it, Resource::TopicPrefix(name)));
+    let groups = [Consume, Manage].map(|it| may(it, Resource::ConsumerGroupPrefix(name)));
+    bearer(
+        node,
+        &node.token(name, [&topics[..], &groups].concat()).await,
+    )
+    .await
+}
+
+fn all_offsets(group: &str) -> Request {
+    Request::from(OffsetFetchRequest {
+        group_id: group.to_owned(),
+        ..Default::default()
+    })
+}
+
+/// The responses to all that `ours` can ask about the names of `theirs`.
+async fn ask_about_theirs(ours: &mut Kafka) -> Vec<String> {
+    let mut requests = vec![
+        MetadataRequest::default().into(),
+        all_offsets("theirs.group"),
+    ];
+    // A producer's id is random.
+    let apis = Api::ALL
+        .iter()
+        .filter(|it| !OPEN.contains(it) && **it != Api::InitProducerId);
+    for &api in apis {
+        requests.push(request(api, "theirs.topic", "theirs.group"));
+        if let (Some(_), Some(_), _) = row(api) {
+            requests.push(request(api, "theirs.topic", "ours.group"));
+            requests.push(request(api, "ours.topic", "theirs.group"));
+        }
+    }
+    let mut responses = Vec::new();
+    for request in requests {
+        responses.push(ask(ours, request).await);
+    }
+    responses
+}
+
+async fn state(theirs: &mut Kafka) -> String {
+    let mut state = ask(theirs, all_offsets("theirs.group")).await;
+    for api in [
+        Api::Metadata,
+        Api::Fetch,
+        Api::DescribeConfigs,
+        Api::DescribeGroups,
+    ] {
+        state += &ask(theirs, request(api, "theirs.topic", "theirs.group")).await;
+    }
+    state
+}
+
+#[tokio::test]
+async fn every_response_is_the_same_whether_the_other_tenant_exists_or_not() {
+    let node = node_with(|it| it.kafka_auto_create = true).await;
+    let (mut ours, mut theirs) = (tenant(&node, "ours").await, tenant(&node, "theirs").await);
+    populate(&mut ours, "ours.topic", "ours.group").await;
+    let alone = ask_about_theirs(&mut ours).await;
+    populate(&mut theirs, "theirs.topic", "theirs.group").await;
+    let before = state(&mut theirs).await;
+    for (beside, alone) in ask_about_theirs(&mut ours).await.iter().zip(&alone) {
+        assert_eq!(beside, alone);
+    }
+    assert_eq!(state(&mut theirs).await, before);
+
+    let topic_id = theirs.call(MetadataRequest::default()).await.topics[0].topic_id;
+    let by_id = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic {
+            topic_id,
+            name: None,
+        }]),
+        ..Default::default()
+    };
+    let response = ask(&mut ours, by_id).await;
+    assert!(
+        code(&response) != "NONE" && !response.contains("theirs"),
+        "{response}"
+    );
+}
+
+#[tokio::test]
+async fn a_visible_consumer_group_does_not_name_its_hidden_topics() {
+    let node = node().await;
+    let mut theirs = tenant(&node, "theirs").await;
+    populate(&mut theirs, "theirs.topic", "theirs.group").await;
+    join(&mut theirs, "theirs.topic", "theirs.group").await;
+    let sees = vec![may(Describe, Resource::ConsumerGroup("theirs.group"))];
+    let mut watcher = bearer(&node, &node.token("watcher", sees).await).await;
+    for request in [
+        all_offsets("theirs.group"),
+        request(Api::DescribeGroups, "", "theirs.group"),
+    ] {
+        assert!(
+            ask(&mut theirs, request.clone())
+                .await
+                .contains("theirs.topic")
+        );
+        let response = ask(&mut watcher, request).await;
+        assert!(
+            code(&response) == "NONE" && !response.contains("theirs.topic"),
+            "{response}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_assignment_gives_a_consumer_group_no_topic_of_another_tenant() {
+    let node = node().await;
+    let mut ours = tenant(&node, "ours").await;
+    populate(&mut ours, "ours.topic", "ours.group").await;
+    join(&mut ours, TOPIC, "ours.group").await;
+    let request = v1::DescribeGroupRequest {
+        group: "ours.group".to_owned(),
+    };
+    let mut groups = v1::group_service_client::GroupServiceClient::new(node.admin());
+    let described = format!("{:?}", groups.describe_group(request).await.unwrap());
+    assert!(
+        described.contains("ours.topic") && !described.contains(TOPIC),
+        "{described}"
+    );
+}
