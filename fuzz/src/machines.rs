@@ -189,6 +189,8 @@ fn damage(rows: &mut Vec<TableRow>, choice: usize, fields: &[u8]) {
         (Row::Chunk(it), _) => it.merge(fields),
         (Row::Redriven(it), _) => it.merge(fields),
         (Row::History(it), _) => it.merge(fields),
+        (Row::Generation(it), _) => it.merge(fields),
+        (Row::ClassicMember(it), _) => it.merge(fields),
     };
     *value = Some(GroupRow { row: Some(row) }.encode_to_vec().into());
 }

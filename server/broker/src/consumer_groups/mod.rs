@@ -6,6 +6,7 @@
 
 mod admin;
 mod backup;
+mod classic;
 pub(super) mod coordinator;
 mod dead_letters;
 mod declared;
@@ -207,6 +208,11 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         self.proof.name()
     }
 
+    /// The partition of `__groups` that stores the consumer group.
+    fn partition(&self) -> i32 {
+        partition_for_key(self.group().as_bytes(), topic::PARTITIONS).cast_signed()
+    }
+
     /// The quotas of the client that it calls for.
     pub fn throttle(&self) -> &Throttle {
         &self.throttle
@@ -256,7 +262,7 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
             return Err(self.refused(Refusal::Unknown));
         }
         let header = Header {
-            partition: partition_for_key(self.group().as_bytes(), topic::PARTITIONS).cast_signed(),
+            partition: self.partition(),
             consumer_group: self.group(),
             catalog_version: gateway.catalog.view().version(),
             member: self.member.as_ref(),

@@ -152,6 +152,9 @@ fn hide_misfit(message: &mut String) {
 pub(super) fn redact_group(visible: &Visibility, group: &mut ConsumerGroup, sees_offsets: bool) {
     let is_whole = redact_topics(visible, &mut group.topics)
         .unwrap_or_else(|| sees_offsets || visible.has(Resource::TopicPrefix("")));
+    if let Some(kafka) = &mut group.kafka {
+        kafka.topics.retain(|it| visible.has_topic(it));
+    }
     let prefixes = group.added_prefixes.len();
     group
         .added_prefixes

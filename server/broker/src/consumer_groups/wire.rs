@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use kelda_proto::{
     internal::v1::{
-        CoordinateRequest, Deletions, GroupConsumer, GroupCreate, GroupImport, GroupJoin,
-        GroupLeases, GroupLeave, GroupNews, GroupRecordsPage, GroupRetry, GroupSubmit,
-        GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream, Redriven,
-        TableWrite, coordinate_request::Call, coordinate_response::Answer,
+        ClassicRequest, ClassicResponse, CoordinateRequest, Deletions, GroupConsumer, GroupCreate,
+        GroupImport, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupRecordsPage, GroupRetry,
+        GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream,
+        Redriven, TableWrite, classic_request::Action, coordinate_request::Call,
+        coordinate_response::Answer,
     },
     v1,
 };
@@ -117,6 +118,7 @@ coordinator_call!(Records: GroupRecordsPage => v1::ListGroupRecordsResponse);
 coordinator_call!(Deletions: Deletions => Holds);
 coordinator_call!(ExportRows: v1::ExportGroupRequest => TableWrite);
 coordinator_call!(ImportPage: GroupImport => v1::ImportGroupResponse, creates: |_| true);
+coordinator_call!(Classic: ClassicRequest => ClassicResponse, creates: |it| matches!(it.action, Some(Action::Join(_) | Action::Commit(_))));
 
 fn names_topics(terms: Option<&GroupTerms>) -> bool {
     terms.is_some_and(|terms| terms.topics.is_some())

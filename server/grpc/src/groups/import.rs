@@ -2,18 +2,19 @@
 
 use kelda_broker::Error;
 use kelda_machine::{
-    consumer_group::{DETAIL_BYTES_MAX, are_counters},
+    consumer_group::{CLASSIC_METADATA_BYTES_MAX, DETAIL_BYTES_MAX, are_counters},
     topic_config::validate_name,
 };
 use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
     internal::v1::GroupTerms,
     limits::GROUP_TOPIC_NAMES_MAX,
     v1::{
-        ExportedPartition, GroupMode, GroupTopics, ImportGroupRequest, RecordState, ThrottleReason,
+        ExportedPartition, GroupExport, GroupMode, GroupTopics, ImportGroupRequest, RecordState,
+        ThrottleReason,
     },
 };
 
-use super::checks::METADATA_BYTES_MAX;
 use crate::convert::Checks;
 
 /// Epochs and ids of leases count on from the imported ones, and must stay below 2^53.
@@ -39,13 +40,7 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
         .as_ref()
         .ok_or_else(|| Error::invalid("page", "must be given"))?;
     let mut checks = Checks::default();
-    let terms = GroupTerms {
-        topics: page.topics.clone(),
-        mode: page.mode,
-        config: page.config,
-        ..GroupTerms::default()
-    };
-    checks.terms(&page.group, terms);
+    checks.terms(&page.group, terms(page));
     for prefix in page.added_prefixes.iter().cloned() {
         checks.topics(
             &page.group,
@@ -104,11 +99,31 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
     checks.done()
 }
 
+fn terms(page: &GroupExport) -> GroupTerms {
+    let mut terms = GroupTerms {
+        topics: page.topics.clone(),
+        mode: page.mode,
+        config: page.config,
+        ..GroupTerms::default()
+    };
+    // Kafka's clients may read the topic that would hold the dead letters of a queue of this name.
+    if let Some(topics) = terms
+        .topics
+        .as_mut()
+        .filter(|_| page.mode() == GroupMode::Log)
+    {
+        topics
+            .names
+            .retain(|it| it.strip_suffix(DEAD_LETTER_SUFFIX) != Some(&page.group));
+    }
+    terms
+}
+
 fn broken_rule(partition: &ExportedPartition) -> Option<String> {
     let records = || partition.records.iter();
-    if partition.metadata.len() > METADATA_BYTES_MAX {
+    if partition.metadata.len() > CLASSIC_METADATA_BYTES_MAX {
         Some(format!(
-            "must have at most {METADATA_BYTES_MAX} bytes of metadata"
+            "must have at most {CLASSIC_METADATA_BYTES_MAX} bytes of metadata"
         ))
     } else if records().any(|it| it.detail.len() > DETAIL_BYTES_MAX) {
         Some(format!(

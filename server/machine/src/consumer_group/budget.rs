@@ -50,7 +50,7 @@ impl ConsumerGroup {
         self.budget_for(self.usage.bytes)
     }
 
-    fn budget_for(&self, own_bytes: usize) -> usize {
+    pub(super) fn budget_for(&self, own_bytes: usize) -> usize {
         let of_others = self.table_bytes.saturating_sub(own_bytes);
         (TABLE_FULL_BYTES.saturating_sub(of_others) / 2).clamp(BUDGET_MIN, BUDGET_MAX)
     }

@@ -83,7 +83,11 @@ impl Export {
                             .and_modify(|it| it.endings.push(ending));
                     }
                 }
-                Row::Settings(_) | Row::Member(_) | Row::Chunk(_) => {}
+                Row::Settings(_)
+                | Row::Member(_)
+                | Row::Chunk(_)
+                | Row::Generation(_)
+                | Row::ClassicMember(_) => {}
             }
         }
         let letters = catalog.topic(&format!("{name}{DEAD_LETTER_SUFFIX}"));

@@ -84,7 +84,10 @@ impl ConsumerGroup {
         let mut described = DescribeRecordResponse::default();
         let state = match self.history.ranges.iter().rfind(has_it) {
             _ if Some(offset) >= partition.next() => {
-                described.member_id.clone_from(&partition.stored.owner);
+                let owner = self.classic_owners().remove(&id);
+                described
+                    .member_id
+                    .clone_from(owner.unwrap_or(&partition.stored.owner));
                 RecordState::Pending
             }
             Some(range) => range.state(),

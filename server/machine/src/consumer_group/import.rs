@@ -117,8 +117,8 @@ impl ConsumerGroup {
             // Its members would process the records of the original and of the copy.
             let is_copy =
                 topic.name != partition.topic && catalog.topic(&partition.topic).is_some();
-            let is_wanted =
-                (is_new || !is_copy || self.reads(&topic.name)) && topic.name != own_topic;
+            let is_wanted = (is_new || !is_copy || self.reads(&topic.name))
+                && (topic.name != own_topic || !self.is_queue());
             if let Some(log) = logs.get(&id).filter(|_| is_wanted) {
                 self.gain(id, topic, catalog)?;
                 self.import_position(id, partition, log.end);
@@ -151,7 +151,9 @@ impl ConsumerGroup {
                 .iter()
                 .map(|it| renamed(request, it).to_owned())
                 .collect();
-            names.remove(&dead_letter_topic(page));
+            if page.mode() != GroupMode::Log {
+                names.remove(&dead_letter_topic(page));
+            }
             GroupTopics {
                 names: names.into_iter().collect(),
                 prefix: topics.prefix.clone(),

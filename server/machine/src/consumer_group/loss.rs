@@ -117,6 +117,9 @@ impl ConsumerGroup {
         }
         if self.is_queue() {
             self.skip_to(id, hole.end, RecordState::Passed);
+        } else if self.classic.is_used() && self.committed(id).is_none() {
+            // Kafka's clients choose their own start if there is no committed offset.
+            self.position_mut(id).lost_end_offset = Some(hole.end);
         } else if self.committed(id).is_none_or(|it| it == hole.start) {
             // An earlier committed offset stays, so that its reader hears of the gap.
             self.position_mut(id).offset = Some(hole.end);

@@ -82,6 +82,8 @@ impl ConsumerGroup {
         resumes: bool,
     ) -> Result<SubscribeWelcome, Refusal> {
         self.check_exists()?;
+        self.check_no_classic_members()?;
+        self.forget_classic();
         let stream = stored.stream.clone().unwrap_or_default();
         let id = &stream.member_id;
         let old = self.members.get(id);

@@ -5,6 +5,7 @@
 //! up to then are committed. Times, connections and the ends of logs are not stored.
 //!
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
+//! Members that speak Kafka's protocol are in `classic/`.
 
 mod activity;
 mod assign;
@@ -13,6 +14,7 @@ mod budget;
 mod causes;
 mod charges;
 mod chunks;
+mod classic;
 mod consumers;
 mod damage;
 mod dead;
@@ -55,6 +57,7 @@ pub use activity::Activity;
 pub use audience::{Act, Audience};
 use budget::Usage;
 pub use causes::Causes;
+pub use classic::{CLASSIC_METADATA_BYTES_MAX, classic_state_name, needs_cleanup};
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
 pub use declared::{FILTER_SETTING, named_settings, setting_names};
@@ -106,6 +109,7 @@ pub struct ConsumerGroup {
     counts: GroupCounts,
     activity: Activity,
     members: BTreeMap<String, Member>,
+    classic: classic::Classic,
     /// The members whose sessions can expire, so that a tick need not scan all.
     unwatched: BTreeSet<String>,
     /// See [`ConsumerGroup::take_notified`].
@@ -218,6 +222,10 @@ pub enum Refusal {
     )]
     Active,
     #[error(
+        "has members that use Kafka's protocol, so it takes no other members and no filter: stop them first, or use another name"
+    )]
+    KafkaMembers,
+    #[error(
         "has dead letters that are not written yet: describe it to see why, or force a reset to drop them"
     )]
     DeadLettersUnwritten,
@@ -325,6 +333,7 @@ impl ConsumerGroup {
     /// `rack_of` says where a partition is led.
     pub fn tick(&mut self, rack_of: impl Fn(&str, PartitionNumber) -> String) {
         self.expire_members();
+        self.tick_classic();
         self.rebalance(&rack_of);
     }
 
@@ -333,6 +342,7 @@ impl ConsumerGroup {
         let sessions = self.expiries().map(|(_, until_ms)| until_ms);
         let timer = self.queue.first_timer().map(|(until_ms, _)| until_ms);
         let steady = sessions.chain(self.revoking.values().copied()).chain(timer);
+        let steady = steady.chain(self.classic.next_deadline_ms());
         let scheduled = self.queue.first_scheduled();
         let scheduled = scheduled.map(|(due_ms, _)| due_ms.saturating_sub(self.now.wall_ms));
         let left = steady.map(|until_ms| until_ms - self.now.steady_ms);
@@ -360,7 +370,7 @@ impl ConsumerGroup {
     /// Whether nothing is to be done until the next call, so that its rows can stand for it.
     pub fn is_idle(&self) -> bool {
         let is_busy = self.queue.first_timer().is_some() || self.has_dead();
-        self.members.is_empty() && !is_busy && !self.has_changes()
+        self.members.is_empty() && self.classic.is_idle() && !is_busy && !self.has_changes()
     }
 
     /// See [`Revisions`].
@@ -444,8 +454,13 @@ impl ConsumerGroup {
         Ok(())
     }
 
+    /// Of both protocols.
+    fn member_count(&self) -> usize {
+        self.members.len() + self.classic.generation.member_count as usize
+    }
+
     fn check_inactive(&self) -> Result<(), Refusal> {
-        if !self.members.is_empty() || self.queue.has_leases() {
+        if self.member_count() > 0 || self.queue.has_leases() {
             Err(Refusal::Active)
         } else if self.has_dead() {
             Err(Refusal::DeadLettersUnwritten)

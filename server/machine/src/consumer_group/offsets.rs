@@ -60,29 +60,42 @@ impl ConsumerGroup {
             found.collect::<Option<Vec<_>>>()
         };
         if !self.has_topics() && find_all(self).is_none() {
-            let mut topics = self.topics_with_offsets();
-            topics
-                .names
-                .extend(offsets.iter().map(|it| it.topic.clone()));
-            let topics = selected(&topics, catalog);
-            self.check_capacity_for(&topics)?;
-            self.create(GroupMode::Log);
-            self.follow_topics(&topics, catalog);
+            self.track_topics(offsets.iter().map(|it| it.topic.clone()).collect(), catalog)?;
         }
         let ids =
             find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
         for (id, offset) in ids.into_iter().zip(offsets) {
-            let moves = self.partitions[&id].stored.offset != Some(offset.offset);
-            self.activity.commits += i64::from(moves);
-            let before = self.partitions[&id].next();
-            self.store_offset(id, offset.offset, &offset.metadata);
-            if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
-                self.forget_from(id, next);
-                let position = self.position_mut(id);
-                position.filtered_end_offset = position.filtered_end_offset.min(next);
-            }
+            self.set_offset(id, offset);
         }
         Ok(())
+    }
+
+    /// Gains topics while it names none itself. Creates the consumer group if it does not exist.
+    pub(super) fn track_topics(
+        &mut self,
+        names: Vec<String>,
+        catalog: &Catalog,
+    ) -> Result<(), Refusal> {
+        let mut topics = self.topics_with_offsets();
+        topics.names.extend(names);
+        let topics = selected(&topics, catalog);
+        self.check_capacity_for(&topics)?;
+        self.create(GroupMode::Log);
+        self.follow_topics(&topics, catalog);
+        Ok(())
+    }
+
+    /// Commits an offset, which may be lower than the stored one.
+    pub(super) fn set_offset(&mut self, id: PartitionId, offset: &GroupOffset) {
+        let moves = self.partitions[&id].stored.offset != Some(offset.offset);
+        self.activity.commits += i64::from(moves);
+        let before = self.partitions[&id].next();
+        self.store_offset(id, offset.offset, &offset.metadata);
+        if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
+            self.forget_from(id, next);
+            let position = self.position_mut(id);
+            position.filtered_end_offset = position.filtered_end_offset.min(next);
+        }
     }
 
     pub(super) fn store_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {

@@ -31,7 +31,8 @@ impl Outline {
         let chunks = Key::Chunk(At::default()).encode()..Key::Redriven.encode();
         let others = rows
             .range(..chunks.start.clone())
-            .chain(rows.get_key_value(&chunks.end));
+            .chain(rows.get_key_value(&chunks.end))
+            .chain(rows.get_key_value(&Key::Generation.encode()));
         let mut group = ConsumerGroup::restore(
             others,
             Now {
@@ -80,7 +81,7 @@ impl Outline {
             .group
             .wake_ms
             .is_some_and(|it| it <= self.group.now.wall_ms);
-        !self.is_whole || is_due || !self.group.members.is_empty()
+        !self.is_whole || is_due || !self.group.members.is_empty() || !self.group.classic.is_idle()
     }
 
     /// Whether it has members, leases, retries or unwritten dead letters. Then only the whole consumer group knows all its stalls.
@@ -123,7 +124,7 @@ impl Outline {
 
     /// Number of members.
     pub fn member_count(&self) -> i32 {
-        self.group.members.len() as i32
+        self.group.member_count() as i32
     }
 
     /// Its lag in each topic, given the offsets that each log has. `None` if a log or its own position is not known.

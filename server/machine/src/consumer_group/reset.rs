@@ -52,6 +52,7 @@ impl ConsumerGroup {
                 self.release_leases(self.members[&id].stored.epoch);
                 self.remove_member(&id);
             }
+            self.remove_classic_members();
         }
         let is_to = |boundary: &Boundary| {
             let position = Some(Position::Boundary((*boundary).into()));

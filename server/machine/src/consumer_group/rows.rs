@@ -13,8 +13,8 @@ use kelda_types::COUNTER_MAX;
 use prost::{Message as _, encoding};
 
 use super::{
-    Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, queue::At,
-    views,
+    Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, classic,
+    queue::At, views,
 };
 use crate::{Invalid, ensure, protocol, table::Rows};
 
@@ -28,6 +28,8 @@ pub(super) enum Key {
     Chunk(At),
     Redriven,
     History,
+    Generation,
+    ClassicMember(String),
 }
 
 impl Key {
@@ -46,6 +48,8 @@ impl Key {
             Self::Chunk((id, offset)) => [&of_partition(5, id)[..], &offset.to_be_bytes()].concat(),
             Self::Redriven => vec![6],
             Self::History => vec![7],
+            Self::Generation => vec![8],
+            Self::ClassicMember(id) => [&[9], id.as_bytes()].concat(),
         })
     }
 }
@@ -57,7 +61,8 @@ pub fn summary(rows: &Rows) -> v1::ConsumerGroup {
     };
     let members =
         Key::Member(String::new()).encode()..Key::Position(PartitionId::default()).encode();
-    views::summary(&settings, rows.range(members).count())
+    let generation = classic::stored_generation(rows);
+    views::summary(&settings, rows.range(members).count(), &generation)
 }
 
 /// An encoded `GroupRow`. The generated code would measure each record of a chunk three times.
@@ -180,7 +185,7 @@ fn as_version_1(mut row: Row) -> Option<Row> {
                 (it.cause, it.failed_by, it.is_suspect, it.waited_ms) = Default::default();
             }
         }
-        Row::History(_) => return None,
+        Row::History(_) | Row::Generation(_) | Row::ClassicMember(_) => return None,
     }
     Some(row)
 }
@@ -266,6 +271,9 @@ impl ConsumerGroup {
             Key::Redriven => Row::Redriven(self.redriven.clone()),
             Key::History if self.history.ranges.is_empty() => return None,
             Key::History => Row::History(self.history.clone()),
+            Key::Generation if !self.classic.is_used() => return None,
+            Key::Generation => Row::Generation(self.classic.generation.clone()),
+            Key::ClassicMember(id) => Row::ClassicMember(self.classic.stored_member(id)?),
         })
     }
 
@@ -294,18 +302,16 @@ impl ConsumerGroup {
         for (key, value) in rows {
             let own_key = match decode(value)? {
                 Row::Settings(settings) => {
-                    names.extend(
-                        settings
-                            .topic_ids
-                            .iter()
-                            .map(|(name, id)| (*id, name.clone())),
-                    );
+                    let ids = settings.topic_ids.iter();
+                    names.extend(ids.map(|(name, id)| (*id, name.clone())));
                     restoring.extend(settings.restoring_topic_ids.values().copied());
                     group.settings = settings;
                     Key::Settings
                 }
                 Row::Counters(counters) => group.restore_counters(counters)?,
                 Row::Member(member) => group.restore_member(member)?,
+                Row::Generation(it) => group.classic.restore_generation(it, now),
+                Row::ClassicMember(it) => group.classic.restore_member(it, now),
                 Row::Position(it) if restoring.contains(&it.topic_id) => {
                     group.staged.put_position(it)
                 }

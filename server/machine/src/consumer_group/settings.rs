@@ -57,6 +57,7 @@ impl ConsumerGroup {
                 Refusal::NoMode
             });
         }
+        self.check_no_classic_members()?;
         // Otherwise one caller could make all the other members miss records.
         let sets_filter = !terms.filter.is_empty() && self.takes_filter();
         let follows = terms.follow_declared_filter && self.declares(FILTER_SETTING);
@@ -66,12 +67,17 @@ impl ConsumerGroup {
         match (&self.settings.topics, &terms.topics) {
             (None, None) => return self.check_exists().and(Err(Refusal::NoTopics)),
             (None, Some(topics)) => {
-                self.check_first_topics(&selected(topics, catalog))?;
+                let mut topics = topics.clone();
+                // The filter would apply to topics that the caller has not named.
+                if !sets_filter {
+                    self.inherit_classic_topics(&mut topics);
+                }
+                self.check_first_topics(&selected(&topics, catalog))?;
                 self.create(mode);
                 if sets_filter {
                     self.set_filter(&terms.filter);
                 }
-                self.set_topics(topics.clone(), catalog);
+                self.set_topics(topics, catalog);
                 self.start_at(defaults.starts);
             }
             (Some(own), Some(asked)) if own != asked => {
@@ -156,6 +162,9 @@ impl ConsumerGroup {
         self.check_mode(
             self.is_queue() || (config == QueueConfig::default() && change.paused.is_none()),
         )?;
+        if !change.filter().is_empty() {
+            self.check_no_classic_members()?;
+        }
         if self.is_table_full() && change.filter().len() > self.filter().len() {
             return Err(Refusal::TABLE_FULL);
         }
@@ -173,7 +182,8 @@ impl ConsumerGroup {
         };
         trial.apply_update(change, is_same_filter, catalog);
         Ok(v1::ConsumerGroup {
-            member_count: self.members.len() as i32,
+            member_count: self.member_count() as i32,
+            kafka: self.summary().kafka,
             ..trial.summary()
         })
     }
@@ -223,6 +233,7 @@ impl ConsumerGroup {
         self.check_exists()?;
         self.check_inactive()?;
         self.keep_topics(&[]);
+        self.forget_classic();
         self.changed.extend(self.staged.keys());
         self.changed
             .extend([Key::Settings, Key::Counters, Key::Redriven, Key::History]);

@@ -227,7 +227,10 @@ impl ConsumerGroup {
 
     /// Forgets all other topics. Returns whether the topics have changed.
     pub(super) fn keep_topics(&mut self, topics: &[&Topic]) -> bool {
-        let names: BTreeMap<_, _> = topics.iter().map(|it| (it.name.clone(), it.id.0)).collect();
+        self.keep_topic_ids(topics.iter().map(|it| (it.name.clone(), it.id.0)).collect())
+    }
+
+    pub(super) fn keep_topic_ids(&mut self, names: BTreeMap<String, u64>) -> bool {
         if names == self.settings.topic_ids {
             return false;
         }
@@ -239,6 +242,7 @@ impl ConsumerGroup {
             self.queue.clear(id);
             self.forget_from(id, 0);
             self.partitions.remove(&id);
+            self.schedule_cleanup();
             self.partitions_changed();
         }
         self.settings.topic_ids = names;

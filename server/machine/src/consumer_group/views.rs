@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use kelda_proto::{
-    internal::v1::{GroupNews, GroupSettings, MemberStream, QueueSummary},
+    internal::v1::{ClassicGeneration, GroupNews, GroupSettings, MemberStream, QueueSummary},
     v1::{
         self, AssignedPartition, DescribeGroupResponse, GroupCounts, GroupMember, GroupPartition,
         GroupPosition, GroupThrottle, GroupTopics, StallReason, SubscribeAssign,
@@ -11,7 +11,7 @@ use kelda_proto::{
     },
 };
 
-use super::{ConsumerGroup, Member, PartitionId, Refusal, queue::State, topics::includes};
+use super::{ConsumerGroup, Member, PartitionId, Refusal, classic, queue::State, topics::includes};
 
 /// Positions in a heartbeat.
 const POSITIONS_MAX: usize = 100;
@@ -36,14 +36,19 @@ pub fn most_lagging<T>(items: &mut Vec<T>, lag: impl Fn(&T) -> i64) {
     }
 }
 
-pub(super) fn summary(settings: &GroupSettings, members: usize) -> v1::ConsumerGroup {
+pub(super) fn summary(
+    settings: &GroupSettings,
+    members: usize,
+    generation: &ClassicGeneration,
+) -> v1::ConsumerGroup {
     v1::ConsumerGroup {
         name: String::new(),
         mode: settings.mode,
         topics: settings.topics.clone(),
         config: settings.config,
         added_prefixes: settings.added_prefixes.clone(),
-        member_count: members as i32,
+        member_count: (members + generation.member_count as usize) as i32,
+        kafka: classic::summary(settings, generation),
         skip_damaged: settings.skip_damaged,
         filter: settings.filter.clone(),
         declared: settings.declared.clone(),
@@ -263,7 +268,7 @@ impl ConsumerGroup {
 
     /// What a list says of it, without its name.
     pub fn summary(&self) -> v1::ConsumerGroup {
-        summary(&self.settings, self.members.len())
+        summary(&self.settings, self.members.len(), &self.classic.generation)
     }
 
     /// All that it knows itself: not its name, its coordinator, its stalls, or where the logs end now.
@@ -276,11 +281,16 @@ impl ConsumerGroup {
             leased_records: self.queue.held_by(member.stored.epoch, 0).count() as i64,
             ..member.stored.description.clone().unwrap_or_default()
         });
+        let owners = self.classic_owners();
         let partitions = self.partitions.iter().map(|(id, partition)| {
             let tally = self.queue.tally(*id);
             GroupPartition {
                 position: Some(self.position(*id)),
-                member_id: partition.stored.owner.clone(),
+                member_id: owners
+                    .get(id)
+                    .copied()
+                    .unwrap_or(&partition.stored.owner)
+                    .clone(),
                 epoch: partition.stored.epoch,
                 revoking: partition.stored.revoking,
                 leased_records: tally.leased,
@@ -302,7 +312,7 @@ impl ConsumerGroup {
         Ok(DescribeGroupResponse {
             group: Some(self.summary()),
             epoch: self.epoch,
-            members: members.collect(),
+            members: members.chain(self.classic_members()).collect(),
             partitions: partitions.collect(),
             counts: Some(self.counts),
             throttles,

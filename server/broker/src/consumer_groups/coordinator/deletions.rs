@@ -92,6 +92,10 @@ impl Round<'_> {
     async fn ask(&self, name: String) -> Result<Holds, Error> {
         let mut answer = Holds::default();
         let behind = self.outline(&name, &mut answer.holds)?;
+        // Otherwise a tool that has died with the last coordinator would hold its topics for ever.
+        if !answer.holds.is_empty() && self.tenure.needs_cleanup(&name) {
+            let _ = self.tenure.run(self.context, &name, false);
+        }
         if behind.is_empty() {
             return Ok(answer);
         }

@@ -49,6 +49,9 @@ impl<C: ConsumerGroupCall> Serve for C {
 
 /// The other calls read, or let records go.
 fn needs_space(call: &Call) -> bool {
+    if let Call::Classic(call) = call {
+        return call.creates_consumer_group();
+    }
     matches!(
         call,
         Call::Join(_)
@@ -103,6 +106,7 @@ impl Coordinator {
             Some(Call::Deletions(call)) => self.serve_boxed(context, header, call),
             Some(Call::ExportRows(call)) => self.serve_boxed(context, header, call),
             Some(Call::ImportPage(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Classic(call)) => self.serve_boxed(context, header, call),
             None => {
                 self.tenure().await?;
                 return Err(Error::invalid("call", "must be given"));

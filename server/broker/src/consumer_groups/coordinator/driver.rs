@@ -128,12 +128,14 @@ impl Driver<'_> {
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
-            let (due, exists) = running
-                .with_state(|state, catalog| (self.step(state, catalog), state.group.exists()));
+            let (due, is_wanted) = running.with_state(|state, catalog| {
+                let due = self.step(state, catalog);
+                (due, state.group.exists() || state.group.expects_members())
+            });
             if self.writing.is_empty() {
                 self.respond();
             }
-            if !exists {
+            if !is_wanted {
                 // Refused calls with ever new names must not keep others from running.
                 idle_at = idle_at.min(Instant::now() + LAZY);
             }

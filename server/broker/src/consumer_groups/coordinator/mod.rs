@@ -6,6 +6,7 @@
 
 mod backup;
 mod calls;
+mod classic;
 mod consumers;
 pub(super) mod context;
 pub(super) mod declared;
@@ -243,8 +244,10 @@ impl Tenure {
             page.groups.push(group);
         }
         // Members that died with the last coordinator expire only while their consumer group runs.
-        for group in page.groups.iter().filter(|group| group.member_count > 0) {
-            let _ = self.run(context, &group.name, false);
+        for group in &page.groups {
+            if group.member_count > 0 || self.needs_cleanup(&group.name) {
+                let _ = self.run(context, &group.name, false);
+            }
         }
         page
     }
