@@ -44,6 +44,11 @@ impl Subscription {
         decode(bytes, limits)
     }
 
+    /// Decodes only the topics. Some clients put the version of their assignor first, and omit the fields of that version.
+    pub fn decode_topics(bytes: &Bytes, limits: Limits) -> Result<Vec<String>, Error> {
+        decode(bytes, limits)
+    }
+
     /// Encodes `version`, or [`VERSION_MAX`] if that is lower. Fails if a string is too long.
     pub fn encode(&self, version: u8) -> Result<Bytes, Error> {
         encode(self, version)
