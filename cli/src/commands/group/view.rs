@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::{
     ConsumerGroup, DescribeGroupResponse, GroupCounts, GroupMember, GroupMode, GroupPartition,
-    GroupStall, GroupTopics,
+    GroupStall, GroupTopics, KafkaGroup,
 };
 
 use super::list::Row;
@@ -54,6 +54,7 @@ pub(super) fn description(
         ("coordinator", names.name(described.coordinator_id)),
     ];
     let partitions = if group.mode() == GroupMode::Log {
+        facts.extend(group.kafka.as_ref().map(|it| ("kafka", kafka(it))));
         facts.push(("total rebalances", counts.rebalances.to_string()));
         log_partitions(&described.partitions)
     } else {
@@ -104,6 +105,17 @@ pub(super) fn description(
         partitions,
     ]
     .join("\n")
+}
+
+/// How Kafka's clients use a consumer group.
+fn kafka(group: &KafkaGroup) -> String {
+    format!(
+        "{}, generation {}, protocol type {}, assignor {}",
+        group.state,
+        group.generation,
+        or_dash(&group.protocol_type),
+        or_dash(&group.protocol)
+    )
 }
 
 /// The stalls, and the throttles that say something else.
@@ -262,6 +274,9 @@ fn state(group: &ConsumerGroup, stalls: &[GroupStall]) -> String {
 
 fn topics(group: &ConsumerGroup, missing: &[&str]) -> String {
     let mut topics = group.topics.clone().unwrap_or_default();
+    if let Some(kafka) = &group.kafka {
+        topics.names.extend_from_slice(&kafka.topics);
+    }
     for name in &mut topics.names {
         if missing.contains(&name.as_str()) {
             name.push_str(" (does not exist)");

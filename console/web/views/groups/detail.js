@@ -54,6 +54,7 @@ export function groupPage(view, name) {
         stateOf({ ...group, stalls: state.stalls, failing: figures.failing }),
         badge(`mode: ${modeOf(group)}`),
         group.filter && badge("filtered", "info"),
+        group.kafka && badge(`Kafka: ${group.kafka.state}`, "info"),
         reads,
       );
       patch(actions, buttons(name, state, live.refresh));

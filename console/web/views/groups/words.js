@@ -17,9 +17,9 @@ export function stateOf({ paused, memberCount, stalls, failing }) {
 }
 
 /** @param {v1.ConsumerGroupJson} group @param {number} max */
-export function topicsOf({ topics = {}, addedPrefixes = [] }, max) {
+export function topicsOf({ topics = {}, addedPrefixes = [], kafka }, max) {
   const all = [
-    ...(topics.names ?? []).map((it) => link(it, ["topics", it])),
+    ...(topics.names ?? kafka?.topics ?? []).map((it) => link(it, ["topics", it])),
     ...[topics.prefix, ...addedPrefixes].filter(Boolean).map((it) => `${it}*`),
   ];
   if (!all.length) return h("span.muted", "not named");
