@@ -2,13 +2,16 @@
 //! [`RecordBatch`].
 //!
 //! Start at [`check`] and [`Records`] for the broker's side, [`pack`] and [`unpack`] for the client's. `codec` bounds
-//! decompression, `records` reads a batch record by record, `wire` walks encoded records without decoding them. Nothing
-//! here panics or allocates by a size that its input merely claims.
+//! decompression, `records` reads a batch record by record, `wire` walks encoded records without decoding them.
+//! [`RecordView`] and [`Writer`] convert records to and from another protocol. Nothing here panics or allocates by a size
+//! that its input merely claims.
 
 mod codec;
 mod records;
 pub mod sparse;
+mod view;
 pub(crate) mod wire;
+mod writer;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -19,8 +22,10 @@ use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 
 pub use codec::{decompress, decompress_small_lz4};
 pub use records::{Records, scan};
+pub use view::{HeaderViews, RecordView};
 pub use wire::{QueueFields, header_of, queue_fields, timestamp_of, value_of};
 pub(crate) use wire::{nested_items, nested_numbers};
+pub use writer::Writer;
 
 /// What is wrong with a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

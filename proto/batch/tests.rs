@@ -47,7 +47,8 @@ fn any_bytes() -> impl Strategy<Value = Bytes> {
 }
 
 pub(super) fn any_record() -> impl Strategy<Value = LogRecord> {
-    let header = (".{0,6}", any_bytes()).prop_map(|(key, value)| Header { key, value });
+    let header =
+        (".{0,6}", option::of(any_bytes())).prop_map(|(key, value)| Header::nullable(key, value));
     let time = || option::of(any::<i64>());
     (
         option::of(any_bytes()),
@@ -292,6 +293,7 @@ fn every_limit_is_kept() {
         Header {
             key: "name".into(),
             value: Bytes::new(),
+            null_value: false,
         },
     ];
     let records = [record(""), large];

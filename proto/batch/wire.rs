@@ -12,15 +12,23 @@ pub(super) const DEPTH_MAX: u32 = 100;
 /// Longest varint.
 pub(super) const VARINT_BYTES_MAX: usize = 10;
 
-const VARINT: u8 = 0;
+pub(super) const VARINT: u8 = 0;
 const FIXED64: u8 = 1;
 pub(crate) const BYTES: u8 = 2;
 pub(crate) const GROUP_START: u8 = 3;
 pub(crate) const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
+/// Field `key` of both `LogRecord` and `Header`.
+pub(super) const KEY: u32 = 1;
+/// Field `value` of both.
+pub(super) const VALUE: u32 = 2;
+/// Field `Header.null_value`.
+pub(super) const NULL_VALUE: u32 = 3;
+/// Field `LogRecord.headers`.
+pub(super) const HEADER: u32 = 3;
 /// Field `LogRecord.timestamp_ms`.
-const TIMESTAMP: u32 = 4;
+pub(super) const TIMESTAMP: u32 = 4;
 /// Field `LogRecord.deliver_at_ms`.
 const DELIVER_AT: u32 = 5;
 /// Field `LogRecord.ttl_ms`.
@@ -73,18 +81,12 @@ pub(crate) fn nested_numbers(message: &[u8], path: &[u32]) -> Result<usize, Erro
 
 /// The value of the first header with this key in an encoded `LogRecord`, without decoding the rest of it.
 pub fn header_of<'a>(record: &'a [u8], key: &str) -> Option<&'a [u8]> {
-    const HEADER: u32 = 3;
-    const KEY: u32 = 1;
-    const VALUE: u32 = 2;
-
     let is_meant = |header: &&[u8]| values(header, KEY).last() == Some(key.as_bytes());
     values(values(record, HEADER).find(is_meant)?, VALUE).last()
 }
 
 /// The value of an encoded `LogRecord`, without decoding the rest of it. As for a decoder, the last one counts.
 pub fn value_of(record: &[u8]) -> Option<&[u8]> {
-    const VALUE: u32 = 2;
-
     values(record, VALUE).last()
 }
 
@@ -113,8 +115,6 @@ pub struct QueueFields<'a> {
 
 /// Reads them from an encoded `LogRecord`, as far as it is well-formed, without decoding the rest of it.
 pub fn queue_fields(record: &[u8]) -> QueueFields<'_> {
-    const KEY: u32 = 1;
-
     let mut found = QueueFields::default();
     let mut fields = Fields(record);
     let mut read_field = || -> Result<(), Error> {
@@ -131,7 +131,7 @@ pub fn queue_fields(record: &[u8]) -> QueueFields<'_> {
 }
 
 /// The values of a field of bytes, as far as the message is well-formed.
-fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
+pub(super) fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
     let mut fields = Fields(message);
     std::iter::from_fn(move || {
         loop {
@@ -150,10 +150,6 @@ pub(super) fn scan_record(
     rules: &Rules,
     queue_times: &mut QueueTimes,
 ) -> Result<Option<i64>, Error> {
-    const KEY: u32 = 1;
-    const VALUE: u32 = 2;
-    const HEADER: u32 = 3;
-
     let (mut timestamp_ms, mut deliver_at_ms, mut ttl_ms) = (None, None, None);
     let mut headers = 0;
     let mut fields = Fields(record);
@@ -188,9 +184,6 @@ pub(super) fn scan_record(
 }
 
 fn scan_header(header: &[u8], index: usize, rules: &Rules) -> Result<(), Error> {
-    const KEY: u32 = 1;
-    const VALUE: u32 = 2;
-
     let mut fields = Fields(header);
     while !fields.is_empty() {
         match fields.key()? {
@@ -207,6 +200,9 @@ fn scan_header(header: &[u8], index: usize, rules: &Rules) -> Result<(), Error> 
             }
             (VALUE, wire_type) => {
                 fields.bytes(wire_type)?;
+            }
+            (NULL_VALUE, wire_type) if wire_type != VARINT => {
+                return Err(malformed("null_value is not a varint"));
             }
             (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX - 2)?,
         }
