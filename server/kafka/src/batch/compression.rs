@@ -74,18 +74,21 @@ impl Compression {
         limit: usize,
         output: &'a mut Vec<u8>,
     ) -> Result<&'a [u8], Error> {
-        output.clear();
+        // LZ4 writes over the bytes of earlier batches, which spares it from zeroing its room again.
+        if self != Self::Lz4 {
+            output.clear();
+        }
         let outcome = match self {
             Self::None if input.len() <= limit => return Ok(input),
             Self::None => Err(Failure::TooLarge),
-            Self::Gzip => decompress_gzip(input, limit, output),
-            Self::Snappy => decompress_snappy(input, limit, output),
+            Self::Gzip => decompress_gzip(input, limit, output).map(|()| output.len()),
+            Self::Snappy => decompress_snappy(input, limit, output).map(|()| output.len()),
             Self::Lz4 => lz4::decompress(input, limit, output),
-            Self::Zstd => decompress_zstd(input, limit, output),
+            Self::Zstd => decompress_zstd(input, limit, output).map(|()| output.len()),
         };
         match outcome {
-            Ok(()) if output.len() <= limit => Ok(output),
-            Ok(()) | Err(Failure::TooLarge) => Err(Error::TooLarge { limit }),
+            Ok(size) if size <= limit => Ok(&output[..size]),
+            Ok(_) | Err(Failure::TooLarge) => Err(Error::TooLarge { limit }),
             Err(Failure::Damaged) => Err(Error::Decompression(self)),
         }
     }

@@ -50,10 +50,9 @@ impl Error {
     /// The code for the producer of the batch. Clients retry CORRUPT_MESSAGE, so only damage in transit gets it.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::Truncated
-            | Self::UnknownFormat { .. }
-            | Self::Length(_)
-            | Self::Checksum { .. } => ErrorCode::CORRUPT_MESSAGE,
+            Self::UnknownFormat { .. } | Self::Length(_) | Self::Checksum { .. } => {
+                ErrorCode::CORRUPT_MESSAGE
+            }
             Self::UnknownCompression(_) => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
             Self::TooLarge { .. } | Self::TooManyRecords { .. } => ErrorCode::MESSAGE_TOO_LARGE,
             _ => ErrorCode::INVALID_RECORD,

@@ -28,11 +28,12 @@ pub(super) fn compress(content: &[u8]) -> io::Result<Vec<u8>> {
     Ok(encoder.finish()?)
 }
 
+/// Writes the content over the start of `output`, and returns its size.
 pub(super) fn decompress(
     mut input: &[u8],
     limit: usize,
     output: &mut Vec<u8>,
-) -> Result<(), Failure> {
+) -> Result<usize, Failure> {
     let input = &mut input;
     let [magic @ .., flags, _block_size] = array::<6>(input)?;
     if magic != MAGIC || flags & !OPTIONS != VERSION_1 {
@@ -41,12 +42,15 @@ pub(super) fn decompress(
     let optional = |flag: u8, size: usize| if flags & flag == 0 { 0 } else { size };
     take(input, optional(CONTENT_SIZE, 8))?;
     let [_header_checksum] = array(input)?;
+    let mut end = 0;
     while let size @ 1.. = u32::from_le_bytes(array(input)?) {
         let block = take(input, (size & !UNCOMPRESSED) as usize)?;
         if size & UNCOMPRESSED == 0 {
-            decompress_block(block, flags & INDEPENDENT_BLOCKS == 0, limit, output)?;
-        } else if block.len() <= limit - output.len() {
-            output.extend_from_slice(block);
+            end += decompress_block(block, flags & INDEPENDENT_BLOCKS == 0, end, limit, output)?;
+        } else if block.len() <= limit - end {
+            grow(output, end + block.len());
+            output[end..][..block.len()].copy_from_slice(block);
+            end += block.len();
         } else {
             return Err(Failure::TooLarge);
         }
@@ -55,40 +59,62 @@ pub(super) fn decompress(
     if input.len() != optional(CONTENT_CHECKSUM, 4) {
         return Err(Failure::Damaged);
     }
-    Ok(())
+    Ok(end)
 }
 
 fn decompress_block(
     block: &[u8],
     is_linked: bool,
+    start: usize,
     limit: usize,
     output: &mut Vec<u8>,
-) -> Result<(), Failure> {
+) -> Result<usize, Failure> {
     const USUAL_BLOCK_BYTES: usize = 64 << 10;
     const RATIO_MAX: usize = 255;
 
-    let start = output.len();
     // A usual block fits at the first attempt, and a tiny one gets no more than it can fill.
     let usual = block.len().saturating_mul(RATIO_MAX).min(USUAL_BLOCK_BYTES);
     let mut room = block.len().saturating_mul(GROWTH).max(usual);
     loop {
-        output.resize(start + room.min(limit - start), 0);
-        let (earlier, free) = output.split_at_mut(start);
+        grow(output, start + room.min(limit - start));
+        let end = output.len().min(limit);
+        let (earlier, free) = output[..end].split_at_mut(start);
         let written = if is_linked {
             decompress_into_with_dict(block, free, earlier)
         } else {
             decompress_into(block, free)
         };
         match written {
-            Ok(written) => {
-                output.truncate(start + written);
-                return Ok(());
-            }
-            Err(DecompressError::OutputTooSmall { .. }) if output.len() < limit => {
-                room = room.saturating_mul(GROWTH);
+            Ok(written) => return Ok(written),
+            Err(DecompressError::OutputTooSmall { .. }) if end < limit => {
+                room = (end - start).saturating_mul(GROWTH);
             }
             Err(DecompressError::OutputTooSmall { .. }) => return Err(Failure::TooLarge),
             Err(_) => return Err(Failure::Damaged),
+        }
+    }
+}
+
+fn grow(output: &mut Vec<u8>, size: usize) {
+    output.resize(size.max(output.len()), 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_cannot_read_what_an_earlier_one_has_left_in_the_output() {
+        for flags in [VERSION_1, VERSION_1 | INDEPENDENT_BLOCKS] {
+            for distance in 0..3 {
+                // One literal, a match of 8 bytes at this distance, and a last literal.
+                let block = [6, 0, 0, 0, 0x14, b'a', distance, 0, 0x10, b'z'];
+                let frame = [&MAGIC[..], &[flags, 0x40, 0], &block, &[0; 4]].concat();
+                let mut output = b"secret".repeat(100);
+                let size = decompress(&frame, 1000, &mut output).ok();
+                let expected = (distance == 1).then_some(&b"aaaaaaaaaz"[..]);
+                assert_eq!(size.map(|size| &output[..size]), expected);
+            }
         }
     }
 }

@@ -32,7 +32,8 @@ pub struct Limits {
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
     pub header: BatchHeader,
-    payload: &'a [u8],
+    /// The bytes after the header.
+    pub payload: &'a [u8],
 }
 
 impl<'a> Batch<'a> {

@@ -116,10 +116,9 @@ fn damage_in_transit_is_noticed() {
     for position in (8..12).chain(16..bytes.len()) {
         let mut damaged = bytes.clone();
         damaged[position] ^= 0x80;
-        assert_eq!(
-            produce(&damaged).unwrap_err().code(),
-            ErrorCode::CORRUPT_MESSAGE
-        );
+        let error = produce(&damaged).unwrap_err();
+        let is_longer = position < 12 && error == Error::Truncated;
+        assert!(is_longer || error.code() == ErrorCode::CORRUPT_MESSAGE);
     }
 }
 
