@@ -188,6 +188,7 @@ async fn a_replica_that_starts_from_a_saved_state_gives_the_same_verdicts() {
     let replica = Replica::open(directory.path()).await;
     let stamp = |id: &str, sequence| SessionStamp {
         owner: 0,
+        records: None,
         id: id.to_owned(),
         epoch: 0,
         sequence,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::{PartitionState, RecentAppend, SessionStamp, SessionState};
 use kelda_proto::limits::{PARTITION_SESSIONS_MAX, SESSION_RECENT_MAX};
 
-use super::partition::Rejection;
+use super::partition::{Rejection, record_sequences};
 use super::{Invalid, ensure};
 
 /// A session that appended nothing for longer than this, while others did, is forgotten. In `active_ms`.
@@ -76,12 +76,17 @@ impl Sessions {
             return Err(Rejection::Malformed);
         }
         let session = self.get(&stamp.id);
-        if session.is_some_and(|it| has_other_owner(it, stamp.owner)) {
+        let is_other_kind =
+            |it: &SessionState| it.first_sequence.is_some() != stamp.records.is_some();
+        if session.is_some_and(|it| has_other_owner(it, stamp.owner) || is_other_kind(it)) {
             return Err(Rejection::NotOwned);
         }
         if let Some(session) = session.filter(|session| stamp.epoch < session.epoch) {
             let current_epoch = session.epoch;
             return Err(Rejection::Fenced { current_epoch });
+        }
+        if let Some(records) = stamp.records {
+            return record_sequences::check(session, stamp, records);
         }
         let Some(session) = session.filter(|session| stamp.epoch == session.epoch) else {
             return next_is(0, stamp);
@@ -117,8 +122,18 @@ impl Sessions {
                 0 => stamp.owner,
                 owner => owner,
             },
+            first_sequence: None,
         };
-        if stamp.sequence == 0 {
+        let mut begins = stamp.sequence == 0;
+        if stamp.records.is_some() {
+            begins = before.first_sequence.is_none() || before.epoch != stamp.epoch;
+            (session.first_sequence, session.last_sequence) = match begins {
+                true => (Some(stamp.sequence), stamp.sequence - 1),
+                false => (before.first_sequence, before.last_sequence),
+            };
+            session.last_sequence += i64::from(append.record_count);
+        }
+        if begins {
             session.recent.clear();
         }
         if session.recent.len() >= SESSION_RECENT_MAX {
@@ -236,5 +251,5 @@ fn check(state: &PartitionState, session: &SessionState) -> Result<(), Invalid> 
             .filter(|end| *end <= state.next_offset)
             .ok_or(Invalid("session ends behind its partition"))?;
     }
-    Ok(())
+    record_sequences::check_stored(session, end)
 }

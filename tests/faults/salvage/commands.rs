@@ -127,6 +127,7 @@ fn append(sequences: &[i64]) -> (Command, Vec<Part>) {
             record_count: 1,
             session: Some(SessionStamp {
                 owner: 0,
+                records: None,
                 id,
                 epoch: 0,
                 sequence,

@@ -106,6 +106,7 @@ impl Batch {
                 record_count: values.len() as u32,
                 session: has_session(log).then(|| SessionStamp {
                     owner: 0,
+                    records: None,
                     id: format!("client {}", log.client()),
                     epoch: 1,
                     sequence,

@@ -15,6 +15,7 @@ mod floor;
 pub mod idempotency;
 mod keys;
 mod outcome;
+pub mod record_sequences;
 pub mod shedding;
 
 use std::collections::BTreeSet;

@@ -52,6 +52,9 @@ pub enum Rejection {
         /// Sequence that the session must send next; 0 of a session that is not known, or no longer.
         expected_sequence: i64,
     },
+    /// The session counts records and is not known, and an earlier append of it may still come.
+    #[error("the session is not known: send its oldest unacknowledged append")]
+    UnknownSession,
     /// A repeat older than the appends remembered: it is known to be appended, but no longer where.
     #[error("the append is in the log, but too old for its offset to be known")]
     DuplicateForgotten {

@@ -7,6 +7,7 @@ mod key_limits;
 mod keys;
 mod model;
 mod properties;
+mod record_sequences;
 mod restore;
 mod shedding;
 
@@ -44,6 +45,7 @@ fn stamped(id: &str, epoch: i32, sequence: i64) -> BatchHeader {
     BatchHeader {
         session: Some(SessionStamp {
             owner: 0,
+            records: None,
             id: id.to_owned(),
             epoch,
             sequence,

@@ -107,6 +107,7 @@ impl Run {
             let next_offset = self.model.next_offset() as i64;
             let stamp = plan.session.map(|(id, epoch, delta, owner)| SessionStamp {
                 owner,
+                records: None,
                 id: id.to_owned(),
                 epoch,
                 sequence: self.model.next_sequence(id, epoch) + delta,
@@ -227,6 +228,7 @@ fn any_i64() -> impl Strategy<Value = i64> {
 fn any_batch() -> impl Strategy<Value = BatchHeader> {
     let stamp = ("[ab]?", -2..2, any_i64()).prop_map(|(id, epoch, sequence)| SessionStamp {
         owner: 0,
+        records: None,
         id,
         epoch,
         sequence,
