@@ -50,8 +50,12 @@ impl BacklogGate {
     ) -> Result<(), Error> {
         if let Some(session) = session {
             // A repeat adds no record, and its producer must learn that the first time has succeeded.
-            logs.retain(|log| {
-                log.raft_group.last_sequence(&session.id, session.epoch) < Some(session.sequence)
+            logs.retain(|log| match session.records {
+                Some(_) => log.raft_group.first_append(session).is_none(),
+                None => {
+                    log.raft_group.last_sequence(&session.id, session.epoch)
+                        < Some(session.sequence)
+                }
             });
         }
         let deadline = Instant::now() + FRESH;

@@ -134,7 +134,7 @@ impl Hasher {
         for header in &record.headers {
             if header.key != TRACEPARENT && header.key != TRACESTATE {
                 self.field(Some(header.key.as_bytes()));
-                self.field(Some(&header.value[..]));
+                self.field(header.nullable_value());
             }
         }
         self.field(None);
@@ -198,6 +198,7 @@ mod tests {
             let headers = headers.iter().map(|&(key, value)| v1::Header {
                 key: key.to_owned(),
                 value: value.into(),
+                null_value: false,
             });
             let record = v1::LogRecord {
                 headers: headers.collect(),

@@ -7,6 +7,7 @@ pub(super) mod claims;
 pub(super) mod conditional;
 mod fields;
 mod fingerprint;
+pub(super) mod foreign;
 pub(super) mod forward;
 mod idempotency;
 pub(super) mod key_chores;
@@ -16,6 +17,7 @@ mod owner;
 pub(super) mod pending;
 mod repeat;
 pub(super) mod restore;
+pub(super) mod sequences;
 mod spare;
 mod streams;
 mod table_rules;
@@ -31,7 +33,7 @@ use capacity::Capacity;
 use forward::Forwarder;
 use kelda_admission::Client;
 use kelda_consensus::Groups;
-use kelda_machine::protocol::SECOND;
+use kelda_machine::protocol::{SECOND, THIRD};
 use kelda_telemetry::{Direction, Metrics, Span, Trace};
 use kelda_types::{Amount, PartitionNumber, TopicId};
 pub use options::ProduceOptions;
@@ -167,8 +169,9 @@ impl Producer {
         client: &Client,
     ) -> Result<PendingProduce, Error> {
         // The sender knows a newer catalog. The Raft group would refuse a whole entry, with the batches of other producers.
-        if options.checked_revision.is_some_and(|it| it > 0)
-            && self.lookup.catalog().protocol() < SECOND
+        let is_before = |protocol| self.lookup.catalog().protocol() < protocol;
+        if (options.checked_revision.is_some_and(|it| it > 0) && is_before(SECOND))
+            || (options.record_sequence.is_some() && is_before(THIRD))
         {
             return Err(Error::NotReady);
         }
@@ -256,6 +259,7 @@ impl Producer {
         let spread = Spread {
             partition: call.partition,
             stamp: idempotency,
+            origin,
         };
         Ok(match (origin, idempotency, call.partition) {
             (Origin::Node, Some(_), Some(home)) if is_empty => {
@@ -328,7 +332,7 @@ impl Producer {
             return repeat::answer(topic, &targets, session).ok_or(error);
         }
         let permit = Arc::new(permit);
-        let pace = self.pacer.pace(targets.len());
+        let pace = self.pacer.pace(targets.len() + conditions.other_partitions);
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
             let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);

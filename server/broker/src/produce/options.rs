@@ -1,6 +1,6 @@
 //! The options of a produce: what the broker adds to the request of a client.
 
-use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp, KeyCondition};
+use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp, KeyCondition, RecordSequence};
 
 use super::pending::Origin;
 
@@ -10,6 +10,8 @@ pub struct ProduceOptions {
     pub(super) origin: Origin,
     /// `SessionStamp.owner` of its session; 0: none.
     pub(super) session_owner: u64,
+    /// `SessionStamp.records` of its session.
+    pub(super) record_sequence: Option<RecordSequence>,
     /// The stamp of its idempotency key.
     pub(super) idempotency: Option<IdempotencyStamp>,
     /// Revision of the schema on the node that has checked the values and forwarded them.
@@ -23,6 +25,7 @@ impl ProduceOptions {
     pub(super) const CLIENT: Self = Self {
         origin: Origin::Client,
         session_owner: 0,
+        record_sequence: None,
         idempotency: None,
         checked_revision: None,
         key_condition: None,
@@ -33,6 +36,7 @@ impl ProduceOptions {
         Self {
             origin: Origin::Node,
             session_owner: request.session_owners.get(&index).copied().unwrap_or(0),
+            record_sequence: request.record_sequences.get(&index).copied(),
             idempotency: request.idempotency.get(&index).copied(),
             checked_revision: Some(request.schema_revisions.get(&index).copied().unwrap_or(0)),
             key_condition: request.key_conditions.get(&index).copied(),

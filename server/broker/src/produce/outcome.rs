@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use super::{
     ProduceOptions,
     pending::{Failure, Placed, ResponseReceiver},
+    sequences,
     validate::PartitionBatch,
 };
 use crate::{Error, Produce, SchemaError, directory::TopicHandle, log::unavailable};
@@ -23,6 +24,8 @@ pub(super) struct Conditions {
     pub(super) key_condition: Option<KeyCondition>,
     /// Revision of the schema that has checked the batch. 0 without a session or a key.
     pub(super) schema_revision: u64,
+    /// Further partitions of the same request, which are queued by other calls. They count towards a wide produce.
+    pub(super) other_partitions: usize,
 }
 
 /// The producer's end of a queued batch.
@@ -48,11 +51,13 @@ impl Conditions {
                 epoch: session.epoch,
                 sequence: session.sequence,
                 owner: options.session_owner,
+                records: options.record_sequence,
             }),
             expected_offset: call.expected_offset,
             idempotency: options.idempotency,
             key_condition: options.key_condition,
             schema_revision: if may_repeat { schema_revision } else { 0 },
+            other_partitions: 0,
         }
     }
 }
@@ -111,6 +116,9 @@ fn explain(
         Failure::Broker(error) => return *error,
         Failure::Rejected(rejection) => rejection,
     };
+    if let Some(error) = session.and_then(|it| sequences::explain(it, rejection)) {
+        return error;
+    }
     let stamp = || session.cloned().unwrap_or_default();
     match rejection {
         Rejection::UnexpectedOffset { next_offset } => Error::ExpectedOffsetMismatch {
@@ -154,7 +162,7 @@ fn explain(
             partition: place.1,
             limit,
         },
-        Rejection::Malformed => Error::Internal {
+        Rejection::Malformed | Rejection::UnknownSession => Error::Internal {
             detail: "a proposed batch was malformed".to_owned(),
         },
     }

@@ -20,6 +20,55 @@ use super::{
 };
 use crate::{Error, TableError, directory::TopicHandle, tables::index::Index};
 
+/// Which keys one partition takes.
+#[derive(Clone, Copy)]
+pub(super) struct KeyRule {
+    partition: PartitionNumber,
+    /// Only with a key index, which finds a key by its hash.
+    partition_count: Option<u32>,
+}
+
+impl KeyRule {
+    pub(super) fn new(topic: &TopicHandle, partition: PartitionNumber) -> Self {
+        Self {
+            partition,
+            partition_count: topic.config.key_index.then(|| topic.partition_count()),
+        }
+    }
+
+    /// Fails with the partition that an encoded record belongs to, or with none if it has no key.
+    pub(super) fn check(self, record: &[u8]) -> Result<(), Option<PartitionNumber>> {
+        let key = queue_fields(record).key.ok_or(None)?;
+        let home = |count| PartitionNumber(partition_for_key(key, count).cast_signed());
+        match self.partition_count.map(home) {
+            Some(home) if home != self.partition => Err(Some(home)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The error for a record that has failed [`KeyRule::check`].
+    pub(super) fn refusal(
+        self,
+        topic: &TopicHandle,
+        record_index: usize,
+        home: Option<PartitionNumber>,
+    ) -> Error {
+        let topic = topic.topic.name.clone();
+        Error::Table(match home {
+            None => TableError::KeyRequired {
+                topic,
+                record_index,
+            },
+            Some(expected) => TableError::WrongPartition {
+                topic,
+                record_index,
+                partition: self.partition,
+                expected,
+            },
+        })
+    }
+}
+
 impl Producer {
     /// Why the topic refuses the keys of these batches.
     pub(super) fn judge_keys<'a>(
@@ -29,35 +78,15 @@ impl Producer {
         client: &'a Client,
     ) -> BoxFuture<'a, Result<Option<Box<Error>>, Error>> {
         Box::pin(async move {
-            let count = topic.config.key_index.then(|| topic.partition_count());
             for batch in batches {
-                let partition = batch.partition;
-                let home = move |key: &[u8]| match count {
-                    Some(count) => PartitionNumber(partition_for_key(key, count).cast_signed()),
-                    None => partition,
-                };
+                let rule = KeyRule::new(topic, batch.partition);
                 let faults = self.pick(&batch.batch, client, move |at, record| {
-                    let home = queue_fields(record).key.map(home);
-                    (home != Some(partition)).then_some((at, home))
+                    Some((at, rule.check(record).err()?))
                 });
-                let Some(&(at, home)) = faults.await?.first() else {
-                    continue;
-                };
-                let topic = topic.topic.name.clone();
-                let record_index = batch.record_indexes.get(at).map_or(at, |it| *it as usize);
-                let refusal = match home {
-                    None => TableError::KeyRequired {
-                        topic,
-                        record_index,
-                    },
-                    Some(expected) => TableError::WrongPartition {
-                        topic,
-                        record_index,
-                        partition,
-                        expected,
-                    },
-                };
-                return Ok(Some(Box::new(refusal.into())));
+                if let Some(&(at, home)) = faults.await?.first() {
+                    let index = batch.record_indexes.get(at).map_or(at, |it| *it as usize);
+                    return Ok(Some(Box::new(rule.refusal(topic, index, home))));
+                }
             }
             Ok(None)
         })

@@ -38,6 +38,11 @@ impl Contexts {
         }
     }
 
+    /// Inspects the first of some encoded records.
+    pub(super) fn see_first<'r>(&mut self, records: impl Iterator<Item = &'r [u8]>) {
+        records.take(self.left).for_each(|it| self.see_encoded(it));
+    }
+
     pub(super) fn see(&mut self, records: &[LogRecord]) {
         for record in records.iter().take(self.left) {
             self.note(|key| Some(&record.headers.iter().find(|it| it.key == key)?.value[..]));
@@ -110,7 +115,7 @@ mod tests {
         fn the_first_header_of_a_key_is_found_without_decoding(
             headers in vec(("[ab]{0,2}", "[a-z]{1,200}"), 0..6),
         ) {
-            let header = |(key, value): (String, String)| Header { key, value: value.into() };
+            let header = |(key, value): (String, String)| Header { key, value: value.into(), null_value: false };
             let record = LogRecord {
                 key: Some("a".into()),
                 // It looks like a header, and is none.

@@ -111,7 +111,7 @@ impl Producer {
     }
 
     /// Counts the findings, and returns the refusal if the topic enforces its schema.
-    fn judge(&self, topic: &TopicHandle, found: Findings, now_ms: i64) -> Option<Error> {
+    pub(super) fn judge(&self, topic: &TopicHandle, found: Findings, now_ms: i64) -> Option<Error> {
         let (name, is_refused) = (&topic.topic.name, topic.topic.enforces_schema());
         let mut stats = topic.validation.locked();
         stats.checked_records += found.checked as i64;
@@ -202,11 +202,9 @@ impl Producer {
             .map(probe)
             .collect::<Result<_, _>>()?;
         let conditions = Conditions {
-            session: conditions.session.clone(),
-            idempotency: conditions.idempotency,
             expected_offset: Some(PROBE_OFFSET),
             key_condition: None,
-            schema_revision: conditions.schema_revision,
+            ..conditions.clone()
         };
         let queued =
             self.queue_unknown(topic, probes, &conditions, Origin::Client, Trace::default());

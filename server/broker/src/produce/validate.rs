@@ -8,14 +8,17 @@ use kelda_machine::{catalog::home, topic_config::Effective};
 use kelda_proto::{
     batch::{self, Rules},
     internal::v1::IdempotencyStamp,
-    limits::DELAY_MS_MAX,
+    limits::{BATCH_BYTES_MAX, DELAY_MS_MAX},
     partitioner::partition_for_key,
     v1,
 };
 use kelda_types::PartitionNumber;
 use prost::Message;
 
-use super::{pending::Checked, traced::Contexts};
+use super::{
+    pending::{Checked, Origin},
+    traced::Contexts,
+};
 use crate::{
     Content, Error,
     blocking::{Decompression, run_blocking},
@@ -45,6 +48,7 @@ pub(super) struct Spread {
     pub(super) partition: Option<PartitionNumber>,
     /// With one, every node chooses the same partitions, whichever number of them it knows.
     pub(super) stamp: Option<IdempotencyStamp>,
+    pub(super) origin: Origin,
 }
 
 impl Spread {
@@ -56,7 +60,7 @@ impl Spread {
     }
 }
 
-fn rules(config: &Effective) -> Rules {
+pub(super) fn rules(config: &Effective) -> Rules {
     Rules {
         record_bytes_max: config.record_bytes_max,
         batch_bytes_max: config.batch_bytes_max,
@@ -74,7 +78,11 @@ pub(super) async fn partition_batches(
     contexts: &mut Contexts,
     checker: &mut Option<Box<Checker>>,
 ) -> Result<Vec<PartitionBatch>, Error> {
-    let rules = rules(&topic.config);
+    let mut rules = rules(&topic.config);
+    if spread.origin == Origin::Node {
+        // The first node has judged the bytes that the client sent. A batch that it has converted may have more.
+        rules.batch_bytes_max = BATCH_BYTES_MAX;
+    }
     match content {
         Content::Batch(packed) => {
             let partition = spread

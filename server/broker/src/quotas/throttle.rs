@@ -107,6 +107,12 @@ impl Throttle {
 
     /// Counts a unary call of the client, or refuses it with [`Error::QuotaExceeded`].
     pub fn admit(&self, topic: &str, cost: Cost<'_>) -> Result<(), Error> {
+        let admitted = self.try_admit(topic, cost);
+        admitted.map_err(|exceeded| self.refusal(exceeded))
+    }
+
+    /// As [`Throttle::admit`], for a call that waits instead of being refused.
+    pub fn try_admit(&self, topic: &str, cost: Cost<'_>) -> Result<(), Exceeded> {
         if !self.quotas.limiter().is_active() {
             return Ok(());
         }
@@ -115,10 +121,7 @@ impl Throttle {
             has_passed_layer: true,
             ..self.usage(topic, &amounts)
         };
-        self.quotas
-            .limiter()
-            .admit(&usage)
-            .map_err(|exceeded| self.refusal(exceeded))
+        self.quotas.limiter().admit(&usage)
     }
 
     /// The error of a unary call that is over a quota.
@@ -137,6 +140,32 @@ impl Throttle {
         };
         while self.quotas.limiter().is_active()
             && let Err(exceeded) = self.quotas.limiter().admit(&self.usage(topic, amounts))
+        {
+            self.pause(exceeded, throttled).await;
+        }
+    }
+
+    /// Waits until the quotas allow one batch of a unary call. The call's first batch for a topic also counts as a request to it.
+    pub async fn pace_batch(
+        &self,
+        topic: &str,
+        amount: Amount,
+        is_first: bool,
+        throttled: &Throttled,
+    ) {
+        let all = [
+            (Kind::Requests, 1),
+            (Kind::RecordsIn, amount.records),
+            (Kind::BytesIn, amount.bytes),
+        ];
+        let admit = || {
+            self.quotas.limiter().admit(&Usage {
+                has_passed_layer: true,
+                ..self.usage(topic, if is_first { &all } else { &all[1..] })
+            })
+        };
+        while self.quotas.limiter().is_active()
+            && let Err(exceeded) = admit()
         {
             self.pause(exceeded, throttled).await;
         }

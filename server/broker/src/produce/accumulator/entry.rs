@@ -203,7 +203,9 @@ pub(super) async fn respond(
     let mut gaps = Vec::new();
     for batch in batches {
         let result = match outcomes.get(batch.part) {
-            Some(Outcome::Rejected(gap @ Rejection::SequenceOutOfOrder { .. })) => {
+            Some(Outcome::Rejected(
+                gap @ (Rejection::SequenceOutOfOrder { .. } | Rejection::UnknownSession),
+            )) => {
                 gaps.push((batch.pending, *gap));
                 continue;
             }

@@ -193,7 +193,9 @@ impl Forwarder {
         let stamp = |(at, it): (u64, &Pending)| Some((at, it.idempotency?));
         let revisions = (0..).zip(batches.iter().map(|it| it.schema_revision));
         let condition = |(at, it): (u64, &Pending)| Some((at, it.key_condition?));
+        let records = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.records?));
         let request = ForwardRequest {
+            record_sequences: (0..).zip(batches.iter()).filter_map(records).collect(),
             key_conditions: (0..).zip(batches.iter()).filter_map(condition).collect(),
             schema_revisions: revisions.filter(|(_, it)| *it != 0).collect(),
             idempotency: (0..).zip(batches.iter()).filter_map(stamp).collect(),

@@ -45,6 +45,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
 fn stamp(id: &str, sequence: i64) -> Option<SessionStamp> {
     Some(SessionStamp {
         owner: 0,
+        records: None,
         id: id.to_owned(),
         epoch: 0,
         sequence,
