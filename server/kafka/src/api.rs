@@ -24,8 +24,8 @@ impl Api {
     /// The versions that ApiVersions lists.
     pub fn advertised_versions(self) -> RangeInclusive<i16> {
         match self {
-            // librdkafka turns off compression and SASL unless it sees version 0, although it uses later ones.
-            Self::Produce | Self::SaslHandshake => 0..=*self.versions().end(),
+            // librdkafka turns off compression unless it sees version 0, although it uses later ones.
+            Self::Produce => 0..=*self.versions().end(),
             _ => self.versions(),
         }
     }
@@ -153,7 +153,7 @@ apis! {
     SyncGroup = 14, 0..=5, flexible from 4, SyncGroupRequest, SyncGroupResponse;
     DescribeGroups = 15, 0..=5, flexible from 5, DescribeGroupsRequest, DescribeGroupsResponse;
     ListGroups = 16, 0..=4, flexible from 3, ListGroupsRequest, ListGroupsResponse;
-    SaslHandshake = 17, 1..=1, flexible from NEVER, SaslHandshakeRequest, SaslHandshakeResponse;
+    SaslHandshake = 17, 0..=1, flexible from NEVER, SaslHandshakeRequest, SaslHandshakeResponse;
     ApiVersions = 18, 0..=3, flexible from 3, ApiVersionsRequest, ApiVersionsResponse;
     CreateTopics = 19, 2..=7, flexible from 5, CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics = 20, 1..=5, flexible from 4, DeleteTopicsRequest, DeleteTopicsResponse;

@@ -74,10 +74,18 @@ impl RequestHeader {
 /// # Errors
 /// [`Error::UnknownApi`], [`Error::UnsupportedVersion`], [`Error::Field`].
 pub fn decode_request(frame: &Bytes, limits: Limits) -> Result<(RequestHeader, Request), Error> {
+    decode_counted_request(frame, limits).map(|(header, request, _)| (header, request))
+}
+
+/// As [`decode_request`], and also returns the number of elements, from which a server can estimate the request's memory.
+pub fn decode_counted_request(
+    frame: &Bytes,
+    limits: Limits,
+) -> Result<(RequestHeader, Request, usize), Error> {
     let mut reader = Reader::new(frame, limits);
     let header = RequestHeader::read(&mut reader)?;
     let request = reader.named("the body", |reader| Request::read(header.api, reader))?;
-    Ok((header, request))
+    Ok((header, request, limits.elements - reader.elements_left))
 }
 
 /// Encodes a request.

@@ -51,6 +51,14 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// A frame without a header, as SASL uses after version 0 of its handshake. The token must be below 2 GiB.
+    pub fn bare(token: Bytes) -> Self {
+        let mut frame = Self::default();
+        frame.push(Bytes::copy_from_slice(&(token.len() as u32).to_be_bytes()));
+        frame.push(token);
+        frame
+    }
+
     pub(crate) fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.remaining += chunk.len();

@@ -21,8 +21,8 @@ mod wire;
 
 pub use api::{Api, Request, Response};
 pub use envelope::{
-    RequestHeader, decode_request, decode_response, encode_request, encode_response,
-    refuse_api_versions,
+    RequestHeader, decode_counted_request, decode_request, decode_response, encode_request,
+    encode_response, refuse_api_versions,
 };
 pub use error::{Cause, Error};
 pub use error_code::ErrorCode;

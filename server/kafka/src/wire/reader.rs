@@ -22,7 +22,7 @@ impl Default for Limits {
 pub(crate) struct Reader<'a> {
     frame: &'a Bytes,
     limits: Limits,
-    elements_left: usize,
+    pub(crate) elements_left: usize,
     pub(crate) rest: &'a [u8],
     pub(crate) version: i16,
     pub(crate) flexible: bool,
