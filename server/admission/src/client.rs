@@ -212,7 +212,7 @@ impl Client {
     pub fn is_busy(&self) -> bool {
         [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
             .into_iter()
-            .chain([Kind::Authentications])
+            .chain([Kind::Authentications, Kind::Polls])
             .any(|kind| self.holds(kind))
     }
 

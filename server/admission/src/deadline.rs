@@ -97,7 +97,7 @@ fn malformed() -> Reply {
     .with_violation("grpc-timeout", rule)
 }
 
-fn exceeded() -> Reply {
+pub(super) fn exceeded() -> Reply {
     Reply::new(
         ErrorReason::DeadlineExceeded,
         "the deadline passed: allow more time, or ask for less",

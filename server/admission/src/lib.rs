@@ -11,6 +11,7 @@ mod bucket;
 mod client;
 mod deadline;
 mod foreign_errors;
+pub mod front_end;
 mod guarded;
 mod keys;
 mod methods;

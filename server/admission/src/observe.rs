@@ -144,8 +144,10 @@ impl Drop for Call {
 
 /// The span of a call, and where the spans of its work go.
 fn begin_span(root: &Trace, method: &Method, caller: Option<&Trace>) -> (Span, Trace) {
+    let is_kafka = method.name.starts_with("kafka/");
     let parent = match caller {
         Some(caller) => caller,
+        None if is_kafka && !method.probe => root,
         // Probes and other nodes begin no traces, or an idle cluster would.
         None if !method.name.starts_with("kelda.v1.") => return Default::default(),
         // It may last for days, so each of its messages begins one.
@@ -155,7 +157,7 @@ fn begin_span(root: &Trace, method: &Method, caller: Option<&Trace>) -> (Span, T
     let span = parent
         .span_of(SpanKind::Server, "call")
         .named(&method.name)
-        .with("rpc.system.name", "grpc")
+        .with("rpc.system.name", if is_kafka { "kafka" } else { "grpc" })
         .with_text("rpc.method", &method.name);
     let trace = span.trace();
     (span, trace)

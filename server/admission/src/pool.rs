@@ -4,9 +4,12 @@
 //! one half of the rest. The last eighth is only for addresses that hold no more than is free. So a client that takes all
 //! it can get leaves room for those who come later, and honest ones meet no limit but that of the node.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use kelda_telemetry::{Budget, Metrics};
@@ -18,6 +21,9 @@ const RESERVED_PART: usize = 8;
 /// A smaller pool is not divided.
 const DIVIDED_FROM: usize = 64;
 
+/// How often a waiting request looks whether a pool has room.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
 /// What there is a pool of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -27,6 +33,8 @@ pub enum Kind {
     Authentications,
     /// Unary calls.
     Calls,
+    /// Long polls and heartbeats of a front end whose connections make one at a time.
+    Polls,
     /// Streams.
     Streams,
     /// Questions whether the node is well, which are answered at once.
@@ -89,6 +97,11 @@ impl Pool {
     /// How many are taken.
     pub(super) fn taken(&self) -> usize {
         self.taken.load(Relaxed)
+    }
+
+    /// The most that one connection can be sure to get of an idle pool.
+    pub(super) fn share(&self) -> usize {
+        self.size / 2
     }
 
     /// Its size without the part that is reserved.

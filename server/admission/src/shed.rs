@@ -22,8 +22,9 @@ use tower_layer::Layer;
 
 use super::{
     Client, Methods,
+    front_end::Class,
     guarded::{Guard, GuardedBody},
-    pool::{Full, Kind, Pool, Taken},
+    pool::{Full, Kind, LOOK_AGAIN, Pool, Taken},
     reply::Reply,
 };
 
@@ -58,6 +59,7 @@ pub(super) struct ShedLayer {
     metrics: Arc<Metrics>,
     calls: Arc<Pool>,
     streams: Arc<Pool>,
+    polls: Arc<Pool>,
     checks: Arc<Pool>,
     watches: Arc<Pool>,
     probes: Arc<Pool>,
@@ -81,6 +83,7 @@ impl ShedLayer {
             checks: Pool::new(Kind::Checks, PROBES_MAX),
             // The limit of connections bounds them.
             watches: Pool::new(Kind::Watches, usize::MAX),
+            polls: Pool::new(Kind::Polls, usize::MAX),
             probes: Pool::new(Kind::Probes, PROBES_MAX),
             pages: false,
         }
@@ -91,6 +94,24 @@ impl ShedLayer {
         Self {
             pages: true,
             ..self.clone()
+        }
+    }
+
+    /// Waits for the permit of a front end's request.
+    pub(super) async fn wait(&self, client: &Arc<Client>, class: Class) -> Taken {
+        let pool = match class {
+            Class::Call => &self.calls,
+            Class::LongPoll(_) | Class::Control => &self.polls,
+        };
+        let mut taken = pool
+            .take(client, 1)
+            .inspect_err(|_| self.metrics.rpc().shed(Shed::Call));
+        loop {
+            if let Ok(permit) = taken {
+                return permit;
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
+            taken = pool.take(client, 1);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The stacks of layers for clients and for other nodes, one layer a line, outermost first.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kelda_telemetry::Metrics;
 use tonic_web::{GrpcWebLayer, GrpcWebService};
@@ -8,11 +8,12 @@ use tower::ServiceBuilder;
 use tower_http::cors::{Cors, CorsLayer};
 
 use super::{
-    DeadlineConfig, Limiter, Methods, PeerRates, ShedConfig,
-    answer::{AnswerLayer, LimitAnswers},
-    auth::{Authenticate, AuthenticatePages, Authenticator, CutOff},
+    DeadlineConfig, Limiter, Methods, PeerRates, ShedConfig, Taken,
+    answer::{Answer, AnswerLayer, LimitAnswers},
+    auth::{Authenticate, AuthenticatePages, Authenticator, Authorizer, CutOff},
     deadline::{DeadlineLayer, EnforceDeadline},
     foreign_errors::{ForeignErrors, ForeignErrorsLayer},
+    front_end::{Admitted, Class},
     observe::{Observe, ObserveLayer},
     peer_caps::{CapPeers, PeerCapsLayer},
     peer_identity::{IdentifyPeer, PeerIdentity, PeerIdentityLayer},
@@ -141,6 +142,52 @@ impl ClientStack {
             // Inside `answer`, which cuts messages into pieces: a stream must end between two messages.
             .layer_fn(CutOff)
             .service(service)
+    }
+
+    /// The layers around a request of another [front end](crate::front_end). Its service applies the limits, with the next methods.
+    pub(super) fn of_front_end<S>(&self, service: S) -> Observe<Authenticate<CutOff<S>>> {
+        ServiceBuilder::new()
+            .layer(&self.observe)
+            .layer_fn(|inner| {
+                Authenticate::new(inner, Arc::clone(&self.methods), self.authenticator.clone())
+            })
+            .layer_fn(CutOff)
+            .service(service)
+    }
+
+    /// How long such a request may take, with its waits.
+    pub(super) fn timeout(&self, class: Class) -> Duration {
+        match class {
+            Class::LongPoll(wait) => self.deadline.config.default + wait,
+            Class::Call | Class::Control => self.deadline.config.default,
+        }
+    }
+
+    /// Waits for its quotas, and then for its permit.
+    pub(super) async fn wait_to_admit(
+        &self,
+        client: Arc<crate::Client>,
+        authorizer: Authorizer,
+        class: Class,
+    ) -> (Admitted, Taken) {
+        let throttled = match class {
+            Class::Control => Duration::ZERO,
+            Class::Call | Class::LongPoll(_) => self.quota.wait(&client, &authorizer).await,
+        };
+        let permit = self.shed.wait(&client, class).await;
+        let answer = self.answer(Arc::clone(&client));
+        let admitted = Admitted {
+            authorizer,
+            client,
+            answer,
+            throttled,
+        };
+        (admitted, permit)
+    }
+
+    /// Room among the answers of the node, still empty.
+    pub fn answer(&self, client: Arc<crate::Client>) -> Arc<Answer> {
+        self.answer.answer(client)
     }
 
     /// Puts gRPC-Web around a service in this stack, for browsers, which the stack then takes for plain gRPC. Its text form

@@ -2,14 +2,17 @@
 
 use std::{
     io,
+    net::IpAddr,
     pin::Pin,
+    sync::Mutex,
     task::{Context, Poll},
     time::Duration,
 };
 
+use kelda_types::lock::Locked as _;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 
 use super::{socket::timed_out, tls::Stream};
@@ -18,23 +21,40 @@ use super::{socket::timed_out, tls::Stream};
 const GREETING_BYTES: usize = 24;
 /// How long it may take to send them. The timeouts of HTTP begin only behind them.
 const GREETING_WAIT: Duration = Duration::from_secs(10);
+/// Time between two warnings of Kafka's clients, which connect again at once.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// See the module.
 pub(super) struct Greeting {
     stream: Box<dyn Stream>,
     bytes_read: usize,
+    from: Option<IpAddr>,
     /// Until the client has greeted.
     patience: Option<Pin<Box<Sleep>>>,
 }
 
 impl Greeting {
     /// Must be called on the runtime that will serve it.
-    pub(super) fn new(stream: Box<dyn Stream>) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, from: Option<IpAddr>) -> Self {
         Self {
             stream,
             bytes_read: 0,
+            from,
             patience: Some(Box::pin(sleep(GREETING_WAIT))),
         }
+    }
+}
+
+fn warn_of_kafka(from: Option<IpAddr>) {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST.locked();
+    if last.is_none_or(|it| it.elapsed() >= WARNING_PAUSE) {
+        *last = Some(Instant::now());
+        let from = from.map(tracing::field::display);
+        tracing::warn!(
+            from,
+            "a Kafka client came to a port for gRPC: start the node with --kafka-port, and connect the client to that port"
+        );
     }
 }
 
@@ -48,6 +68,12 @@ impl AsyncRead for Greeting {
         let filled = buffer.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buffer);
         if let Some(patience) = &mut this.patience {
+            // A small size, and the key of Metadata, SaslHandshake or ApiVersions.
+            if this.bytes_read == 0
+                && matches!(buffer.filled()[filled..], [0, 0, _, _, 0, 3 | 17 | 18, ..])
+            {
+                warn_of_kafka(this.from);
+            }
             this.bytes_read += buffer.filled().len() - filled;
             if this.bytes_read >= GREETING_BYTES {
                 this.patience = None;
@@ -97,7 +123,7 @@ mod tests {
 
     fn pair() -> (DuplexStream, Greeting) {
         let (client, server) = duplex(1024);
-        (client, Greeting::new(Box::new(server)))
+        (client, Greeting::new(Box::new(server), None))
     }
 
     #[tokio::test(start_paused = true)]

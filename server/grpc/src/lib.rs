@@ -24,6 +24,7 @@ mod greeting;
 mod groups;
 mod health;
 mod health_list;
+mod hosted;
 mod http;
 mod legacy;
 mod legacy_records;

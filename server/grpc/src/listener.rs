@@ -1,9 +1,6 @@
 //! Takes connections and deals them out to the workers in turn.
 
-use std::{
-    convert::Infallible, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll,
-    time::Duration,
-};
+use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll};
 
 use kelda_telemetry::{Metrics, Plane, Shed, Traffic};
 use socket2::SockRef;
@@ -15,7 +12,8 @@ use tokio::{
 use super::{
     StartError, Tls,
     connections::{Connection, Connections},
-    lobby::Lobby,
+    hosted::Hosted,
+    lobby::{ACCEPT_AGAIN, Lobby},
 };
 
 /// Why a port cannot be listened on.
@@ -59,6 +57,7 @@ pub(super) struct Accepted {
     pub(super) port: usize,
     pub(super) connection: Arc<Connection>,
     pub(super) traffic: Traffic,
+    pub(super) hosted: Option<Hosted>,
     pub(super) tls: Option<Tls>,
 }
 
@@ -69,6 +68,8 @@ pub struct Listener {
     address: SocketAddr,
     lobby: Lobby,
     pub(super) tls: Option<Tls>,
+    /// Serves its connections in place of HTTP.
+    pub(super) hosted: Option<Hosted>,
 }
 
 /// A [`Listener`] on the runtime that accepts.
@@ -76,6 +77,7 @@ pub(super) struct Port {
     listener: TcpListener,
     lobby: Lobby,
     tls: Option<Tls>,
+    hosted: Option<Hosted>,
 }
 
 impl Listener {
@@ -92,6 +94,7 @@ impl Listener {
                 address,
                 lobby: Lobby::default(),
                 tls: None,
+                hosted: None,
             })
         };
         listen().map_err(|source: io::Error| match source.kind() {
@@ -125,6 +128,20 @@ impl Listener {
         Ok(self.lobby.clone().run(listener))
     }
 
+    /// Closes each new connection while the result is polled, which must end when a server starts on this port.
+    pub fn close_connections(
+        &self,
+    ) -> Result<impl Future<Output = Infallible> + use<>, StartError> {
+        let listener = TcpListener::from_std(self.inner.try_clone()?)?;
+        Ok(async move {
+            loop {
+                if listener.accept().await.is_err() {
+                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                }
+            }
+        })
+    }
+
     /// Another handle of the same port and lobby.
     pub(super) fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
@@ -132,6 +149,7 @@ impl Listener {
             address: self.address,
             lobby: self.lobby.clone(),
             tls: self.tls.clone(),
+            hosted: self.hosted.clone(),
         })
     }
 
@@ -141,6 +159,7 @@ impl Listener {
             listener: TcpListener::from_std(self.inner)?,
             lobby: self.lobby,
             tls: self.tls,
+            hosted: self.hosted,
         })
     }
 }
@@ -176,6 +195,7 @@ pub(super) async fn accept(
                     connection,
                     traffic,
                     tls: ports[port].tls.clone(),
+                    hosted: ports[port].hosted.clone(),
                 };
                 // A worker that is gone is one that has stopped, and then this is about to be dropped.
                 let _ = worker.send(accepted).await;
@@ -213,7 +233,7 @@ async fn next(
                 // Out of file descriptors or memory: trying again at once would only burn a core.
                 tracing::warn!(%error, "cannot accept connections at the moment");
                 connections.close_idle(None);
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                tokio::time::sleep(ACCEPT_AGAIN).await;
             }
         }
     }

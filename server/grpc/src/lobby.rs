@@ -22,7 +22,7 @@ use tokio::{
 /// A further connection closes the oldest, whose client has most likely given up.
 const WAITING_MAX: usize = 256;
 /// Pause after a connection could not be accepted.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 const PROBE: &[u8] = b"GET /health/live HTTP/1.";
 const PROBE_BYTES_MAX: usize = 4096;
 const LIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 17\r\nconnection: close\r\n\r\n\

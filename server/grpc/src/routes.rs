@@ -12,7 +12,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use kelda_admission::{Kind, Pool, ReceiveBody};
+use kelda_admission::{Pool, ReceiveBody};
 use kelda_broker::Broker;
 use kelda_proto::{
     limits::{GROUP_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX},
@@ -95,7 +95,12 @@ struct Services {
 }
 
 impl Routes {
-    pub(super) fn new(broker: &Broker, stopping: &CancellationToken, options: &Options) -> Self {
+    pub(super) fn new(
+        broker: &Broker,
+        stopping: &CancellationToken,
+        partitions: Arc<Pool>,
+        options: &Options,
+    ) -> Self {
         let names = SERVICE_NAMES.to_vec();
         let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
@@ -109,7 +114,7 @@ impl Routes {
             quotas: Arc::clone(broker.quotas()),
             consumer_groups: Arc::clone(broker.consumer_groups()),
             stopping: stopping.clone(),
-            partitions: Pool::new(Kind::Partitions, options.partitions_read_max),
+            partitions,
             unread_timeout: options.unread_timeout,
         };
         let groups = ConsumerGroupService {

@@ -39,7 +39,7 @@ use super::{
 /// for those who do not even read that.
 const UNREAD_MAX: Duration = Duration::from_secs(120);
 /// How long a connection that is to go may take to say so. A new one waits for its permit, and all others behind that.
-const LEAVE_MAX: Duration = Duration::from_millis(250);
+pub(super) const LEAVE_MAX: Duration = Duration::from_millis(250);
 /// How long HTTP/1.1 waits for the headers of the next request: longer than the minute for which proxies keep connections.
 const HEADERS_WAIT: Duration = Duration::from_secs(75);
 
@@ -100,6 +100,7 @@ async fn serve_one<S>(
         connection,
         traffic,
         tls,
+        hosted,
         ..
     } = accepted;
     let tcp = match TcpStream::from_std(stream) {
@@ -122,6 +123,9 @@ async fn serve_one<S>(
     let Some((stream, transport)) = opened else {
         return;
     };
+    if let Some(hosted) = hosted {
+        return Box::pin(hosted.serve(stream, transport, connection, &stopping)).await;
+    }
     let answer = service_fn(|request: Request<Incoming>| {
         connection.used();
         let counted = |body| Body::new(CountedBody::new(body, connection.unread.as_ref()));
@@ -132,7 +136,8 @@ async fn serve_one<S>(
         transport.mark(&mut request, &connection);
         service.clone().call(request)
     });
-    let stream = CountedStream::new(Greeting::new(stream), connection.unread.clone());
+    let stream = Greeting::new(stream, connection.client.ip());
+    let stream = CountedStream::new(stream, connection.unread.clone());
     let mut serving = pin!(protocol.serve_connection(TokioIo::new(stream), answer));
     let mut revoked = pin!(transport.revoked(&connection));
     // None loses anything: the connection is served on below, or has ended.

@@ -14,7 +14,6 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -30,7 +29,7 @@ use tower_layer::Layer;
 
 use super::{
     Client,
-    pool::{Kind, Pool, Taken},
+    pool::{Kind, LOOK_AGAIN, Pool, Taken},
 };
 
 /// Largest piece that is handed to HTTP/2 at a time. A client that takes one in a minute reads.
@@ -41,8 +40,6 @@ const FREE_BYTES: usize = 8 << 10;
 const SMALL_BYTES: usize = 4 << 10;
 /// Reads for such answers at a time, while there is no room for more.
 const LEAN_READS_MAX: usize = 4;
-/// How often to look for room while there is none.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 thread_local! {
     /// Whether the body that was polled last has something for its client that this one does not take.
@@ -96,6 +93,11 @@ impl Room {
         self.taken.amount()
     }
 
+    /// Gives back what is reserved beyond so many bytes.
+    pub fn shrink_to(&self, bytes: usize) {
+        self.taken.give_back(self.bytes().saturating_sub(bytes));
+    }
+
     /// Whether [`Answer::keep`] would keep a message of so many bytes.
     pub fn fits(&self, bytes: usize) -> bool {
         self.lean.is_none() || bytes <= FREE_BYTES
@@ -139,6 +141,11 @@ impl Answer {
         chained.pop_front().unwrap_or_default()
     }
 
+    /// Whether more than half of the node's room is free.
+    pub fn has_plenty(&self) -> bool {
+        self.pool.taken() < self.pool.share()
+    }
+
     /// How many pieces the client has taken: it reads while this grows.
     pub fn pieces_sent(&self) -> usize {
         self.pieces_sent.load(Relaxed)
@@ -170,6 +177,15 @@ impl Answer {
     /// Waits until there is room for a message of so many bytes, and keeps it until it is sent.
     pub async fn hold(&self, bytes: usize) {
         while bytes > FREE_BYTES && !self.keep(&self.reserve(bytes).await, bytes) {}
+    }
+
+    /// The room of a finished message that a front end sends itself. The message exists already, so it counts even if it does not fit.
+    pub fn take_for(&self, bytes: usize) -> Option<Taken> {
+        (bytes > FREE_BYTES).then(|| {
+            let room = self.room.split(bytes);
+            room.overdraw(bytes - room.amount());
+            room
+        })
     }
 
     /// Gives back what is kept beyond so many bytes: to make a message takes more room than to send it.
@@ -232,7 +248,7 @@ impl AnswerLayer {
     }
 
     /// The answer to a request of this client.
-    fn answer(&self, client: Arc<Client>) -> Arc<Answer> {
+    pub(super) fn answer(&self, client: Arc<Client>) -> Arc<Answer> {
         Arc::new(Answer {
             room: Taken::new(&self.pool, &client),
             pool: Arc::clone(&self.pool),

@@ -10,6 +10,7 @@ use std::{
     future::{Ready, ready},
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::future::Either;
@@ -25,6 +26,8 @@ use super::{Client, Methods, auth::Authorizer};
 /// Exempt, beside health and reflection: an operator must be able to look at the cluster, lift a quota and revoke a token.
 const EXEMPT: [&str; 2] = ["/kelda.v1.ClusterService/", "/kelda.v1.AuthService/"];
 const DECODE_VALUES: &str = "/kelda.v1.SchemaService/DecodeValues";
+/// Longest pause of a waiting request, after which it notices a quota that was raised.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Marks the calls of a plain HTTP route. It decodes only records that the quotas and budgets have admitted already.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +59,23 @@ impl QuotaLayer {
             limiter,
         }))
     }
+
+    /// Waits until the quotas allow a request, and counts it. Returns the time that it has waited.
+    pub(super) async fn wait(&self, client: &Client, authorizer: &Authorizer) -> Duration {
+        let mut waited = Duration::ZERO;
+        while self.0.limiter.limits_calls()
+            && let Err(Exceeded { key, retry_after }) = self.0.count(Some(client), authorizer)
+        {
+            let pause = retry_after.min(PAUSE_MAX);
+            tokio::time::sleep(pause).await;
+            self.0
+                .metrics
+                .limits()
+                .throttled(key.subject.scope(), key.kind.name(), pause);
+            waited += pause;
+        }
+        waited
+    }
 }
 
 impl Shared {
@@ -74,14 +94,18 @@ impl Shared {
         }
         let client = request.extensions().get::<Arc<Client>>();
         let authorizer = Authorizer::of(request.extensions());
-        let admitted = self.limiter.admit(&Usage {
+        let admitted = self.count(client.map(Arc::as_ref), &authorizer);
+        admitted.inspect_err(|exceeded| exceeded.count_refusal(&self.metrics))
+    }
+
+    fn count(&self, client: Option<&Client>, authorizer: &Authorizer) -> Result<(), Exceeded> {
+        self.limiter.admit(&Usage {
             site: client.and_then(|it| it.site()),
             principal: authorizer.principal(),
             topic: None,
             amounts: &[(Kind::Requests, 1)],
             has_passed_layer: false,
-        });
-        admitted.inspect_err(|exceeded| exceeded.count_refusal(&self.metrics))
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Bytes on their way in: what has come of requests takes room in the node, and is refused where there is none left.
 //!
 //! Room is taken by what has come, not by what a message announces, or a few announcements that nothing follows would
-//! keep everybody else out. Nothing waits for room: requests that are half here could wait for each other for ever.
+//! keep everybody else out. No gRPC call waits for room: requests that are half here could wait for each other for ever.
 //!
 //! A single request keeps its room until its handler responds, or calls [`Received::release`] because something else
 //! bounds the bytes. A stream gives back the room of its messages when it is read further, for its handler is done with
@@ -23,7 +23,7 @@ use http_body::{Body, Frame, SizeHint};
 use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::{Budget, Metrics, Shed};
 use pin_project_lite::pin_project;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 use tower::Service;
 use tower_layer::Layer;
@@ -32,7 +32,7 @@ use super::{
     Client, Methods, Turn,
     auth::Rule,
     foreign_errors::too_large,
-    pool::{Full, Kind, Pool, Taken},
+    pool::{Full, Kind, LOOK_AGAIN, Pool, Taken},
     reply::Reply,
     shed::overloaded,
 };
@@ -125,18 +125,46 @@ impl Received {
 
     /// Takes or gives back room until there is as much as `held` bytes need.
     pub fn fit(&self, held: usize) -> Result<(), Status> {
+        self.resize(held).map_err(|full| self.refusal(full))
+    }
+
+    /// As [`Received::fit`], but counts no refusal. A request that is too large for the budget gets all of it.
+    pub fn try_fit(&self, held: usize) -> bool {
+        self.resize(held.min(self.taken.pool().unreserved()))
+            .is_ok()
+    }
+
+    /// Repeats [`Received::try_fit`] for at most `patience`, and says whether it has succeeded.
+    pub async fn wait_to_fit(&self, held: usize, patience: Duration) -> bool {
+        let _waiting = self.metrics.limits().waiting(Budget::Receive);
+        let fitting = timeout(patience, async {
+            while !self.try_fit(held) {
+                sleep(LOOK_AGAIN).await;
+            }
+        });
+        fitting
+            .await
+            .inspect_err(|_| self.metrics.rpc().shed(Shed::Request))
+            .is_ok()
+    }
+
+    /// Bytes of the largest request that an idle node has room for.
+    pub fn share(&self) -> usize {
+        self.taken.pool().share()
+    }
+
+    fn resize(&self, held: usize) -> Result<(), Full> {
         let has = self.encoded();
         let needs = held.saturating_sub(FREE_BYTES);
         if needs < has {
             self.taken.give_back(has - needs);
         } else if needs > has {
-            let added = self.taken.add(needs - has);
-            added.map_err(|full| self.refusal(full))?;
+            self.taken.add(needs - has)?;
         }
         Ok(())
     }
 
-    /// The same for the `bytes` that the request takes beside these once it is decoded.
+    /// As [`Received::fit`], for the `bytes` that the request takes beside these once it is decoded.
     ///
     /// # Errors
     /// OVERLOADED, or BATCH_TOO_LARGE if it would not even fit into an idle node.

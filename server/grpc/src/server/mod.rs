@@ -12,6 +12,7 @@ use std::{
 use ::http::{Request, Response, Version};
 use kelda_admission::{
     Kind, Methods, PeerIdentity, PeerRates, Pool,
+    front_end::{Host, MakeFrontEnd},
     stacks::{ClientConfig, ClientStack, PeerStack},
 };
 use kelda_broker::Broker;
@@ -32,6 +33,7 @@ use super::{
     ConsoleFiles, Tls,
     connections::Connections,
     dispatch::{Dispatch, only_grpc},
+    hosted::Hosted,
     http::{self, Pages},
     legacy,
     listener::{self, Accepted, Listener},
@@ -114,7 +116,7 @@ pub struct StartError(#[from] io::Error);
 /// A server that runs. Dropped without [`Server::shutdown`], it closes its connections at once.
 #[derive(Debug)]
 pub struct Server {
-    /// Of its ports, at least one.
+    /// Of its ports for HTTP, at least one.
     addresses: Vec<SocketAddr>,
     acceptor: JoinHandle<()>,
     workers: Vec<Worker>,
@@ -145,21 +147,41 @@ impl Server {
     /// As [`Server::start`], perhaps with a second port for the contract of the first release. Both share the workers and
     /// all limits.
     pub fn start_with_legacy(
-        (listener, legacy_listener): (Listener, Option<Listener>),
+        listeners: (Listener, Option<Listener>),
         broker: &Broker,
         metrics: Arc<Metrics>,
         browsers: BrowserConfig,
         options: Options,
     ) -> Result<Self, StartError> {
-        let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
+        Self::start_hosting(listeners, None, broker, metrics, browsers, options)
+    }
+
+    /// As [`Server::start_with_legacy`], perhaps with a further port whose front end speaks another protocol.
+    pub fn start_hosting(
+        (listener, legacy_listener): (Listener, Option<Listener>),
+        hosted: Option<(Listener, MakeFrontEnd)>,
+        broker: &Broker,
+        metrics: Arc<Metrics>,
+        browsers: BrowserConfig,
+        options: Options,
+    ) -> Result<Self, StartError> {
+        let host = Host {
+            stopping: CancellationToken::new(),
+            partitions: Pool::new(Kind::Partitions, options.partitions_read_max),
+        };
+        let hosted = hosted.map(|(listener, make)| (listener, make(&host)));
+        let mut methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
+        for method in hosted.iter().flat_map(|(_, it)| it.methods()) {
+            methods.insert(method);
+        }
         let limiter = Arc::clone(broker.quotas().limiter());
         let stack = ClientStack::new(methods, Arc::clone(&metrics), limiter, options.stack)
             .with_authenticator(broker.authenticator());
-        let stopping = CancellationToken::new();
+        let stopping = host.stopping;
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
-        let routes = Routes::new(broker, &stopping, &options);
+        let routes = Routes::new(broker, &stopping, host.partitions, &options);
         let schemas = Arc::clone(broker.schemas());
         let service = Dispatch::with_site(
             stack.clone(),
@@ -169,7 +191,12 @@ impl Server {
             options.console,
             Arc::new(move |topic| schemas.message_name(topic)),
         );
-        let mut ports = vec![(listener, Either::Left(service))];
+        let mut ports = vec![(listener, Either::Left(service.clone()))];
+        if let Some((mut listener, front_end)) = hosted {
+            let stack = Arc::new(stack.clone());
+            listener.hosted = Some(Hosted { front_end, stack });
+            ports.push((listener, Either::Left(service)));
+        }
         if let Some(listener) = legacy_listener {
             let address = listener.address();
             tracing::info!(%address, "the legacy port serves the contract of release 0.1");
@@ -231,7 +258,8 @@ impl Server {
         if let Some(tls) = &listeners[0].tls {
             tls.observe(metrics.instruments());
         }
-        let addresses = listeners.iter().map(Listener::address).collect();
+        let of_http = listeners.iter().filter(|it| it.hosted.is_none());
+        let addresses = of_http.map(Listener::address).collect();
         let listeners = listeners.into_iter().map(Listener::start);
         let listeners = listeners.collect::<Result<_, _>>()?;
         let killed = CancellationToken::new();

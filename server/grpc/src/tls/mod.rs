@@ -15,13 +15,11 @@ use std::{
 };
 
 use http::Request;
+pub(super) use kelda_admission::front_end::Stream;
 use kelda_admission::{KeyedStream, Keys, LoadedKey};
 use kelda_telemetry::{Counted, Instruments, clock::now_ms};
 use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead, Refused, peer};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use self::warnings::Warnings;
 pub(super) use self::{plaintext::LacksTls, turns::Turns};
@@ -44,10 +42,8 @@ pub struct Tls {
     counts: Arc<Counts>,
 }
 
-/// A connection with or without TLS.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
 /// How the requests of a connection come.
+#[derive(Clone)]
 pub(super) enum Transport {
     /// There is nothing to tell them.
     Unmarked,
@@ -70,8 +66,6 @@ struct Counts {
     plaintext_requests: AtomicU64,
     warnings: Warnings,
 }
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl Tls {
     /// For the ports of clients.
@@ -198,20 +192,40 @@ impl Transport {
         sleep(REVOKED_WAIT).await;
     }
 
+    pub(super) fn certificate(&self) -> Option<Arc<ClientCertificate>> {
+        match self {
+            Self::Certified(certificate) => Some(Arc::clone(certificate)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn lacks_tls(&self) -> bool {
+        matches!(self, Self::Plaintext(tls) if tls.mode == Mode::Required)
+    }
+
+    /// Counts a request in plaintext, and asks a connection with an outdated certificate to go.
+    pub(super) fn note_request(&self, connection: &Connection) {
+        match self {
+            Self::Plaintext(tls) => _ = tls.counts.plaintext_requests.fetch_add(1, Relaxed),
+            // Only a new connection can bring the renewed certificate. This request still gets its answer.
+            Self::Certified(it) if it.expire_time_ms <= now_ms() || !it.is_trusted() => {
+                connection.leave.notify_one();
+            }
+            _ => {}
+        }
+    }
+
     /// Puts what the layers must know among the extensions of a request.
     pub(super) fn mark<B>(&self, request: &mut Request<B>, connection: &Connection) {
         match self {
-            Self::Plaintext(tls) if !plaintext::is_probe(request.uri().path()) => {
-                tls.counts.plaintext_requests.fetch_add(1, Relaxed);
-                if tls.mode == Mode::Required {
+            Self::Plaintext(_) if !plaintext::is_probe(request.uri().path()) => {
+                self.note_request(connection);
+                if self.lacks_tls() {
                     request.extensions_mut().insert(LacksTls);
                 }
             }
             Self::Certified(certificate) => {
-                // Only a new connection can bring the renewed certificate. This request still gets its answer.
-                if certificate.expire_time_ms <= now_ms() || !certificate.is_trusted() {
-                    connection.leave.notify_one();
-                }
+                self.note_request(connection);
                 request.extensions_mut().insert(Arc::clone(certificate));
             }
             Self::Peer(key) => {
