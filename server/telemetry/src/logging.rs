@@ -84,7 +84,7 @@ const PEERS_MODULE: &str = "kelda_consensus::peers";
 
 /// The modules of the server, and the paths under which they write their lines. A filter may name a module alone, or as
 /// a part of `kelda_server`, although most are crates of their own.
-const MODULES: [(&str, &str); 11] = [
+const MODULES: [(&str, &str); 12] = [
     ("node", "kelda_server::node"),
     ("config", "kelda_server::config"),
     ("rpc", "kelda_grpc"),
@@ -96,6 +96,7 @@ const MODULES: [(&str, &str); 11] = [
     ("middleware", "kelda_admission"),
     ("telemetry", "kelda_telemetry"),
     ("machine", "kelda_machine"),
+    ("kafka", "kelda_kafka_port"),
 ];
 
 /// Targets that are silent unless they are named; the room that uses them says what matters. memberlist writes a line for

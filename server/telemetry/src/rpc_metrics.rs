@@ -32,6 +32,7 @@ pub struct RpcMetrics {
     in_flight: Arc<AtomicI64>,
     open_streams: UpDownCounter<i64>,
     shed: Counter<f64>,
+    kafka_errors: Counter<f64>,
 }
 
 /// What was turned away because too much was going on.
@@ -87,6 +88,11 @@ impl RpcMetrics {
             // A series that starts at its first event hides that event from rate().
             shed.add(0.0, &[kind.label()]);
         }
+        let kafka_errors = instruments.counter(
+            "kelda.kafka.errors",
+            "Number of requests and connections of Kafka's clients that met an error code.",
+        );
+        kafka_errors.add(0.0, &kafka_labels(None, None));
         Self {
             duration: instruments.histogram(
                 "kelda.rpc.duration_seconds",
@@ -98,6 +104,7 @@ impl RpcMetrics {
                 "Number of streaming RPCs in progress.",
             ),
             shed,
+            kafka_errors,
         }
     }
 
@@ -126,10 +133,19 @@ impl RpcMetrics {
         self.open_streams.add(-1, &[method_label(method)]);
     }
 
+    /// A request of a Kafka client has met this code, in any number of its items. The failure of a connection has no API.
+    pub fn kafka_error(&self, api: Option<&'static str>, code: Option<&'static str>) {
+        self.kafka_errors.add(1.0, &kafka_labels(api, code));
+    }
+
     /// Something was turned away.
     pub fn shed(&self, kind: Shed) {
         self.shed.add(1.0, &[kind.label()]);
     }
+}
+
+fn kafka_labels(api: Option<&'static str>, code: Option<&'static str>) -> [KeyValue; 2] {
+    [("api", api), ("code", code)].map(|(key, name)| KeyValue::new(key, name.unwrap_or("_OTHER")))
 }
 
 /// Counts a reference, copies no text.
