@@ -28,20 +28,27 @@ pub(super) const NODES_MAX: u16 = 9;
 /// Run a broker for development: like serve, but alone by default, and prints commands to try
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port, --legacy-port,
-    /// --cluster-port and the advertised ports, and subdirectories of --data-dir
+    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port, --kafka-port,
+    /// --legacy-port, --cluster-port and the advertised ports, and subdirectories of --data-dir
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
     /// Apply this file, as `kelda apply` does, before the broker says that it is ready
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
+    /// Serve Kafka's clients too, on port 9092 unless --kafka-port names another
+    #[arg(long)]
+    kafka: bool,
     #[command(flatten)]
     flags: Flags,
 }
 
 impl Dev {
-    pub(crate) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        let (config, configs) = if self.nodes == 1 {
+    pub(crate) fn run(mut self, options: &ClientOptions) -> Result<(), Failure> {
+        self.flags.set_default("kafka-auto-create", "true");
+        if self.kafka {
+            self.flags.set_default("kafka-port", "9092");
+        }
+        let (config, mut configs) = if self.nodes == 1 {
             let config = self.flags.load()?;
             directory::check_alone(&config)?;
             (config.clone(), vec![config])
@@ -51,6 +58,9 @@ impl Dev {
             directory::check_cluster(&config, self.nodes)?;
             (config, nodes)
         };
+        for config in &mut configs {
+            config.kafka_caps_replicas = true;
+        }
         let declared = match &self.apply {
             Some(file) => Some((
                 Declared::for_development(file, self.nodes)?,
@@ -72,8 +82,10 @@ impl Dev {
                     Err(_) => Some(Context::default()),
                 }
             });
+            let kafka = Vec::from_iter(nodes.iter().filter_map(Node::kafka_address));
             // Without a reader of the greeting the nodes serve all the same.
-            let _ = write_stdout(greeting(&addresses, cluster, &config, &access).as_bytes());
+            let _ =
+                write_stdout(greeting(&addresses, &kafka, cluster, &config, &access).as_bytes());
             Ok(())
         })
     }
@@ -93,7 +105,7 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
     let behind = |port: u16, number: u16| {
         let next = port.checked_add(number);
         next.ok_or_else(|| {
-            refuse("--nodes needs more ports: lower --port, --legacy-port, --cluster-port or the advertised ports")
+            refuse("--nodes needs more ports: lower --port, --kafka-port, --legacy-port, --cluster-port or the advertised ports")
         })
     };
     let mut cluster_ports = Vec::new();
@@ -117,11 +129,14 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
             port.map(|port| Advertised { port, ..first })
         };
         let (to_clients, to_nodes) = (&config.advertise_address, &config.advertise_cluster_address);
+        let to_kafka = &config.advertise_kafka_address;
         let node = Config {
+            advertise_kafka_address: to_kafka.clone().map(advertised).transpose()?,
             advertise_address: to_clients.clone().map(advertised).transpose()?,
             advertise_cluster_address: to_nodes.clone().map(advertised).transpose()?,
             port: client_port(config.port)?,
             legacy_port: config.legacy_port.map(client_port).transpose()?,
+            kafka_port: config.kafka_port.map(client_port).transpose()?,
             cluster_port,
             seeds: seeds.clone(),
             bootstrap_expect: usize::from(count),
@@ -134,7 +149,7 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
     }
     if let Some(port) = shared_port(&nodes) {
         return Err(refuse(&format!(
-            "two of the nodes would use port {port}: keep --port, --legacy-port and --cluster-port at least {count} apart"
+            "two of the nodes would use port {port}: keep --port, --kafka-port, --legacy-port and --cluster-port at least {count} apart"
         )));
     }
     Ok(nodes)
@@ -143,7 +158,13 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
 fn shared_port(nodes: &[Config]) -> Option<u16> {
     let ports = nodes.iter().flat_map(|node| {
         let (port, cluster_port) = (Some(node.port), Some(node.cluster_port));
-        [port, node.legacy_port, cluster_port, node.raft_port()]
+        [
+            port,
+            node.kafka_port,
+            node.legacy_port,
+            cluster_port,
+            node.raft_port(),
+        ]
     });
     let mut seen = BTreeSet::new();
     ports
@@ -159,7 +180,13 @@ fn data(config: &Config) -> String {
     dirs.collect::<Vec<_>>().join(", ")
 }
 
-fn greeting(addresses: &[SocketAddr], cluster: &str, config: &Config, access: &Access) -> String {
+fn greeting(
+    addresses: &[SocketAddr],
+    kafka: &[SocketAddr],
+    cluster: &str,
+    config: &Config,
+    access: &Access,
+) -> String {
     let all = Vec::from_iter(addresses.iter().map(ToString::to_string)).join("  ");
     let first = addresses
         .first()
@@ -169,7 +196,15 @@ fn greeting(addresses: &[SocketAddr], cluster: &str, config: &Config, access: &A
         scheme,
         flags,
         grpcurl,
+        kcat,
     } = access;
+    let (kafka, kcat) = match Vec::from_iter(kafka.iter().map(ToString::to_string)).as_slice() {
+        [] => Default::default(),
+        all @ [first, ..] => (
+            format!("  Kafka           {}\n", all.join("  ")),
+            format!("  echo hello from kcat | kcat -P -b {first} -t demo{kcat}\n"),
+        ),
+    };
     let security = security::summary(config)
         .map(|it| format!("  security        {it}\n"))
         .unwrap_or_default();
@@ -182,7 +217,7 @@ fn greeting(addresses: &[SocketAddr], cluster: &str, config: &Config, access: &A
         "\
 ready
   gRPC, gRPC-Web  {all}
-  console         {scheme}://{first}/
+{kafka}  console         {scheme}://{first}/
   HTTP            {scheme}://{first}/health  /cluster/status  /metrics
   data            {data}
   cluster         {cluster}
@@ -191,7 +226,7 @@ Try, in another terminal:
   kelda topic create demo{partitions}{flags} && echo hello | kelda produce demo{flags}
   kelda consume demo{flags} --follow
   {grpcurl} -d '{{\"topic\":\"demo\"}}' {first} kelda.v1.ConsumeService/Consume
-"
+{kcat}"
     )
 }
 
@@ -207,6 +242,7 @@ mod tests {
         let config = Config::of_cluster();
         super::greeting(
             addresses,
+            &[],
             "c",
             &config,
             &Access::of(&config, addresses, |_| context),
@@ -255,6 +291,26 @@ mod tests {
         assert_eq!(ports(Some(0)), Ok(vec![0, 0]));
         assert_eq!(ports(Some(8082)), Ok(vec![8082, 8083]));
         assert!(ports(Some(8081)).is_err_and(|it| it.contains("port 8081")));
+    }
+
+    #[test]
+    fn kafka_ports_are_consecutive_and_the_greeting_has_a_line_for_kcat() {
+        let config = |port| Config {
+            kafka_port: Some(port),
+            advertise_kafka_address: ":19092".parse().ok(),
+            ..Config::of_cluster()
+        };
+        let second = &cluster(&config(9092), 2).expect("a cluster")[1];
+        assert_eq!(second.kafka_port, Some(9093));
+        assert_eq!(second.advertised_to_kafka().port, Some(19093));
+        assert!(cluster(&config(8081), 2).is_err());
+        let access = Access::of(second, &[at(8080)], |_| None);
+        let text = super::greeting(&[at(8080)], &[at(9092)], "c", second, &access);
+        assert!(
+            text.ends_with("kcat -P -b 127.0.0.1:9092 -t demo\n"),
+            "{text}"
+        );
+        assert!(!greeting(&[at(8080)], None).contains("kcat"));
     }
 
     #[test]

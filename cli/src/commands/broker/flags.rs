@@ -33,10 +33,14 @@ fn refused() -> Vec<Arg> {
 }
 
 impl Flags {
+    /// Changes the default of a setting, which flags, the environment and the file still override.
+    pub(super) fn set_default(&mut self, name: &str, text: &str) {
+        self.settings.set_default(name, text);
+    }
+
     /// The configuration of one of several nodes of a cluster.
     pub(super) fn load_of_cluster(mut self) -> Result<Config, Failure> {
-        self.settings
-            .set_default("cluster-port", config::CLUSTER_PORT);
+        self.set_default("cluster-port", config::CLUSTER_PORT);
         self.load()
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Access {
     pub(super) flags: String,
     /// The start of the command, with its flags.
     pub(super) grpcurl: String,
+    /// Flags of kcat, each after a space.
+    pub(super) kcat: String,
 }
 
 /// The administrator of the nodes in this process.
@@ -93,6 +95,20 @@ pub(super) fn summary(config: &Config) -> Option<String> {
     ))
 }
 
+fn kcat_flags(config: &Config, ca: &Path, token: &Path) -> String {
+    let trust = format!("-X ssl.ca.location={}", shell_word(ca));
+    let login = format!(
+        "-X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=\"$(cat {})\"",
+        shell_word(token)
+    );
+    match (config.tls_mode(), config.auth_mode()) {
+        (TlsMode::Off, AuthMode::Off) => String::new(),
+        (TlsMode::Off, _) => format!(" -X security.protocol=SASL_PLAINTEXT {login}"),
+        (_, AuthMode::Off) => format!(" -X security.protocol=SSL {trust}"),
+        _ => format!(" -X security.protocol=SASL_SSL {trust} {login}"),
+    }
+}
+
 impl Access {
     /// `context_for` gives the context that a command with these values of `--server` would use.
     pub(super) fn of(
@@ -129,6 +145,7 @@ impl Access {
                 shell_word(&token)
             );
         }
+        let kcat = kcat_flags(config, &ca, &token);
         let first = servers.first().map_or(DEFAULT_SERVER, String::as_str);
         if has_tls && context.is_some_and(|it| it.ca_file == Some(ca) && it.has(first)) {
             own.clear();
@@ -140,6 +157,7 @@ impl Access {
                 _ => format!(" --server {}{own}", servers.join(",")),
             },
             grpcurl,
+            kcat,
         }
     }
 }

@@ -223,6 +223,7 @@ impl Config {
         self.check_cluster(&mut require);
         self.check_security(&mut require);
         self.check_browsers(&mut require);
+        self.check_kafka(&mut require);
         self.check_memory(&mut require);
         self.check_writers(&mut require);
         require(

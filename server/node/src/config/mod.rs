@@ -13,6 +13,7 @@ mod file;
 mod flags;
 mod former;
 mod gossip;
+mod kafka;
 mod modules;
 mod network;
 pub mod path;
@@ -37,6 +38,7 @@ pub use self::{
     environment::unknown_variables,
     flags::Flags,
     gossip::read_cluster_keys,
+    kafka::KafkaCompression,
     security::{AuthMode, TlsMode},
     sources::Loaded,
 };
@@ -148,7 +150,7 @@ pub struct Config {
     pub allowed_hosts: Vec<String>,
     /// Log level: off, error, warn, info or debug; or a list with levels of single parts, such as info,storage=debug
     ///
-    /// Parts are node, config, rpc, broker, consensus, storage, membership, peers, middleware, telemetry and machine, and
+    /// Parts are node, config, rpc, kafka, broker, consensus, storage, membership, peers, middleware, telemetry and machine, and
     /// modules of libraries, such as h2.
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log: String,
@@ -213,6 +215,30 @@ pub struct Config {
     /// Directory with the token and ca.crt of the node's own service account; by default where Kubernetes mounts them
     #[arg(long, value_name = "DIR", help_heading = SECURITY)]
     pub kubernetes_account_dir: Option<PathBuf>,
+    /// Port for Kafka's clients, usually 9092; 0: any free port; by default there is none
+    ///
+    /// It has the same topics, consumer groups, TLS, grants and limits as --port. See docs/use/kafka.md.
+    #[arg(long, value_name = "PORT", help_heading = KAFKA)]
+    pub kafka_port: Option<u16>,
+    /// Address at which Kafka's clients reach the node, as host:port, host or :port; by default the host of --advertise-address
+    ///
+    /// A client uses its bootstrap address only to learn this one. `kelda doctor` checks that it can be reached.
+    #[arg(long, value_name = "HOST:PORT", help_heading = KAFKA)]
+    pub advertise_kafka_address: Option<Advertised>,
+    /// Let Kafka's clients create a topic by using it; on by default in dev
+    #[arg(long, help_heading = KAFKA)]
+    pub kafka_auto_create: bool,
+    /// Compression of the batches that Kafka's consumers get: none, lz4 or zstd
+    ///
+    /// KafkaJS and some Python clients need further packages for lz4 and zstd.
+    #[arg(long, value_name = "CODEC", default_value = "none", help_heading = KAFKA)]
+    pub kafka_compression: KafkaCompression,
+    /// Let Kafka's consumers skip records that are damaged on every replica; otherwise they stop there with an error
+    #[arg(long, help_heading = KAFKA)]
+    pub kafka_skip_lost: bool,
+    /// Whether a topic of a Kafka client gets fewer replicas if nodes are lacking. It has no flag: `kelda dev` sets it.
+    #[arg(skip)]
+    pub kafka_caps_replicas: bool,
     /// Collector that gets traces and metrics over OTLP, such as http://collector:4317
     ///
     /// Overrides OTEL_EXPORTER_OTLP_ENDPOINT. The other OTEL_ variables set the protocol (gRPC by default), headers and sampler.
@@ -371,6 +397,7 @@ pub struct Config {
 }
 
 const SECURITY: &str = "Security";
+const KAFKA: &str = "Kafka's clients";
 const TELEMETRY: &str = "Telemetry";
 const LIMITS: &str = "Limits";
 const MEMORY: &str = "Memory";

@@ -35,6 +35,8 @@ impl Config {
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             scrub_interval: self.scrub_interval,
             quotas: self.quotas.clone(),
+            // Known once the port is bound.
+            kafka_address: None,
             oidc_issuers: self.oidc_issuer.clone(),
             ready_after_replacement: self.ready_after_replacement,
             tells_cluster_id: self.cluster_port == 0 || self.requires_cluster_key(),

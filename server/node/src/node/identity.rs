@@ -203,6 +203,7 @@ fn join_request(config: &Config, this: &RegisterNode) -> Result<JoinRequest, Sta
             draining: false,
             token,
             given_version: 0,
+            kafka_address: String::new(),
             present: false,
             protocol: this.protocol,
         }),

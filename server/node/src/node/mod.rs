@@ -7,6 +7,7 @@ mod error;
 mod following;
 mod gossip;
 mod identity;
+mod kafka;
 mod opening;
 mod reach;
 mod security;
@@ -20,6 +21,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use gossip::Gossip;
 use identity::Identity;
+use kafka::KafkaPort;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use reach::Reach;
 use security::{Secrets, Security};
@@ -54,6 +56,7 @@ pub struct Node {
     following: JoinSet<()>,
     gossip: Gossip,
     server: rpc::Server,
+    kafka_address: Option<SocketAddr>,
     peer_server: Option<rpc::Server>,
     storage: Storage,
     stop_timeout: Duration,
@@ -101,14 +104,20 @@ impl Node {
             .map(|it| for_clients(it, "--legacy-port"));
         let (listeners, waiting) = ((listener, legacy_listener.transpose()?), Waiting::default());
         let (browsers, reason) = (config.browsers(secrets.acceptor()), waiting.reason());
-        let start =
-            |listeners| Self::start_on(listeners, peer_listener, config, secrets, program, waiting);
+        let kafka = config.kafka_port.map(|it| for_clients(it, "--kafka-port"));
+        let kafka = kafka.transpose()?;
+        let start = |listeners| {
+            kafka::while_starting(kafka, |kafka| {
+                let further = (peer_listener, kafka);
+                Self::start_on(listeners, further, config, secrets, program, waiting)
+            })
+        };
         rpc::Server::while_starting(listeners, browsers, reason, start).await?
     }
 
     async fn start_on(
         listeners: (rpc::Listener, Option<rpc::Listener>),
-        peer_listener: Option<rpc::Listener>,
+        (peer_listener, kafka): (Option<rpc::Listener>, Option<rpc::Listener>),
         config: Config,
         secrets: Secrets,
         program: Program,
@@ -116,6 +125,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let start_time_ms = clock::now_ms();
         let reach = Reach::find(&config, listeners.0.address().port()).await?;
+        let kafka = KafkaPort::new(kafka, &config).await;
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
@@ -143,6 +153,7 @@ impl Node {
                     security,
                     listeners,
                     waiting,
+                    kafka,
                     peer_listener,
                     marker,
                     this,
@@ -176,6 +187,11 @@ impl Node {
     /// Where the node listens for clients.
     pub fn address(&self) -> SocketAddr {
         self.server.address()
+    }
+
+    /// Where it listens for Kafka's clients, if it does.
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka_address
     }
 
     /// Id of its cluster.
@@ -238,6 +254,7 @@ struct Start {
     /// For today's clients, and for those of the first release.
     listeners: (rpc::Listener, Option<rpc::Listener>),
     peer_listener: Option<rpc::Listener>,
+    kafka: Option<KafkaPort>,
     waiting: Waiting,
     marker: Option<Marker>,
     this: RegisterNode,
@@ -359,6 +376,26 @@ impl Start {
         )?)
     }
 
+    fn resources(&self, groups: &Groups, catalog: &CatalogGroup) -> broker::Resources {
+        broker::Resources {
+            storage: self.storage.clone(),
+            raft_groups: groups.clone(),
+            catalog: catalog.clone(),
+            metrics: Arc::clone(&self.metrics),
+            liveness: self.gossip.liveness(),
+            start_time_ms: self.start_time_ms,
+            threads: broker::Threads {
+                metadata: self.threads.metadata.handle().clone(),
+                background: self.threads.background.handle().clone(),
+            },
+            config: broker::Config {
+                kafka_address: self.kafka.as_ref().map(|it| it.advertised.clone()),
+                ..self.config.broker()
+            },
+            authenticator: self.security.authenticator.clone(),
+        }
+    }
+
     async fn serve_clients(
         self,
         cluster_id: String,
@@ -367,21 +404,8 @@ impl Start {
         running: Running,
         following: JoinSet<()>,
     ) -> Result<Node, StartError> {
+        let resources = self.resources(&groups, &running.catalog);
         let config = self.config;
-        let resources = broker::Resources {
-            storage: self.storage.clone(),
-            raft_groups: groups.clone(),
-            catalog: running.catalog.clone(),
-            metrics: Arc::clone(&self.metrics),
-            liveness: self.gossip.liveness(),
-            start_time_ms: self.start_time_ms,
-            threads: broker::Threads {
-                metadata: self.threads.metadata.handle().clone(),
-                background: self.threads.background.handle().clone(),
-            },
-            config: config.broker(),
-            authenticator: self.security.authenticator.clone(),
-        };
         let (broker, mut tasks) = Broker::start(resources).await;
         api.set_broker(broker.clone());
         let telling = self.gossip.clone().tell_readiness(broker.readiness());
@@ -404,13 +428,18 @@ impl Start {
         };
         let browsers = config.browsers(self.security.acceptor.clone());
         let (listeners, metrics) = (self.listeners, self.metrics);
-        match rpc::Server::start_with_legacy(listeners, &broker, metrics, browsers, options) {
+        let kafka = self
+            .kafka
+            .map(|it| it.into_front_end(&broker, &config, &metrics));
+        let kafka_address = kafka.as_ref().map(|(listener, _)| listener.address());
+        match rpc::Server::start_hosting(listeners, kafka, &broker, metrics, browsers, options) {
             Ok(server) => Ok(Node {
                 broker,
                 tasks,
                 following,
                 gossip: self.gossip,
                 server,
+                kafka_address,
                 peer_server: running.peer_server,
                 storage: self.storage,
                 stop_timeout: config.stop_timeout,

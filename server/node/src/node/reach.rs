@@ -103,7 +103,7 @@ fn gossip_ip(found: &[SocketAddr], own: IpAddr) -> IpAddr {
 }
 
 /// `--address`; if that stands for all addresses, the one that this machine reaches the first seed from, or anything else.
-async fn address(config: &Config) -> IpAddr {
+pub(super) async fn address(config: &Config) -> IpAddr {
     let bind = config.address;
     if !bind.is_unspecified() || config.cluster_port == 0 {
         return bind;
