@@ -41,11 +41,12 @@ GENERATED = re.compile(
 )
 # The programs, data and protos of releases never change, so no newer linter may judge them. `make buf` guards them.
 FROZEN = re.compile(r"tests/releases/\w+/(clients|data)/.*|server/legacy/proto/.*\.proto")
-# What `make buf`, `make kubernetes` and the clients' own Makefiles check, besides the Go modules.
+# What `make buf`, `make kubernetes` and the Makefiles of the clients and tests/ecosystem check, besides the Go modules.
 CHECKED_ELSEWHERE = re.compile(
     r"""proto/.*\.proto
     | deploy/helm/kelda/templates/\w+\.tpl
     | clients/java/(src/(main|test)/java/.*|driver/\w+|examples/\w+)\.java
+    | tests/ecosystem/java/\w+\.java
     | clients/node/((src|test|driver|examples)/.*\.ts|.*\.(js|html))
     | clients/python/(src|tests|examples|conformance|scripts)/.*\.pyi?""",
     re.VERBOSE,
