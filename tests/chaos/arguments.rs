@@ -6,9 +6,20 @@ use anyhow::{Context as _, bail};
 
 use support::{faults::Kind, group_faults::Kind as GroupKind};
 
+/// The clients of a run. Each choice has a report of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Clients {
+    Grpc,
+    GrpcAndKafka,
+}
+
+/// The run with Kafka's clients injects this share of the faults of each kind.
+const KAFKA_SHARE: f64 = 0.5;
+
 /// The command line.
 pub(crate) struct Arguments {
     pub(crate) kinds: Vec<Kind>,
+    pub(crate) kafka_kinds: Vec<Kind>,
     pub(crate) group_kinds: Vec<GroupKind>,
     /// Where the report goes.
     pub(crate) results: PathBuf,
@@ -22,6 +33,7 @@ impl Arguments {
         let given: Vec<String> = given.collect();
         let mut arguments = Self {
             kinds: Vec::new(),
+            kafka_kinds: Vec::new(),
             group_kinds: Vec::new(),
             results: PathBuf::from("bench/results"),
             given: given.join(" "),
@@ -39,13 +51,19 @@ impl Arguments {
                     arguments.results = results.into();
                 }
                 "groups" => arguments.group_kinds.extend(GroupKind::ALL),
+                "kafka" => arguments.kafka_kinds.extend(Kind::WITH_KAFKA),
+                name if name.starts_with("kafka-") => arguments.kafka_kinds.push(kafka_kind(name)?),
                 name => match GroupKind::ALL.into_iter().find(|kind| kind.name() == name) {
                     Some(kind) => arguments.group_kinds.push(kind),
                     None => arguments.kinds.push(kind(name)?),
                 },
             }
         }
-        if arguments.kinds.is_empty() && arguments.group_kinds.is_empty() {
+        if arguments.kinds.is_empty()
+            && arguments.group_kinds.is_empty()
+            && arguments.kafka_kinds.is_empty()
+        {
+            arguments.kafka_kinds = Kind::WITH_KAFKA.to_vec();
             arguments.group_kinds = GroupKind::ALL.to_vec();
             arguments.kinds = Kind::ALL.to_vec();
         }
@@ -61,11 +79,22 @@ impl Arguments {
     }
 
     /// How often to inject a fault: once at least.
-    pub(crate) fn count(&self, kind: Kind) -> u32 {
-        let count = f64::from(kind.count()) * self.scale;
+    pub(crate) fn count(&self, kind: Kind, clients: Clients) -> u32 {
+        let share = match clients {
+            Clients::Grpc => 1.0,
+            Clients::GrpcAndKafka => KAFKA_SHARE,
+        };
+        let count = f64::from(kind.count()) * share * self.scale;
         // A number that is too large is the largest there is.
         (count.round() as u32).max(1)
     }
+}
+
+fn kafka_kind(name: &str) -> anyhow::Result<Kind> {
+    let is_named = |kind: &Kind| name.strip_prefix("kafka-") == Some(kind.name());
+    let names = Kind::WITH_KAFKA.map(Kind::name).join(", ");
+    let kind = Kind::WITH_KAFKA.into_iter().find(is_named);
+    kind.with_context(|| format!("{name} is no kind of fault: kafka- goes before {names}"))
 }
 
 fn kind(name: &str) -> anyhow::Result<Kind> {

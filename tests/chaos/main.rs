@@ -3,6 +3,7 @@
 //! `make chaos CHAOS="[--scale FACTOR] [--results DIRECTORY] [KIND]..."`. Without kinds all are injected, as often as
 //! they say, times the factor. Exit code 1 means that something was lost, or that a fault was never really there.
 //! The word `groups` stands for all faults of consumer groups, which have a report of their own.
+//! So has `kafka`, which adds Kafka's clients to the load and needs Go; `kafka-KIND` is one of its faults.
 
 /// As the benchmarks describe it.
 #[path = "../../bench/src/machine.rs"]
@@ -17,10 +18,10 @@ use std::{panic::AssertUnwindSafe, process::ExitCode, time::Instant};
 
 use futures::FutureExt as _;
 
-use arguments::Arguments;
+use arguments::{Arguments, Clients};
 use report::Report;
 use support::{
-    faults::{Kind, Outcome, Stage},
+    faults::{KAFKA_GAP_MAX, Kind, Outcome, Stage},
     group_faults,
 };
 use tally::Tally;
@@ -31,17 +32,23 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse(std::env::args().skip(1))?;
     let machine = machine::describe(&std::env::temp_dir())?;
     let groups_hold = arguments.group_kinds.is_empty() || groups::run(&machine, &arguments)?;
-    let mut report = Report::new(machine, &arguments);
-    for kind in &arguments.kinds {
-        let tally = run(*kind, arguments.count(*kind)).await;
-        report.add(tally);
-        // After each kind, so that a run that is stopped has told what it has found.
-        report.write(&arguments.results)?;
+    let mut logs_hold = true;
+    for (clients, kinds) in [
+        (Clients::Grpc, &arguments.kinds),
+        (Clients::GrpcAndKafka, &arguments.kafka_kinds),
+    ] {
+        let mut report = Report::new(&machine, &arguments, clients);
+        for kind in kinds {
+            report.add(run(*kind, clients, arguments.count(*kind, clients)).await);
+            // After each kind, so that a run that is stopped has told what it has found.
+            report.write(&arguments.results)?;
+        }
+        if !kinds.is_empty() {
+            print!("{}", report.markdown());
+        }
+        logs_hold &= report.faults().is_empty();
     }
-    if !arguments.kinds.is_empty() {
-        print!("{}", report.markdown());
-    }
-    Ok(if groups_hold && report.faults().is_empty() {
+    Ok(if groups_hold && logs_hold {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -49,12 +56,12 @@ async fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Injects a fault many times, on several clusters one after the other.
-async fn run(kind: Kind, count: u32) -> Tally {
+async fn run(kind: Kind, clients: Clients, count: u32) -> Tally {
     let mut tally = Tally::new(kind, count);
     let started = Instant::now();
     while tally.injected < count {
         let left = (count - tally.injected).min(kind.count_per_cluster());
-        let ended = AssertUnwindSafe(stage(kind, left, tally.injected, count));
+        let ended = AssertUnwindSafe(stage(kind, clients, left, tally.injected, count));
         // What never recovers panics, and says why on standard error. The other kinds are still worth a try.
         match ended.catch_unwind().await {
             Ok(Some(outcome)) => tally.add(outcome),
@@ -65,12 +72,27 @@ async fn run(kind: Kind, count: u32) -> Tally {
             break;
         }
     }
+    if clients == Clients::GrpcAndKafka
+        && !tally.has_failed()
+        && tally.gap(1.0) > Some(KAFKA_GAP_MAX.as_secs_f64())
+    {
+        tally.fail("Kafka's clients took too long to go on");
+    }
     tally.seconds = started.elapsed().as_secs();
     tally
 }
 
-async fn stage(kind: Kind, count: u32, done: u32, planned: u32) -> Option<Outcome> {
-    let mut stage = Stage::start(kind, kind.lasts()).await?;
+async fn stage(
+    kind: Kind,
+    clients: Clients,
+    count: u32,
+    done: u32,
+    planned: u32,
+) -> Option<Outcome> {
+    let mut stage = match clients {
+        Clients::Grpc => Stage::start(kind, kind.lasts()).await?,
+        Clients::GrpcAndKafka => Stage::start_with_kafka(kind.lasts()).await?,
+    };
     for number in 1..=count {
         let seen = stage.gaps().len();
         stage.inject(kind).await;

@@ -5,7 +5,10 @@ use std::{fs, path::Path, process::Command};
 use anyhow::{Context as _, ensure};
 use serde_json::{Value as Json, json};
 
-use super::{arguments::Arguments, tally::Tally};
+use super::{
+    arguments::{Arguments, Clients},
+    tally::Tally,
+};
 use crate::machine::Machine;
 use support::faults::Kind;
 
@@ -21,16 +24,18 @@ pub(crate) const UNFIT: &str =
     "this machine cannot make its networks or clocks: run it as root, with a C compiler";
 
 /// A run.
-pub(crate) struct Report {
-    machine: Machine,
+pub(crate) struct Report<'a> {
+    machine: &'a Machine,
+    clients: Clients,
     command: String,
     tallies: Vec<Tally>,
 }
 
-impl Report {
-    pub(crate) fn new(machine: Machine, arguments: &Arguments) -> Self {
+impl<'a> Report<'a> {
+    pub(crate) fn new(machine: &'a Machine, arguments: &Arguments, clients: Clients) -> Self {
         Self {
             machine,
+            clients,
             command: arguments.command(),
             tallies: Vec::new(),
         }
@@ -46,7 +51,11 @@ impl Report {
     }
 
     pub(crate) fn write(&self, directory: &Path) -> anyhow::Result<()> {
-        save(directory, "chaos", self.json())
+        let name = match self.clients {
+            Clients::Grpc => "chaos",
+            Clients::GrpcAndKafka => "chaos-kafka",
+        };
+        save(directory, name, self.json())
     }
 
     fn json(&self) -> Json {
@@ -65,13 +74,17 @@ impl Report {
             "Made by `{}`. Three nodes, three partitions with three replicas each, and all clients share the machine.\n\n",
             self.command
         );
-        text += &described(&self.machine);
+        text += &described(self.machine);
         text += "The gap is the time from a fault to the first acknowledgement that each of three retrying producers gets for an attempt that it began after the fault; that of the slowest counts. For `roll` it is that of stopping a leader in order; for `grow` there is one each for joining, draining, and leaving.\n\n";
         text += "| fault | injected | operations ok | failed | unknown | ok outside of faults | violations | repeats stored once | entries compared | gap p50 | gap p99 | longest | minutes |\n";
         text += "|---|---|---|---|---|---|---|---|---|---|---|---|---|\n";
         text.extend(self.tallies.iter().map(row));
-        text += "\n| goal | reached | met |\n|---|---|---|\n";
-        text.extend(GOALS.iter().filter_map(|goal| self.goal(goal)));
+        if self.clients == Clients::Grpc {
+            text += "\n| goal | reached | met |\n|---|---|---|\n";
+            text.extend(GOALS.iter().filter_map(|goal| self.goal(goal)));
+        } else {
+            text += "\nEach gap also lasts until franz-go has produced and consumed a new record in every partition.\n";
+        }
         text += "\n";
         let faults = self.faults();
         if faults.is_empty() {

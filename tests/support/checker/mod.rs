@@ -27,7 +27,7 @@ pub mod dump;
 
 pub use history::{History, Kind, Operation, Outcome, Sent, Value};
 pub use queue::Losses;
-pub use recorder::{ClientLog, Recorder};
+pub use recorder::{ClientLog, Recorder, RunningSend};
 pub use report::{Place, Report, Rule, Violation};
 
 use facts::Facts;

@@ -119,6 +119,12 @@ impl Node {
         (self.options.host, self.options.ports.client).into()
     }
 
+    /// Where Kafka's clients reach it.
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        let port = self.options.ports.kafka?;
+        Some((self.options.host, port).into())
+    }
+
     /// Where other nodes reach its gossip.
     pub fn cluster_address(&self) -> Option<SocketAddr> {
         let port = self.options.ports.cluster?;
@@ -161,6 +167,9 @@ impl Node {
         // 0: it stays alone.
         let cluster_port = ports.cluster.unwrap_or(0);
         command.args(["--cluster-port", &cluster_port.to_string()]);
+        if let Some(port) = ports.kafka {
+            command.args(["--kafka-port", &port.to_string()]);
+        }
         if !seeds.is_empty() {
             command.args(["--seeds", &seeds.join(",")]);
         }

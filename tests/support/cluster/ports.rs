@@ -23,7 +23,8 @@ pub struct Ports {
     pub client: u16,
     /// UDP and TCP; the Raft port is 1,000 above.
     pub cluster: Option<u16>,
-    _leases: Arc<Vec<File>>,
+    pub kafka: Option<u16>,
+    leases: Vec<Arc<File>>,
 }
 
 impl Ports {
@@ -33,7 +34,8 @@ impl Ports {
         Self {
             client,
             cluster: None,
-            _leases: Arc::new(leases),
+            kafka: None,
+            leases,
         }
     }
 
@@ -45,7 +47,8 @@ impl Ports {
         Self {
             client,
             cluster: Some(cluster),
-            _leases: Arc::new(leases),
+            kafka: None,
+            leases,
         }
     }
 
@@ -56,7 +59,8 @@ impl Ports {
         Self {
             client: 0,
             cluster: Some(cluster),
-            _leases: Arc::new(leases),
+            kafka: None,
+            leases,
         }
     }
 
@@ -65,8 +69,17 @@ impl Ports {
         Self {
             client: ALONE.0,
             cluster: Some(ALONE.1),
-            _leases: Arc::default(),
+            kafka: None,
+            leases: Vec::new(),
         }
+    }
+
+    /// The same with a port for Kafka's protocol.
+    pub fn with_kafka(mut self) -> Self {
+        let (kafka, leases) = lease(&[0]);
+        self.kafka = Some(kafka);
+        self.leases.extend(leases);
+        self
     }
 
     /// Where other nodes send Raft's messages.
@@ -76,12 +89,14 @@ impl Ports {
 }
 
 /// A port that is free together with those at these distances above it.
-fn lease(distances: &[u16]) -> (u16, Vec<File>) {
+fn lease(distances: &[u16]) -> (u16, Vec<Arc<File>>) {
     let random = std::hash::RandomState::new().build_hasher().finish();
     let start = u16::try_from(random % u64::from(COUNT)).expect("it is below");
     let candidates = (0..COUNT).map(|step| FIRST + (start + step) % COUNT);
     for port in candidates {
-        let leases = distances.iter().map(|above| take(port + above));
+        let leases = distances
+            .iter()
+            .map(|above| take(port + above).map(Arc::new));
         if let Some(leases) = leases.collect() {
             return (port, leases);
         }

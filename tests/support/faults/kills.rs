@@ -33,6 +33,17 @@ pub(super) async fn all(stage: &mut Stage) {
     stage.note_gap().await;
 }
 
+pub(super) async fn cut_power(stage: &mut Stage) {
+    let power = stage.power.as_ref().expect("the stage was started for it");
+    power.cut(stage.cluster.nodes());
+    // Stopping three nodes takes long enough for a probe to get through, so the mark follows it.
+    stage.workload.mark();
+    for node in stage.cluster.nodes() {
+        node.start();
+    }
+    stage.note_gap().await;
+}
+
 pub(super) async fn freeze_leader(stage: &mut Stage) {
     let frozen = stage.leader().await;
     let channel = connect(stage.cluster[frozen].address()).await;

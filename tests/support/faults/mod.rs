@@ -18,6 +18,9 @@ pub use stage::{Operations, Outcome, Stage};
 
 use std::time::Duration;
 
+/// Kafka's clients must go on within this time after a fault.
+pub const KAFKA_GAP_MAX: Duration = Duration::from_secs(10);
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -25,6 +28,8 @@ pub enum Kind {
     KillLeader,
     /// All nodes are killed with -9 at once, and started again.
     KillAll,
+    /// The same, and they lose all writes that they have not synced.
+    CutPower,
     /// The leader is stopped between two instructions, and goes on later as if nothing had been.
     FreezeLeader,
     /// The leader and the others do not hear each other.
@@ -54,9 +59,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::KillLeader,
         Self::KillAll,
+        Self::CutPower,
         Self::FreezeLeader,
         Self::CutLeader,
         Self::CutMinority,
@@ -72,10 +78,23 @@ impl Kind {
         Self::Grow,
     ];
 
+    /// The kinds for [`Stage::start_with_kafka`].
+    pub const WITH_KAFKA: [Self; 8] = [
+        Self::KillLeader,
+        Self::CutPower,
+        Self::FreezeLeader,
+        Self::CutLeader,
+        Self::CutMinority,
+        Self::MuteLeader,
+        Self::DeafenLeader,
+        Self::Roll,
+    ];
+
     pub fn name(self) -> &'static str {
         match self {
             Self::KillLeader => "kill-leader",
             Self::KillAll => "kill-all",
+            Self::CutPower => "cut-power",
             Self::FreezeLeader => "freeze-leader",
             Self::CutLeader => "cut-leader",
             Self::CutMinority => "cut-minority",
@@ -96,7 +115,7 @@ impl Kind {
     pub fn count(self) -> u32 {
         match self {
             Self::KillLeader => 100,
-            Self::KillAll | Self::FreezeLeader => 20,
+            Self::KillAll | Self::CutPower | Self::FreezeLeader => 20,
             Self::CutLeader => 17,
             Self::CutMinority | Self::MuteLeader | Self::DeafenLeader => 11,
             Self::Roll | Self::Grow | Self::Damage => 10,
@@ -134,6 +153,7 @@ impl Kind {
         match self {
             Self::KillLeader => kills::leader(stage).await,
             Self::KillAll => kills::all(stage).await,
+            Self::CutPower => kills::cut_power(stage).await,
             Self::FreezeLeader => kills::freeze_leader(stage).await,
             Self::CutLeader => cuts::leader(stage).await,
             Self::CutMinority => cuts::minority(stage).await,

@@ -4,7 +4,8 @@ use std::{ops::Range, time::Duration};
 
 use super::{Kind, replicas};
 use crate::{
-    cluster::{Build, Cluster, Settings, Verdict, Workload, operator},
+    cluster::{Build, Cluster, Node, Options, Ports, Settings, Verdict, Workload, operator},
+    power::Power,
     wait::eventually,
 };
 
@@ -23,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub struct Stage {
     pub(super) cluster: Cluster,
     pub(super) workload: Workload,
+    pub(super) power: Option<Power>,
     /// How many nodes the cluster has by its own account.
     pub(super) nodes: usize,
     /// How long each fault kept the slowest probe from getting on.
@@ -39,16 +41,41 @@ impl Stage {
     pub async fn start(kind: Kind, lasts: Duration) -> Option<Self> {
         let cluster = match kind {
             Kind::JumpClock => Cluster::start_with_clocks(NODES).await?,
+            Kind::CutPower => return Self::start_with_power(lasts, |ports| ports).await,
             _ if kind.is_cut() => Cluster::start_apart(NODES).await?,
             _ => Cluster::start(NODES).await,
         };
         Some(Self::on(cluster, lasts).await)
     }
 
+    /// The same with clients of both ports, for any of [`Kind::WITH_KAFKA`].
+    pub async fn start_with_kafka(lasts: Duration) -> Option<Self> {
+        let stage = Self::start_with_power(lasts, Ports::with_kafka).await?;
+        // The consumer must have joined before the first fault.
+        stage.workload.mark();
+        stage.workload.gap().await;
+        Some(stage)
+    }
+
+    async fn start_with_power(lasts: Duration, ports: fn(Ports) -> Ports) -> Option<Self> {
+        let power = Power::on();
+        let options = |options: Options| Options {
+            environment: power.environment(&options.name),
+            ports: ports(options.ports),
+            ..options
+        };
+        let cluster = Cluster::start_apart_with(NODES, options).await?;
+        let mut stage = Self::on(cluster, lasts).await;
+        stage.power = Some(power);
+        Some(stage)
+    }
+
     /// Starts clients on three nodes that run.
-    pub async fn on(cluster: Cluster, lasts: Duration) -> Self {
+    pub async fn on(mut cluster: Cluster, lasts: Duration) -> Self {
         cluster.create_topic(TOPIC, PARTITIONS, 3).await;
+        let kafka = cluster.nodes().iter().filter_map(Node::kafka_address);
         let settings = Settings {
+            kafka: kafka.collect(),
             probes: NODES,
             pause: PAUSE,
             ..Settings::new(TOPIC, PARTITIONS)
@@ -56,6 +83,7 @@ impl Stage {
         Self {
             workload: Workload::start(settings, cluster.addresses()),
             cluster,
+            power: None,
             nodes: NODES,
             gaps: Vec::new(),
             lasts,

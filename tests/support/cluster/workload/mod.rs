@@ -2,6 +2,7 @@
 
 mod consumer;
 mod gap;
+mod kafka;
 mod producer;
 mod reading;
 mod servers;
@@ -42,6 +43,8 @@ pub struct Settings {
     /// Producers that do nothing but send to partition 0, one record at a time, each first to another node: they tell
     /// how long nobody can write there.
     pub probes: usize,
+    /// Kafka ports. With any, a producer and a consumer of franz-go join the load and the probes, which needs Go.
+    pub kafka: Vec<SocketAddr>,
     /// Between two sends or polls of a client.
     pub pause: Duration,
     /// Number of different keys. 0: records have none.
@@ -66,6 +69,7 @@ impl Settings {
             consumers: 2,
             batch_records_max: 5,
             probes: 0,
+            kafka: Vec::new(),
             pause: Duration::ZERO,
             keys: 0,
             padding_bytes: 50,
@@ -129,6 +133,9 @@ impl Workload {
         });
         let servers = Servers::new(&addresses);
         let mut tasks = JoinSet::new();
+        if !shared.settings.kafka.is_empty() {
+            tasks.spawn(kafka::Clients::start(shared.clone()).run());
+        }
         for number in 0..shared.settings.producers {
             let role = Role::load(&shared.settings, number);
             tasks.spawn(producer::run(shared.clone(), servers.from(number), role));
@@ -170,7 +177,11 @@ impl Workload {
 
     /// From now on it is watched when each probe gets on: call it right before a fault.
     pub fn mark(&self) {
-        self.shared.gap.mark(self.shared.settings.probes);
+        let mut probes = self.shared.settings.probes;
+        if !self.shared.settings.kafka.is_empty() {
+            probes += self.shared.ends.len() * kafka::PROBES_PER_PARTITION;
+        }
+        self.shared.gap.mark(probes);
     }
 
     /// Waits until each probe has got an acknowledgement for an attempt that it began after the mark, and returns how
