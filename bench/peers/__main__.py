@@ -1,4 +1,4 @@
-"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes peers.json, clients.json or tables.json."""
+"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes the figures to bench/results."""
 
 import argparse
 import os
@@ -7,6 +7,7 @@ import signal
 import sys
 from pathlib import Path
 
+import kafka_parts
 import libraries
 import report
 import runner
@@ -32,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
         help="measure the client libraries of these languages, or of all, in place of the cases",
     )
     kind.add_argument("--tables", choices=table_parts.PARTS, nargs="*", help="measure these parts of tables, or all")
+    kind.add_argument("--kafka", choices=kafka_parts.PARTS, nargs="*", help="the same for the Kafka port")
     parser.add_argument("--keys", type=int, default=1_000_000, help="of a table (default: 1,000,000)")
     parser.add_argument("--earlier", type=Path, metavar="BINARY", help="the build beside which the part plain runs")
     parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
@@ -50,10 +52,11 @@ def parse_arguments() -> argparse.Namespace:
     if not arguments.disk.is_dir() or shutil.disk_usage(arguments.disk).free < needed:
         parser.error(f"--disk must be a directory with {needed / 1e9:.0f} GB of free space")
     systems = arguments.system or SYSTEMS
-    if arguments.tables is not None:
-        arguments.turns = [it for it in table_parts.PARTS if it in (arguments.tables or table_parts.PARTS)]
+    if arguments.tables is not None or arguments.kafka is not None:
+        parts = table_parts.PARTS if arguments.kafka is None else kafka_parts.PARTS
+        arguments.turns = {it: parts[it] for it in parts if it in (arguments.tables or arguments.kafka or parts)}
         if arguments.system or not 1000 <= arguments.keys <= 2_000_000:
-            parser.error("--tables takes no --system, and 1,000 to 2,000,000 --keys")
+            parser.error("--tables and --kafka take no --system, and 1,000 to 2,000,000 --keys")
         if "plain" in arguments.turns and not (arguments.earlier and arguments.earlier.is_file()):
             parser.error("the part plain needs a release build as --earlier; or name the other parts")
     elif arguments.libraries is None:
@@ -78,6 +81,8 @@ def main() -> int:
     run, kafka_settings = runner.run, KAFKA_SETTINGS
     if arguments.tables is not None:
         run, kafka_settings = table_parts.run, KAFKA_TABLE_SETTINGS
+    elif arguments.kafka is not None:
+        run = table_parts.run
     elif arguments.libraries is not None:
         # The libraries are also measured with Kafka's defaults, so there only a topic asks for the fsync.
         run, kafka_settings = libraries.run, ""

@@ -8,6 +8,7 @@ import struct
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from programs import TARGET, Failure, last_words, running
@@ -29,9 +30,17 @@ group.initial.rebalance.delay.ms=0
 log.segment.delete.delay.ms=200
 log.initial.task.delay.ms=0
 """
+# The later of two equal keys counts.
+FURTHER_BROKER = """
+process.roles=broker
+node.id={number}
+listeners=PLAINTEXT://127.0.0.1:{port}
+log.dirs={directory}/data
+replica.socket.receive.buffer.bytes=-1
+"""
 
 
-def free_port():
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]
 
@@ -69,17 +78,33 @@ def create_stream(port):
         raise Failure(f"NATS made no stream: {answer}")
 
 
+def kafka_process(directory: Path, settings: str, port: int) -> contextlib.AbstractContextManager[subprocess.Popen]:
+    config = directory / "server.properties"
+    config.write_text(settings)
+    storage = ["kafka.tools.StorageTool", "format", "--cluster-id", "a2VsZGEtYmVuY2htYXJrcw", f"--config={config}"]
+    subprocess.run(KAFKA + storage, check=True, capture_output=True)
+    return listening([*KAFKA, "kafka.Kafka", config], port)
+
+
 class Kafka:
     """One broker in KRaft mode. It serves all runs, so that its JVM stays warm."""
 
     def __init__(self, stack, disk, settings=""):
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)))
         self.port, self.data, self.numbers = free_port(), directory / "data", itertools.count()
-        config = directory / "server.properties"
-        config.write_text(KAFKA_CONFIG.format(port=self.port, controller=free_port(), directory=directory) + settings)
-        storage = ["kafka.tools.StorageTool", "format", "--cluster-id", "a2VsZGEtYmVuY2htYXJrcw", "--config", config]
-        subprocess.run(KAFKA + storage, check=True, capture_output=True)
-        self.process = stack.enter_context(listening([*KAFKA, "kafka.Kafka", config], self.port))
+        self.disk = disk
+        self.config = KAFKA_CONFIG.format(port=self.port, controller=free_port(), directory=directory) + settings
+        self.process = stack.enter_context(kafka_process(directory, self.config, self.port))
+
+    @contextlib.contextmanager
+    def more_brokers(self, count: int) -> Iterator[None]:
+        """Adds brokers to the cluster, and kills them afterwards."""
+        with contextlib.ExitStack() as stack:
+            for number in range(2, 2 + count):
+                directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))), free_port()
+                config = self.config + FURTHER_BROKER.format(number=number, port=port, directory=directory)
+                stack.enter_context(kafka_process(directory, config, port))
+            yield
 
     @contextlib.contextmanager
     def topic(self, fsync):

@@ -28,6 +28,7 @@ PINS = {
         "Makefile": r"(nats-server)/v2@v([\d.]+)",
         "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
     },
+    "kafka": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
     "clients": {
         **KAFKA_PIN,
         "Makefile": r"(nats-server)/v2@v([\d.]+)",
@@ -125,14 +126,17 @@ def describe_machine(disk):
 
 
 def write(arguments, storage_format, figures, faults):
-    """Replaces peers.json, or clients.json after a run of the libraries, or the measured parts of tables.json."""
-    name = "tables" if arguments.tables is not None else "peers" if arguments.libraries is None else "clients"
+    """Replaces peers.json or clients.json, or the measured parts of tables.json or kafka.json."""
+    choices = {"tables": arguments.tables, "kafka": arguments.kafka, "clients": arguments.libraries}
+    name = next((name for name, chosen in choices.items() if chosen is not None), "peers")
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "tables", "system"):
+    for option in ("case", "libraries", "tables", "kafka", "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
     if name == "tables":
-        words.append(f"--keys {arguments.keys}" + (" --earlier BINARY" if arguments.earlier else ""))
+        words.append(f"--keys {arguments.keys}")
+    if arguments.earlier:
+        words.append("--earlier BINARY")
     words.append(f"--seconds {arguments.seconds:g} --repeat {arguments.repeat} --jvm-warm-ups {arguments.jvm_warm_ups}")
     pins = PINS[name].items()
     whole = {
@@ -148,6 +152,6 @@ def write(arguments, storage_format, figures, faults):
     directory = Path(arguments.results)
     directory.mkdir(parents=True, exist_ok=True)
     file = directory / f"{name}.json"
-    if name == "tables" and file.exists():
+    if name in ("tables", "kafka") and file.exists():
         whole["earlier"] = earlier_runs(json.loads(file.read_text()), arguments.turns)
     file.write_text(json.dumps(whole, indent=2) + "\n")

@@ -63,8 +63,7 @@ class Servers(contextlib.ExitStack):
         """Gives an address and a new topic, for the programs that create none. Kelda always fsyncs."""
         os.sync()
         if system == "kafka":
-            self.kafka = self.kafka or Kafka(self, self.disk, self.kafka_settings)
-            with self.kafka.topic(fsync) as place:
+            with self.running_kafka().topic(fsync) as place:
                 yield place
             return
         with self._new(system, fsync) as server:
@@ -74,6 +73,10 @@ class Servers(contextlib.ExitStack):
                 command: Command = [self.binary, "topic", "create", TOPIC, "--server", server.address]
                 subprocess.run(command, check=True, capture_output=True)
             yield server.address, TOPIC
+
+    def running_kafka(self) -> Kafka:
+        self.kafka = self.kafka or Kafka(self, self.disk, self.kafka_settings)
+        return self.kafka
 
     def stop_kafka(self) -> None:
         self.kafka = None
@@ -90,10 +93,10 @@ class Servers(contextlib.ExitStack):
     @contextlib.contextmanager
     def _kafka(self) -> Iterator[Server]:
         try:
-            self.kafka = self.kafka or Kafka(self, self.disk, self.kafka_settings)
-            topic = f"{TOPIC}{next(self.kafka.numbers)}"
-            yield Server(f"127.0.0.1:{self.kafka.port}", self.kafka.process.pid, topic)
-            self.kafka.delete(topic)
+            kafka = self.running_kafka()
+            topic = f"{TOPIC}{next(kafka.numbers)}"
+            yield Server(f"127.0.0.1:{kafka.port}", kafka.process.pid, topic)
+            kafka.delete(topic)
         except Exception:
             # The remains of a failed run must not slow the others down.
             self.stop_kafka()

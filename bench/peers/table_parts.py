@@ -21,6 +21,8 @@ from table_rig import UNPACED, Rig, Table, resident_bytes
 
 Measures = Iterator[dict[str, Any]]
 Runs = dict[str, list[Figures]]
+# Each with its peer.
+Parts = dict[str, tuple[Callable[[Rig], Measures], str]]
 
 COLUMNS = SYSTEMS | {"earlier": "earlier build"}
 GROWTH = 10
@@ -38,12 +40,13 @@ def cells(row: str, unit: str, runs: Runs, figure: str) -> Measures:
         yield measure(f"{row}: {COLUMNS[side]}", unit, [it[figure] for it in figures])
 
 
-def beside(row: str, unit: str, runs: Runs, goal: float) -> Measures:
-    """The rates of Kelda and one other side, and their ratio in each round."""
-    yield from cells(row, unit, runs, "rate")
+def beside(row: str, unit: str, runs: Runs, goal: float, figure: str = "rate") -> Measures:
+    """A figure of Kelda and one other side, and their ratio in each round. The goal of a time is an upper bound."""
+    yield from cells(row, unit, runs, figure)
     (other,) = runs.keys() - {"kelda"}
-    ratios = map(operator.truediv, *([it["rate"] for it in runs[side]] for side in ("kelda", other)))
-    yield measure(f"{row}: ratio", f"x {COLUMNS[other]}", ratios, at_least=goal)
+    ratios = map(operator.truediv, *([it[figure] for it in runs[side]] for side in ("kelda", other)))
+    bound = {"at_most" if unit == "ms" else "at_least": goal}
+    yield measure(f"{row}: ratio", f"x {COLUMNS[other]}", ratios, **bound)
 
 
 def produce(rig: Rig) -> Measures:
@@ -136,7 +139,7 @@ def scale(rig: Rig) -> Measures:
             yield measure(f"{row}, growth with {GROWTH} times the keys", "x", [large / small], at_most=GROWTH)
 
 
-def plain(rig: Rig) -> Measures:
+def plain(rig: Rig, row: str = "5. plain topic", goal: float = 0.97) -> Measures:
     binaries = {"kelda": rig.servers.binary, "earlier": rig.arguments.earlier.resolve()}
 
     def turn(title: str, side: str, _: int) -> Figures:
@@ -145,11 +148,10 @@ def plain(rig: Rig) -> Measures:
 
     for title in PLAIN_LOADS:
         runs = rig.in_turns(binaries, functools.partial(turn, title))
-        yield from beside(f"5. plain topic, {title}", "records/s", runs, 0.97)
+        yield from beside(f"{row}, {title}", "records/s", runs, goal)
 
 
-# Each with its peer.
-PARTS: dict[str, tuple[Callable[[Rig], Measures], str]] = {
+PARTS: Parts = {
     "produce": (produce, "kafka"),
     "read": (read, "kafka"),
     "keys": (keys, "nats"),
@@ -162,8 +164,8 @@ PARTS: dict[str, tuple[Callable[[Rig], Measures], str]] = {
 def run(servers: Servers, arguments: argparse.Namespace) -> tuple[list[dict[str, Any]], list[str]]:
     """Returns the figures, and the parts that have failed. The others go on."""
     measures, faults = [], []
-    for name in arguments.turns:
-        (part, peer), start = PARTS[name], time.monotonic()
+    for name, (part, peer) in arguments.turns.items():
+        start = time.monotonic()
         if peer != "kafka":
             servers.stop_kafka()
         try:

@@ -12,6 +12,10 @@ class Tables(unittest.TestCase):
         *_, ratio = beside("row", "calls/s", runs, 3.5)
         self.assertEqual((ratio["median"], ratio["unit"], ratio["met"]), (3, "x NATS", False))
 
+    def test_a_shorter_time_meets_its_goal(self) -> None:
+        *_, ratio = beside("row", "ms", {"kelda": [{"p99": 1}], "kafka": [{"p99": 2}]}, 1, "p99")
+        self.assertEqual((ratio["median"], ratio["met"]), (0.5, True))
+
     def test_a_repeated_part_loses_its_old_figures_and_faults(self) -> None:
         old = {"command": "old", "measures": [{"part": "read"}, {"part": "keys"}], "faults": ["scale"]}
         saved = {"command": "new", "measures": [{"part": "plain"}], "faults": [], "earlier": [old]}

@@ -83,6 +83,20 @@ COMPARISONS = (
         },
     ),
     Case(
+        "kafka",
+        "The same franz-go program on Kelda's Kafka port and on Kafka, with one partition, values of 1 KiB, an "
+        "idempotent producer and an fsync before each ack. Row 3 reads from the page cache. Row 4 sends 1,000 "
+        "records/s to a member of a consumer group. [README.md](README.md#kafka) has the method.",
+        also=".",
+        systems=("Kelda", "Kafka", "earlier build"),
+        row_bounds={
+            "1": "Kelda converts each batch to its own format, which costs a copy and a second checksum. Kafka stores "
+            "the bytes that it receives.",
+            "2": "Kelda decompresses, converts and compresses each batch. Kafka only decompresses it for its checks.",
+            "3": "Kelda verifies and converts each batch. Kafka passes its files to the socket with `sendfile`.",
+        },
+    ),
+    Case(
         "regression",
         "The figures that tuning must not make worse, in turns with an earlier broker under the same client. A gain "
         "above 1 is an improvement. The node is killed right after a write to each partition.",
@@ -358,6 +372,15 @@ FAULTS = (
         "replicas that differ. The gap lasts from a fault until each of three "
         "retrying producers has an ack for an attempt that it began after it. For "
         "`roll`, the fault is the graceful stop of a leader.",
+        grids=(BY_COLON,),
+    ),
+    Case(
+        "chaos-kafka",
+        "The same load, with an idempotent producer and a member of a consumer group on the Kafka port. Both are "
+        "franz-go, with two seconds for each attempt, like the gRPC clients. A fatal error code, or a "
+        "position that moves back, is a violation too. The gap also lasts until franz-go has produced and consumed a "
+        "new record in every partition. The consumer probes each node that it dials, because franz-go would otherwise "
+        "keep retrying a paused coordinator.",
         grids=(BY_COLON,),
     ),
     Case(

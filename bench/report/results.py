@@ -111,6 +111,8 @@ def parse(case: str, whole: Json) -> Result:
         raise ReportError(f"{case}.json does not record the storage_format that it was measured on")
     if case == "chaos":
         return Result([whole], _chaos(whole))
+    if case == "chaos-kafka":
+        return Result([whole], _chaos_kafka(whole))
     if case == "chaos-groups":
         return Result([whole], _chaos_groups(whole))
     if case in ("simulation", "simulation-large"):
@@ -152,6 +154,7 @@ GAP_GOALS = {
     ("kill-leader", "p99"): 3,
     ("roll", "p99"): 0.3,
 }
+KAFKA_GAP_SECONDS_MAX = 10
 REBALANCE_MS_MAX = 3000
 UNMOVED_GAP_MS_MAX = 200
 
@@ -167,6 +170,13 @@ def _chaos(whole: Json) -> list[Figure]:
                 goal = _at_most(GAP_GOALS.get((fault, cut)))
                 figures.append(Figure(f"{fault}: gap {cut}", "s", gap, goal))
     return figures
+
+
+def _chaos_kafka(whole: Json) -> list[Figure]:
+    counts = [it for it in _chaos(whole) if not it.unit]
+    gaps = {kind["fault"]: kind["gap_seconds"]["max"] for kind in whole["kinds"]}
+    goal = _at_most(KAFKA_GAP_SECONDS_MAX)
+    return counts + [Figure(f"{fault}: longest gap", "s", gap, goal) for fault, gap in gaps.items() if gap is not None]
 
 
 def _chaos_groups(whole: Json) -> list[Figure]:

@@ -42,6 +42,18 @@ OTHER_BROKERS = (
             "Queue, 8 workers that hold one record of 100 B each, records/s": "1 each, 100 B",
         },
     ),
+    Section(
+        "kafka",
+        "The same franz-go program on Kelda's Kafka port, relative to Kafka. Both fsync before each ack, and records "
+        "have 1 KiB.",
+        {
+            "Rate of one producer": "uncompressed: ratio",
+            "The rate with LZ4": "LZ4: ratio",
+            "The rate with three replicas, uncompressed": "three replicas: ratio",
+            "Rate of one reader, from the page cache": r"3\. one reader: ratio",
+            "Time from produce to delivery (p99) at 1,000 records/s": "p99: ratio",
+        },
+    ),
 )
 
 ONE_NODE = (

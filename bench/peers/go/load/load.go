@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"log"
+	"slices"
 	"time"
 )
 
@@ -19,6 +20,17 @@ var pool [1021][1024]byte
 func init() {
 	for i := range pool {
 		Must(rand.Read(pool[i][:]))
+	}
+}
+
+// MakeCompressible rebuilds the values from 128 words of 8 bytes, so that LZ4 shrinks them to about two fifths.
+func MakeCompressible() {
+	const wordBytes = 8
+	words := pool[0]
+	for i := range pool {
+		for word := range slices.Chunk(pool[i][:], wordBytes) {
+			copy(word, words[int(word[0])*wordBytes%len(words):])
+		}
 	}
 }
 

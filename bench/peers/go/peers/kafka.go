@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// kafkaSystem names its share group after the topic, since one broker serves all runs.
+// kafkaSystem names its share group after the topic, since one broker serves all runs. In mode log it also runs on Kelda's Kafka port.
 type kafkaSystem struct{ admin *kadm.Client }
 
 type kafkaProducer struct {
@@ -28,7 +28,11 @@ func kafkaClient(options ...kgo.Opt) *kgo.Client {
 func newKafka() system {
 	client := kafkaClient()
 	admin := kadm.NewClient(client)
-	load.Must(admin.CreateTopic(ctx, int32(*partitions), 1, nil, *topic))
+	expect("brokers", func() int { return len(load.Must(admin.ListBrokers(ctx))) }, *replicas)
+	load.Must(admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), nil, *topic))
+	if *mode == "log" {
+		return kafkaSystem{admin}
+	}
 	request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
 		ResourceName: *topic,
@@ -41,6 +45,13 @@ func newKafka() system {
 func (kafkaSystem) connect() producer {
 	// The values are random, so the default compression would only cost time.
 	options := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+	if *withLZ4 {
+		options = append(options, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	}
+	if *workloadName == "delivery" {
+		// The default of 10 ms would hide the time of the broker.
+		options = append(options, kgo.ProducerLinger(0))
+	}
 	isForQueue := *workloadName == "settle"
 	if isForQueue {
 		options = append(options, kgo.ManualFlushing())
@@ -48,10 +59,17 @@ func (kafkaSystem) connect() producer {
 	return kafkaProducer{kafkaClient(options...), isForQueue}
 }
 
-func (kafkaSystem) work(stop context.Context, handle func([]byte)) {
-	client := kafkaClient(kgo.ShareGroup(*topic), kgo.ConsumeTopics(*topic), kgo.ShareMaxRecords(int32(*held)),
+func kafkaMember() *kgo.Client {
+	if *mode == "log" {
+		return kafkaClient(kgo.ConsumerGroup(*topic), kgo.ConsumeTopics(*topic))
+	}
+	return kafkaClient(kgo.ShareGroup(*topic), kgo.ConsumeTopics(*topic), kgo.ShareMaxRecords(int32(*held)),
 		kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { load.OK(results.Error()) }))
+}
+
+func (kafkaSystem) work(stop context.Context, handle func([]byte)) {
+	client := kafkaMember()
 	// Each poll acknowledges the records of the one before.
 	for fetches := client.PollFetches(stop); stop.Err() == nil; fetches = client.PollFetches(stop) {
 		load.OK(fetches.Err())

@@ -31,6 +31,8 @@ var (
 	held         = flag.Int("held", heldDefault, "records that a worker holds")
 	backlog      = flag.Int("backlog", 0, "records to store before settle or read, for each second")
 	batchBytes   = flag.Int("batch-bytes", 0, "size of Kelda's batches, if not the default")
+	replicas     = flag.Int("replicas", 1, "replicas of the topic, for the system kafka")
+	withLZ4      = flag.Bool("lz4", false, "send compressible values with LZ4, for the system kafka")
 	cpuProfile   = flag.String("cpuprofile", "", "file for a CPU profile of the measured time")
 )
 
@@ -109,6 +111,9 @@ func run() figures {
 	}
 	if *recordBytes < 8 || *recordBytes > len(load.Value(0)) {
 		log.Fatal("-bytes must be 8 to 1024")
+	}
+	if *withLZ4 {
+		load.MakeCompressible()
 	}
 	return workload(create())
 }

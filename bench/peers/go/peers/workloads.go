@@ -178,7 +178,7 @@ func expect(what string, ask func() int, want int) {
 	start := time.Now()
 	for got := ask(); got != want; got = ask() {
 		if time.Since(start) > patience {
-			log.Fatalf("the broker has %d %s records, not %d", got, what, want)
+			log.Fatalf("%s: the broker counts %d, not %d", what, got, want)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
