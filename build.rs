@@ -95,6 +95,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".kelda.v1.Topic.stale_nodes",
             r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
         )
+        .field_attribute(
+            ".kelda.v1.ConsumerGroup.kafka",
+            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        )
         // Only streams have them.
         .field_attribute(".kelda.v1.Limits.requires_keys", "#[serde(skip)]")
         .field_attribute(".kelda.v1.Limits.validates_records", "#[serde(skip)]")
@@ -112,7 +116,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 27] = [
+const JSON: [&str; 28] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -126,6 +130,7 @@ const JSON: [&str; 27] = [
     ".kelda.v1.GroupStall",
     ".kelda.v1.GroupThrottle",
     ".kelda.v1.GroupTopics",
+    ".kelda.v1.KafkaGroup",
     ".kelda.v1.Limits",
     ".kelda.v1.LostPartition",
     ".kelda.v1.Node",

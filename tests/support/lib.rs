@@ -9,6 +9,7 @@ pub mod faults;
 pub mod files;
 pub mod group_faults;
 pub mod issuer;
+pub mod kafka;
 pub mod orders;
 pub mod pages;
 pub mod panics;

@@ -67,18 +67,24 @@ pub use consumer_groups::{
     random, without_filter,
 };
 pub use error::{Error, TableError, Violation};
-pub use produce::{PendingProduce, ProduceOptions, Producer, restore::Restorer};
+pub use produce::{
+    PendingProduce, ProduceOptions, Producer,
+    foreign::{ConvertError, Converted, ForeignBatch},
+    restore::Restorer,
+    sequences::{RecordSession, SequenceFault},
+};
 pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{
     Matches, PartitionReader, Reader,
+    finder::{OffsetFinder, TimedOffset},
     pages::Page,
     records::{BatchRecords, MESSAGE_OVERHEAD_MAX, PageRecord, RECORD_OVERHEAD_MAX},
 };
 pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;
 pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
-pub use topics::TopicAdmin;
+pub use topics::{Location, TopicAdmin};
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
 const HAND_OVER_AT_ONCE: usize = 64;
@@ -116,6 +122,8 @@ pub struct Config {
     pub quotas: Vec<Quota>,
     /// The OIDC issuers that the node trusts. If there is only one, a grant need not name it.
     pub oidc_issuers: Vec<String>,
+    /// Where Kafka's clients reach this node, as host:port.
+    pub kafka_address: Option<String>,
 }
 
 impl Default for Config {
@@ -135,6 +143,7 @@ impl Default for Config {
             ready_after_replacement: false,
             quotas: Vec::new(),
             oidc_issuers: Vec::new(),
+            kafka_address: None,
         }
     }
 }

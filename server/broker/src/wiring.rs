@@ -15,7 +15,7 @@ use super::{
     access::follow::follow,
     audit::AuditWriter,
     blocking::Decompression,
-    cluster::{gauges, liveness::NodeHealth, placement},
+    cluster::{gauges, kafka_address, liveness::NodeHealth, placement},
     compaction::Compactor,
     directory::{Directory, lookup::TopicLookup},
     maintenance::{
@@ -80,6 +80,9 @@ impl Broker {
         tasks.spawn_on(retention, &threads.background);
         let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone(), directory);
         tasks.spawn_on(disk, &threads.background);
+        let address = config.kafka_address.clone().unwrap_or_default();
+        let publishing = kafka_address::publish(catalog.clone(), raft_groups.node(), address);
+        tasks.spawn_on(publishing, &threads.metadata);
         broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
         (broker, tasks)
     }

@@ -3,11 +3,12 @@
 use super::source::{Source, Violation};
 
 /// They were made from a proof, so their methods need none.
-const HOLDERS: [&str; 8] = [
+const HOLDERS: [&str; 9] = [
     "ClusterChanges",
     "ConsumerGroupCaller",
     "KeyReader",
     "KeyWatch",
+    "OffsetFinder",
     "PartitionReader",
     "PendingProduce",
     "Proof",
@@ -15,7 +16,7 @@ const HOLDERS: [&str; 8] = [
 ];
 /// They read and change no data for a client.
 const WITHOUT_VERBS: [&str; 4] = ["Broker", "Overviews", "Registrar", "Throttle"];
-const HELPERS: [&str; 2] = ["count_losses", "decompress"];
+const HELPERS: [&str; 3] = ["catch_up", "count_losses", "decompress"];
 /// Verbs for other nodes end like this.
 const PEER_SUFFIX: &str = "_here";
 
@@ -57,7 +58,7 @@ fn verbs(source: &Source) -> Vec<Violation> {
 /// Finds a handler for clients that acts as a node.
 fn handlers(source: &Source) -> Vec<Violation> {
     let is_exempt = source.path.ends_with("/tests.rs") || source.path == "server/grpc/src/peer.rs";
-    if is_exempt || !source.is_rust_in(&["server/grpc/src/"]) {
+    if is_exempt || !source.is_rust_in(&["server/grpc/src/", "server/kafka-port/src/"]) {
         return Vec::new();
     }
     let shipped = source.tokens.iter().filter(|it| it.modules.is_empty());

@@ -17,7 +17,7 @@ pub use table::TableError;
 pub use violation::Violation;
 
 use super::{
-    InvalidRecords, SchemaError,
+    InvalidRecords, SchemaError, SequenceFault,
     produce::{backlog::backlog_advice, outcome::out_of_order},
     space::list_nodes,
 };
@@ -151,6 +151,12 @@ pub enum Error {
         session: String,
         sequence: i64,
         expected_sequence: i64,
+    },
+    /// The same in a session whose sequences count records.
+    #[error("{message}")]
+    RecordSequence {
+        fault: SequenceFault,
+        message: String,
     },
     #[error("this node does not lead the partition: ask the leader")]
     NotLeader {

@@ -37,7 +37,9 @@ impl Error {
             Self::IdempotencyKeyReused => ErrorReason::IdempotencyKeyReused,
             Self::TooManyIdempotencyKeys { .. } => ErrorReason::TooManyIdempotencyKeys,
             Self::ProducerFenced { .. } => ErrorReason::ProducerFenced,
-            Self::SequenceOutOfOrder { .. } => ErrorReason::SequenceOutOfOrder,
+            Self::SequenceOutOfOrder { .. } | Self::RecordSequence { .. } => {
+                ErrorReason::SequenceOutOfOrder
+            }
             Self::NotLeader { .. } => ErrorReason::NotLeader,
             Self::NoLeader { .. } | Self::AddedWithoutLeader { .. } => ErrorReason::NoLeader,
             Self::NoCatalogLeader => ErrorReason::NoCatalogLeader,
@@ -110,7 +112,9 @@ fn of_refusal(refusal: &Refusal) -> ErrorReason {
         | Refusal::SourceGone
         | Refusal::OffsetTaken
         | Refusal::NotRead => ErrorReason::GroupMismatch,
-        Refusal::Active | Refusal::DeadLettersUnwritten => ErrorReason::GroupActive,
+        Refusal::Active | Refusal::KafkaMembers | Refusal::DeadLettersUnwritten => {
+            ErrorReason::GroupActive
+        }
         Refusal::SessionEnded(_) => ErrorReason::SessionEnded,
         Refusal::Fenced => ErrorReason::MemberFenced,
         Refusal::StaleEpoch => ErrorReason::StaleEpoch,

@@ -121,6 +121,7 @@ impl Error {
                 .with("session_id", session)
                 .with("sequence", sequence)
                 .with("expected_sequence", expected_sequence),
+            Self::RecordSequence { fault, .. } => say().with("fault", &fault.name()),
             Self::NotLeader { leader, address } => {
                 let mut reply = say();
                 if let Some(leader) = leader {
