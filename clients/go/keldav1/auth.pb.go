@@ -455,7 +455,11 @@ type HashedToken struct {
 	// The token.
 	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// SHA-256 of the secret.
-	Sha256        []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Sha256 []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// Verifies logins at the Kafka port: the StoredKey and ServerKey (RFC 5802) of SCRAM-SHA-256, then those of SCRAM-SHA-512, in
+	// 192 bytes. They have 4,096 iterations, and the SHA-256 of "kelda scram NAME" as their salt, for the principal token:NAME.
+	// Empty: the token was created before all nodes supported SCRAM.
+	ScramKeys     []byte `protobuf:"bytes,3,opt,name=scram_keys,json=scramKeys,proto3" json:"scram_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +508,13 @@ func (x *HashedToken) GetSha256() []byte {
 	return nil
 }
 
+func (x *HashedToken) GetScramKeys() []byte {
+	if x != nil {
+		return x.ScramKeys
+	}
+	return nil
+}
+
 var File_kelda_v1_auth_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_auth_proto_rawDesc = "" +
@@ -528,10 +539,12 @@ const file_kelda_v1_auth_proto_rawDesc = "" +
 	"\x0ecreate_time_ms\x18\x05 \x01(\x03R\fcreateTimeMs\x12$\n" +
 	"\x0eexpire_time_ms\x18\x06 \x01(\x03R\fexpireTimeMs\x12)\n" +
 	"\x0erevoke_time_ms\x18\a \x01(\x03H\x00R\frevokeTimeMs\x88\x01\x01B\x11\n" +
-	"\x0f_revoke_time_ms\"L\n" +
+	"\x0f_revoke_time_ms\"k\n" +
 	"\vHashedToken\x12%\n" +
 	"\x05token\x18\x01 \x01(\v2\x0f.kelda.v1.TokenR\x05token\x12\x16\n" +
-	"\x06sha256\x18\x02 \x01(\fR\x06sha256*\x83\x01\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1d\n" +
+	"\n" +
+	"scram_keys\x18\x03 \x01(\fR\tscramKeys*\x83\x01\n" +
 	"\fResourceKind\x12\x1d\n" +
 	"\x19RESOURCE_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13RESOURCE_KIND_TOPIC\x10\x01\x12 \n" +

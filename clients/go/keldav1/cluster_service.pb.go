@@ -478,7 +478,9 @@ type Node struct {
 	// Whether it votes on the catalog, as far as the answering node knows. The cluster needs a majority of these nodes.
 	CatalogVoter bool `protobuf:"varint,13,opt,name=catalog_voter,json=catalogVoter,proto3" json:"catalog_voter,omitempty"`
 	// Whether it leads the catalog, as far as the answering node knows.
-	LeadsCatalog  bool `protobuf:"varint,14,opt,name=leads_catalog,json=leadsCatalog,proto3" json:"leads_catalog,omitempty"`
+	LeadsCatalog bool `protobuf:"varint,14,opt,name=leads_catalog,json=leadsCatalog,proto3" json:"leads_catalog,omitempty"`
+	// Where Kafka's clients reach it, host:port. Absent: it has no --kafka-port, or not all nodes are upgraded to know this field.
+	KafkaAddress  *string `protobuf:"bytes,15,opt,name=kafka_address,json=kafkaAddress,proto3,oneof" json:"kafka_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -609,6 +611,13 @@ func (x *Node) GetLeadsCatalog() bool {
 		return x.LeadsCatalog
 	}
 	return false
+}
+
+func (x *Node) GetKafkaAddress() string {
+	if x != nil && x.KafkaAddress != nil {
+		return *x.KafkaAddress
+	}
+	return ""
 }
 
 // Asks for the plan.
@@ -2342,7 +2351,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\v_free_bytes\"\x12\n" +
 	"\x10ListNodesRequest\"9\n" +
 	"\x11ListNodesResponse\x12$\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x0e.kelda.v1.NodeR\x05nodes\"\xb2\x03\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x0e.kelda.v1.NodeR\x05nodes\"\xee\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2359,9 +2368,11 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"lacks_room\x18\v \x01(\bR\tlacksRoom\x12\x14\n" +
 	"\x05ready\x18\f \x01(\bR\x05ready\x12#\n" +
 	"\rcatalog_voter\x18\r \x01(\bR\fcatalogVoter\x12#\n" +
-	"\rleads_catalog\x18\x0e \x01(\bR\fleadsCatalogB\a\n" +
+	"\rleads_catalog\x18\x0e \x01(\bR\fleadsCatalog\x12(\n" +
+	"\rkafka_address\x18\x0f \x01(\tH\x02R\fkafkaAddress\x88\x01\x01B\a\n" +
 	"\x05_rackB\x0f\n" +
-	"\r_peer_address\"7\n" +
+	"\r_peer_addressB\x10\n" +
+	"\x0e_kafka_address\"7\n" +
 	"\x18GetAssignmentPlanRequest\x12\x1b\n" +
 	"\tmoves_max\x18\x01 \x01(\x05R\bmovesMax\"\x81\x01\n" +
 	"\x19GetAssignmentPlanResponse\x12.\n" +

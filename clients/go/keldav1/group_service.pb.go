@@ -612,7 +612,7 @@ type ConsumerGroup struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Mode.
 	Mode GroupMode `protobuf:"varint,2,opt,name=mode,proto3,enum=kelda.v1.GroupMode" json:"mode,omitempty"`
-	// Topics. Absent: it has only offsets from CommitOffsets.
+	// Topics. Absent: it has only offsets from CommitOffsets, or only Kafka's clients have used it.
 	Topics *GroupTopics `protobuf:"bytes,3,opt,name=topics,proto3" json:"topics,omitempty"`
 	// Queues: the configuration, with defaults filled in.
 	Config *QueueConfig `protobuf:"bytes,4,opt,name=config,proto3" json:"config,omitempty"`
@@ -634,7 +634,9 @@ type ConsumerGroup struct {
 	Filter string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
 	// The settings whose values CreateGroup or UpdateGroup has declared: names of fields of QueueConfig, and "filter". No member
 	// changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
-	Declared      []string `protobuf:"bytes,10,rep,name=declared,proto3" json:"declared,omitempty"`
+	Declared []string `protobuf:"bytes,10,rep,name=declared,proto3" json:"declared,omitempty"`
+	// Set if Kafka's clients have used it last. While it has members of theirs, Subscribe and a new filter fail with GROUP_ACTIVE.
+	Kafka         *KafkaGroup `protobuf:"bytes,11,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,6 +741,95 @@ func (x *ConsumerGroup) GetDeclared() []string {
 	return nil
 }
 
+func (x *ConsumerGroup) GetKafka() *KafkaGroup {
+	if x != nil {
+		return x.Kafka
+	}
+	return nil
+}
+
+// A consumer group as Kafka's clients use it.
+type KafkaGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of its members, such as "consumer" or "connect". Empty: it has only had commits.
+	ProtocolType string `protobuf:"bytes,1,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	// The assignor that the members have chosen, such as "range". Empty: it has no members.
+	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// "Empty", "PreparingRebalance", "CompletingRebalance" or "Stable".
+	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	// It rises with each rebalance.
+	Generation int32 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	// If ConsumerGroup.topics is absent: the first 100 topics that have subscribers or offsets.
+	Topics        []string `protobuf:"bytes,5,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaGroup) Reset() {
+	*x = KafkaGroup{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaGroup) ProtoMessage() {}
+
+func (x *KafkaGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaGroup.ProtoReflect.Descriptor instead.
+func (*KafkaGroup) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *KafkaGroup) GetProtocolType() string {
+	if x != nil {
+		return x.ProtocolType
+	}
+	return ""
+}
+
+func (x *KafkaGroup) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *KafkaGroup) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *KafkaGroup) GetGeneration() int32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *KafkaGroup) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 // Asks for a consumer group to be created.
 type CreateGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -766,7 +857,7 @@ type CreateGroupRequest struct {
 
 func (x *CreateGroupRequest) Reset() {
 	*x = CreateGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +869,7 @@ func (x *CreateGroupRequest) String() string {
 func (*CreateGroupRequest) ProtoMessage() {}
 
 func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +882,7 @@ func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
 func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateGroupRequest) GetGroup() string {
@@ -870,7 +961,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +973,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +986,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateGroupResponse) GetGroup() *ConsumerGroup {
@@ -927,7 +1018,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1030,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1043,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListGroupsRequest) GetPrefix() string {
@@ -991,7 +1082,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1094,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1107,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*ConsumerGroup {
@@ -1051,7 +1142,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1154,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1167,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeGroupRequest) GetGroup() string {
@@ -1115,7 +1206,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1218,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1231,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *ConsumerGroup {
@@ -1250,7 +1341,7 @@ type GroupCounts struct {
 
 func (x *GroupCounts) Reset() {
 	*x = GroupCounts{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1262,7 +1353,7 @@ func (x *GroupCounts) String() string {
 func (*GroupCounts) ProtoMessage() {}
 
 func (x *GroupCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1275,7 +1366,7 @@ func (x *GroupCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCounts.ProtoReflect.Descriptor instead.
 func (*GroupCounts) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupCounts) GetRebalances() int64 {
@@ -1387,7 +1478,7 @@ type GroupMember struct {
 	State MemberState `protobuf:"varint,3,opt,name=state,proto3,enum=kelda.v1.MemberState" json:"state,omitempty"`
 	// IP address of the client; of IPv6, the first 64 bits.
 	ClientAddress string `protobuf:"bytes,4,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	// SubscribeHello.client_version.
+	// SubscribeHello.client_version, or the client.id of one of Kafka's clients.
 	ClientVersion string `protobuf:"bytes,5,opt,name=client_version,json=clientVersion,proto3" json:"client_version,omitempty"`
 	// Rack.
 	Rack string `protobuf:"bytes,6,opt,name=rack,proto3" json:"rack,omitempty"`
@@ -1405,7 +1496,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1508,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1521,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -1537,7 +1628,7 @@ type GroupPartition struct {
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1640,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1653,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupPartition) GetPosition() *GroupPosition {
@@ -1677,7 +1768,7 @@ type UpdateGroupRequest struct {
 
 func (x *UpdateGroupRequest) Reset() {
 	*x = UpdateGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1780,7 @@ func (x *UpdateGroupRequest) String() string {
 func (*UpdateGroupRequest) ProtoMessage() {}
 
 func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1793,7 @@ func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateGroupRequest) GetGroup() string {
@@ -1772,7 +1863,7 @@ type UpdateGroupResponse struct {
 
 func (x *UpdateGroupResponse) Reset() {
 	*x = UpdateGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1875,7 @@ func (x *UpdateGroupResponse) String() string {
 func (*UpdateGroupResponse) ProtoMessage() {}
 
 func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1888,7 @@ func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UpdateGroupResponse) GetGroup() *ConsumerGroup {
@@ -1818,7 +1909,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1921,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1934,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteGroupRequest) GetGroup() string {
@@ -1862,7 +1953,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +1965,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +1978,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{20}
 }
 
 // Stores offsets.
@@ -1903,7 +1994,7 @@ type CommitOffsetsRequest struct {
 
 func (x *CommitOffsetsRequest) Reset() {
 	*x = CommitOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2006,7 @@ func (x *CommitOffsetsRequest) String() string {
 func (*CommitOffsetsRequest) ProtoMessage() {}
 
 func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2019,7 @@ func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CommitOffsetsRequest) GetGroup() string {
@@ -1954,7 +2045,7 @@ type CommitOffsetsResponse struct {
 
 func (x *CommitOffsetsResponse) Reset() {
 	*x = CommitOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2057,7 @@ func (x *CommitOffsetsResponse) String() string {
 func (*CommitOffsetsResponse) ProtoMessage() {}
 
 func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2070,7 @@ func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{22}
 }
 
 // Asks for stored offsets.
@@ -1995,7 +2086,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2098,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2111,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FetchOffsetsRequest) GetGroup() string {
@@ -2049,7 +2140,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2152,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2165,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*GroupOffset {
@@ -2115,7 +2206,7 @@ type ResetOffsetsRequest struct {
 
 func (x *ResetOffsetsRequest) Reset() {
 	*x = ResetOffsetsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2218,7 @@ func (x *ResetOffsetsRequest) String() string {
 func (*ResetOffsetsRequest) ProtoMessage() {}
 
 func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2231,7 @@ func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResetOffsetsRequest) GetGroup() string {
@@ -2246,7 +2337,7 @@ type ResetOffsetsResponse struct {
 
 func (x *ResetOffsetsResponse) Reset() {
 	*x = ResetOffsetsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2349,7 @@ func (x *ResetOffsetsResponse) String() string {
 func (*ResetOffsetsResponse) ProtoMessage() {}
 
 func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2362,7 @@ func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ResetOffsetsResponse) GetResets() []*OffsetReset {
@@ -2304,7 +2395,7 @@ type OffsetReset struct {
 
 func (x *OffsetReset) Reset() {
 	*x = OffsetReset{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2407,7 @@ func (x *OffsetReset) String() string {
 func (*OffsetReset) ProtoMessage() {}
 
 func (x *OffsetReset) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2420,7 @@ func (x *OffsetReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetReset.ProtoReflect.Descriptor instead.
 func (*OffsetReset) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OffsetReset) GetTopic() string {
@@ -2400,7 +2491,7 @@ type DescribeRecordRequest struct {
 
 func (x *DescribeRecordRequest) Reset() {
 	*x = DescribeRecordRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2503,7 @@ func (x *DescribeRecordRequest) String() string {
 func (*DescribeRecordRequest) ProtoMessage() {}
 
 func (x *DescribeRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2516,7 @@ func (x *DescribeRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRecordRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRecordRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeRecordRequest) GetGroup() string {
@@ -2486,7 +2577,7 @@ type DescribeRecordResponse struct {
 
 func (x *DescribeRecordResponse) Reset() {
 	*x = DescribeRecordResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2589,7 @@ func (x *DescribeRecordResponse) String() string {
 func (*DescribeRecordResponse) ProtoMessage() {}
 
 func (x *DescribeRecordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2602,7 @@ func (x *DescribeRecordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRecordResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRecordResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DescribeRecordResponse) GetState() RecordState {
@@ -2581,7 +2672,7 @@ type ListGroupRecordsRequest struct {
 
 func (x *ListGroupRecordsRequest) Reset() {
 	*x = ListGroupRecordsRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2684,7 @@ func (x *ListGroupRecordsRequest) String() string {
 func (*ListGroupRecordsRequest) ProtoMessage() {}
 
 func (x *ListGroupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2697,7 @@ func (x *ListGroupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListGroupRecordsRequest) GetGroup() string {
@@ -2650,7 +2741,7 @@ type ListGroupRecordsResponse struct {
 
 func (x *ListGroupRecordsResponse) Reset() {
 	*x = ListGroupRecordsResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2753,7 @@ func (x *ListGroupRecordsResponse) String() string {
 func (*ListGroupRecordsResponse) ProtoMessage() {}
 
 func (x *ListGroupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2766,7 @@ func (x *ListGroupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListGroupRecordsResponse) GetRecords() []*GroupRecord {
@@ -2713,7 +2804,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2816,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2829,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GroupRecord) GetTopic() string {
@@ -2798,7 +2889,7 @@ type PreviewTrimRequest struct {
 
 func (x *PreviewTrimRequest) Reset() {
 	*x = PreviewTrimRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2901,7 @@ func (x *PreviewTrimRequest) String() string {
 func (*PreviewTrimRequest) ProtoMessage() {}
 
 func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2914,7 @@ func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimRequest.ProtoReflect.Descriptor instead.
 func (*PreviewTrimRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PreviewTrimRequest) GetTopic() string {
@@ -2865,7 +2956,7 @@ type PartitionTrimPreview struct {
 
 func (x *PartitionTrimPreview) Reset() {
 	*x = PartitionTrimPreview{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +2968,7 @@ func (x *PartitionTrimPreview) String() string {
 func (*PartitionTrimPreview) ProtoMessage() {}
 
 func (x *PartitionTrimPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +2981,7 @@ func (x *PartitionTrimPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTrimPreview.ProtoReflect.Descriptor instead.
 func (*PartitionTrimPreview) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PartitionTrimPreview) GetPartition() int32 {
@@ -2954,7 +3045,7 @@ type PreviewTrimResponse struct {
 
 func (x *PreviewTrimResponse) Reset() {
 	*x = PreviewTrimResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3057,7 @@ func (x *PreviewTrimResponse) String() string {
 func (*PreviewTrimResponse) ProtoMessage() {}
 
 func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3070,7 @@ func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimResponse.ProtoReflect.Descriptor instead.
 func (*PreviewTrimResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PreviewTrimResponse) GetLosses() []*GroupLoss {
@@ -3004,7 +3095,7 @@ type GroupLoss struct {
 
 func (x *GroupLoss) Reset() {
 	*x = GroupLoss{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3107,7 @@ func (x *GroupLoss) String() string {
 func (*GroupLoss) ProtoMessage() {}
 
 func (x *GroupLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3120,7 @@ func (x *GroupLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoss.ProtoReflect.Descriptor instead.
 func (*GroupLoss) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{35}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GroupLoss) GetGroup() string {
@@ -3064,7 +3155,7 @@ type ResetGroupsPartitionRequest struct {
 
 func (x *ResetGroupsPartitionRequest) Reset() {
 	*x = ResetGroupsPartitionRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3167,7 @@ func (x *ResetGroupsPartitionRequest) String() string {
 func (*ResetGroupsPartitionRequest) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[36]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3180,7 @@ func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{36}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ResetGroupsPartitionRequest) GetPartition() int32 {
@@ -3108,7 +3199,7 @@ type ResetGroupsPartitionResponse struct {
 
 func (x *ResetGroupsPartitionResponse) Reset() {
 	*x = ResetGroupsPartitionResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3211,7 @@ func (x *ResetGroupsPartitionResponse) String() string {
 func (*ResetGroupsPartitionResponse) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[37]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3224,7 @@ func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{37}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{38}
 }
 
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
@@ -3170,7 +3261,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x19\n" +
-	"\x17CancelScheduledResponse\"\xe3\x02\n" +
+	"\x17CancelScheduledResponse\"\x8f\x03\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -3182,7 +3273,17 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\fskip_damaged\x18\b \x01(\bR\vskipDamaged\x12\x16\n" +
 	"\x06filter\x18\t \x01(\tR\x06filter\x12\x1a\n" +
 	"\bdeclared\x18\n" +
-	" \x03(\tR\bdeclared\"\xf4\x02\n" +
+	" \x03(\tR\bdeclared\x12*\n" +
+	"\x05kafka\x18\v \x01(\v2\x14.kelda.v1.KafkaGroupR\x05kafka\"\x9b\x01\n" +
+	"\n" +
+	"KafkaGroup\x12#\n" +
+	"\rprotocol_type\x18\x01 \x01(\tR\fprotocolType\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x05R\n" +
+	"generation\x12\x16\n" +
+	"\x06topics\x18\x05 \x03(\tR\x06topics\"\xf4\x02\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -3438,7 +3539,7 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_kelda_v1_group_service_proto_goTypes = []any{
 	(MemberState)(0),                     // 0: kelda.v1.MemberState
 	(RecordState)(0),                     // 1: kelda.v1.RecordState
@@ -3449,159 +3550,161 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*CancelScheduledRequest)(nil),       // 6: kelda.v1.CancelScheduledRequest
 	(*CancelScheduledResponse)(nil),      // 7: kelda.v1.CancelScheduledResponse
 	(*ConsumerGroup)(nil),                // 8: kelda.v1.ConsumerGroup
-	(*CreateGroupRequest)(nil),           // 9: kelda.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),          // 10: kelda.v1.CreateGroupResponse
-	(*ListGroupsRequest)(nil),            // 11: kelda.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),           // 12: kelda.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),         // 13: kelda.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),        // 14: kelda.v1.DescribeGroupResponse
-	(*GroupCounts)(nil),                  // 15: kelda.v1.GroupCounts
-	(*GroupMember)(nil),                  // 16: kelda.v1.GroupMember
-	(*GroupPartition)(nil),               // 17: kelda.v1.GroupPartition
-	(*UpdateGroupRequest)(nil),           // 18: kelda.v1.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),          // 19: kelda.v1.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),           // 20: kelda.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 21: kelda.v1.DeleteGroupResponse
-	(*CommitOffsetsRequest)(nil),         // 22: kelda.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),        // 23: kelda.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),          // 24: kelda.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),         // 25: kelda.v1.FetchOffsetsResponse
-	(*ResetOffsetsRequest)(nil),          // 26: kelda.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),         // 27: kelda.v1.ResetOffsetsResponse
-	(*OffsetReset)(nil),                  // 28: kelda.v1.OffsetReset
-	(*DescribeRecordRequest)(nil),        // 29: kelda.v1.DescribeRecordRequest
-	(*DescribeRecordResponse)(nil),       // 30: kelda.v1.DescribeRecordResponse
-	(*ListGroupRecordsRequest)(nil),      // 31: kelda.v1.ListGroupRecordsRequest
-	(*ListGroupRecordsResponse)(nil),     // 32: kelda.v1.ListGroupRecordsResponse
-	(*GroupRecord)(nil),                  // 33: kelda.v1.GroupRecord
-	(*PreviewTrimRequest)(nil),           // 34: kelda.v1.PreviewTrimRequest
-	(*PartitionTrimPreview)(nil),         // 35: kelda.v1.PartitionTrimPreview
-	(*PreviewTrimResponse)(nil),          // 36: kelda.v1.PreviewTrimResponse
-	(*GroupLoss)(nil),                    // 37: kelda.v1.GroupLoss
-	(*ResetGroupsPartitionRequest)(nil),  // 38: kelda.v1.ResetGroupsPartitionRequest
-	(*ResetGroupsPartitionResponse)(nil), // 39: kelda.v1.ResetGroupsPartitionResponse
-	(*GroupTopics)(nil),                  // 40: kelda.v1.GroupTopics
-	(GroupMode)(0),                       // 41: kelda.v1.GroupMode
-	(*StartPosition)(nil),                // 42: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                  // 43: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),                 // 44: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                     // 45: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),                // 46: kelda.v1.GroupThrottle
-	(*SettingOverride)(nil),              // 47: kelda.v1.SettingOverride
-	(*Settlement)(nil),                   // 48: kelda.v1.Settlement
-	(*GroupOutcome)(nil),                 // 49: kelda.v1.GroupOutcome
-	(*GroupStall)(nil),                   // 50: kelda.v1.GroupStall
-	(*GroupPosition)(nil),                // 51: kelda.v1.GroupPosition
-	(StallReason)(0),                     // 52: kelda.v1.StallReason
-	(*GroupOffset)(nil),                  // 53: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),                 // 54: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                   // 55: kelda.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),       // 56: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),        // 57: kelda.v1.PeekDeadLetterRequest
-	(*RetryDeadLettersRequest)(nil),      // 58: kelda.v1.RetryDeadLettersRequest
-	(*RedriveDeadLettersRequest)(nil),    // 59: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),      // 60: kelda.v1.PurgeDeadLettersRequest
-	(*DiscardDeadLetterRequest)(nil),     // 61: kelda.v1.DiscardDeadLetterRequest
-	(*ListDeadLettersResponse)(nil),      // 62: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),       // 63: kelda.v1.PeekDeadLetterResponse
-	(*RetryDeadLettersResponse)(nil),     // 64: kelda.v1.RetryDeadLettersResponse
-	(*RedriveDeadLettersResponse)(nil),   // 65: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),     // 66: kelda.v1.PurgeDeadLettersResponse
-	(*DiscardDeadLetterResponse)(nil),    // 67: kelda.v1.DiscardDeadLetterResponse
+	(*KafkaGroup)(nil),                   // 9: kelda.v1.KafkaGroup
+	(*CreateGroupRequest)(nil),           // 10: kelda.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),          // 11: kelda.v1.CreateGroupResponse
+	(*ListGroupsRequest)(nil),            // 12: kelda.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),           // 13: kelda.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),         // 14: kelda.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),        // 15: kelda.v1.DescribeGroupResponse
+	(*GroupCounts)(nil),                  // 16: kelda.v1.GroupCounts
+	(*GroupMember)(nil),                  // 17: kelda.v1.GroupMember
+	(*GroupPartition)(nil),               // 18: kelda.v1.GroupPartition
+	(*UpdateGroupRequest)(nil),           // 19: kelda.v1.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),          // 20: kelda.v1.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),           // 21: kelda.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 22: kelda.v1.DeleteGroupResponse
+	(*CommitOffsetsRequest)(nil),         // 23: kelda.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),        // 24: kelda.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),          // 25: kelda.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),         // 26: kelda.v1.FetchOffsetsResponse
+	(*ResetOffsetsRequest)(nil),          // 27: kelda.v1.ResetOffsetsRequest
+	(*ResetOffsetsResponse)(nil),         // 28: kelda.v1.ResetOffsetsResponse
+	(*OffsetReset)(nil),                  // 29: kelda.v1.OffsetReset
+	(*DescribeRecordRequest)(nil),        // 30: kelda.v1.DescribeRecordRequest
+	(*DescribeRecordResponse)(nil),       // 31: kelda.v1.DescribeRecordResponse
+	(*ListGroupRecordsRequest)(nil),      // 32: kelda.v1.ListGroupRecordsRequest
+	(*ListGroupRecordsResponse)(nil),     // 33: kelda.v1.ListGroupRecordsResponse
+	(*GroupRecord)(nil),                  // 34: kelda.v1.GroupRecord
+	(*PreviewTrimRequest)(nil),           // 35: kelda.v1.PreviewTrimRequest
+	(*PartitionTrimPreview)(nil),         // 36: kelda.v1.PartitionTrimPreview
+	(*PreviewTrimResponse)(nil),          // 37: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                    // 38: kelda.v1.GroupLoss
+	(*ResetGroupsPartitionRequest)(nil),  // 39: kelda.v1.ResetGroupsPartitionRequest
+	(*ResetGroupsPartitionResponse)(nil), // 40: kelda.v1.ResetGroupsPartitionResponse
+	(*GroupTopics)(nil),                  // 41: kelda.v1.GroupTopics
+	(GroupMode)(0),                       // 42: kelda.v1.GroupMode
+	(*StartPosition)(nil),                // 43: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                  // 44: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),                 // 45: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                     // 46: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),                // 47: kelda.v1.GroupThrottle
+	(*SettingOverride)(nil),              // 48: kelda.v1.SettingOverride
+	(*Settlement)(nil),                   // 49: kelda.v1.Settlement
+	(*GroupOutcome)(nil),                 // 50: kelda.v1.GroupOutcome
+	(*GroupStall)(nil),                   // 51: kelda.v1.GroupStall
+	(*GroupPosition)(nil),                // 52: kelda.v1.GroupPosition
+	(StallReason)(0),                     // 53: kelda.v1.StallReason
+	(*GroupOffset)(nil),                  // 54: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 55: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 56: kelda.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),       // 57: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),        // 58: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),      // 59: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),    // 60: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),      // 61: kelda.v1.PurgeDeadLettersRequest
+	(*DiscardDeadLetterRequest)(nil),     // 62: kelda.v1.DiscardDeadLetterRequest
+	(*ListDeadLettersResponse)(nil),      // 63: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),       // 64: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),     // 65: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil),   // 66: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),     // 67: kelda.v1.PurgeDeadLettersResponse
+	(*DiscardDeadLetterResponse)(nil),    // 68: kelda.v1.DiscardDeadLetterResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	40, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	41, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	42, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	43, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	44, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	45, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	46, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	47, // 7: kelda.v1.ReceiveResponse.overrides:type_name -> kelda.v1.SettingOverride
-	48, // 8: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	49, // 9: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	41, // 10: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	40, // 11: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	43, // 12: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
-	40, // 13: kelda.v1.CreateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	41, // 14: kelda.v1.CreateGroupRequest.mode:type_name -> kelda.v1.GroupMode
-	42, // 15: kelda.v1.CreateGroupRequest.start:type_name -> kelda.v1.StartPosition
-	43, // 16: kelda.v1.CreateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	8,  // 17: kelda.v1.CreateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	8,  // 18: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
-	8,  // 19: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	16, // 20: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
-	17, // 21: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
-	15, // 22: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	46, // 23: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	50, // 24: kelda.v1.DescribeGroupResponse.stalls:type_name -> kelda.v1.GroupStall
-	0,  // 25: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	40, // 26: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	51, // 27: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	52, // 28: kelda.v1.GroupPartition.stall:type_name -> kelda.v1.StallReason
-	40, // 29: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	43, // 30: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	8,  // 31: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	53, // 32: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	53, // 33: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	42, // 34: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	28, // 35: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
-	28, // 36: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
-	1,  // 37: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	54, // 38: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	55, // 39: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
-	1,  // 40: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
-	33, // 41: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
-	30, // 42: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
-	35, // 43: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
-	37, // 44: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
-	2,  // 45: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
-	4,  // 46: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
-	6,  // 47: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
-	9,  // 48: kelda.v1.GroupService.CreateGroup:input_type -> kelda.v1.CreateGroupRequest
-	11, // 49: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
-	13, // 50: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
-	29, // 51: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
-	31, // 52: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
-	34, // 53: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
-	18, // 54: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
-	20, // 55: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	38, // 56: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
-	22, // 57: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	24, // 58: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	26, // 59: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	56, // 60: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	57, // 61: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	58, // 62: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
-	59, // 63: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	60, // 64: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	61, // 65: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
-	3,  // 66: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	5,  // 67: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	7,  // 68: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	10, // 69: kelda.v1.GroupService.CreateGroup:output_type -> kelda.v1.CreateGroupResponse
-	12, // 70: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	14, // 71: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	30, // 72: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
-	32, // 73: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
-	36, // 74: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
-	19, // 75: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	21, // 76: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	39, // 77: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
-	23, // 78: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	25, // 79: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	27, // 80: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	62, // 81: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	63, // 82: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	64, // 83: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
-	65, // 84: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	66, // 85: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	67, // 86: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
-	66, // [66:87] is the sub-list for method output_type
-	45, // [45:66] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	41, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	42, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	43, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	44, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	45, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	46, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	47, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	48, // 7: kelda.v1.ReceiveResponse.overrides:type_name -> kelda.v1.SettingOverride
+	49, // 8: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	50, // 9: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	42, // 10: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	41, // 11: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	44, // 12: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	9,  // 13: kelda.v1.ConsumerGroup.kafka:type_name -> kelda.v1.KafkaGroup
+	41, // 14: kelda.v1.CreateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	42, // 15: kelda.v1.CreateGroupRequest.mode:type_name -> kelda.v1.GroupMode
+	43, // 16: kelda.v1.CreateGroupRequest.start:type_name -> kelda.v1.StartPosition
+	44, // 17: kelda.v1.CreateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	8,  // 18: kelda.v1.CreateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	8,  // 19: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
+	8,  // 20: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	17, // 21: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
+	18, // 22: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
+	16, // 23: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
+	47, // 24: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	51, // 25: kelda.v1.DescribeGroupResponse.stalls:type_name -> kelda.v1.GroupStall
+	0,  // 26: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
+	41, // 27: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	52, // 28: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	53, // 29: kelda.v1.GroupPartition.stall:type_name -> kelda.v1.StallReason
+	41, // 30: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	44, // 31: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	8,  // 32: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	54, // 33: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	54, // 34: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	43, // 35: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	29, // 36: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
+	29, // 37: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
+	1,  // 38: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
+	55, // 39: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	56, // 40: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	1,  // 41: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
+	34, // 42: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
+	31, // 43: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
+	36, // 44: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
+	38, // 45: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	2,  // 46: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
+	4,  // 47: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
+	6,  // 48: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
+	10, // 49: kelda.v1.GroupService.CreateGroup:input_type -> kelda.v1.CreateGroupRequest
+	12, // 50: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
+	14, // 51: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
+	30, // 52: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
+	32, // 53: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
+	35, // 54: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
+	19, // 55: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
+	21, // 56: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
+	39, // 57: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	23, // 58: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	25, // 59: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	27, // 60: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	57, // 61: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	58, // 62: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	59, // 63: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	60, // 64: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	61, // 65: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	62, // 66: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
+	3,  // 67: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 68: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 69: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	11, // 70: kelda.v1.GroupService.CreateGroup:output_type -> kelda.v1.CreateGroupResponse
+	13, // 71: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	15, // 72: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	31, // 73: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	33, // 74: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
+	37, // 75: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	20, // 76: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	22, // 77: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	40, // 78: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	24, // 79: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	26, // 80: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	28, // 81: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	63, // 82: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	64, // 83: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	65, // 84: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	66, // 85: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	67, // 86: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	68, // 87: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
+	67, // [67:88] is the sub-list for method output_type
+	46, // [46:67] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_service_proto_init() }
@@ -3615,29 +3718,29 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_subscribe_proto_init()
 	file_kelda_v1_group_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[15].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[16].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[24].OneofWrappers = []any{
+	file_kelda_v1_group_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{
 		(*ResetOffsetsRequest_Position)(nil),
 		(*ResetOffsetsRequest_AgoMs)(nil),
 	}
-	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[27].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[28].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[32].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[33].OneofWrappers = []any{
+	file_kelda_v1_group_service_proto_msgTypes[29].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[33].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[34].OneofWrappers = []any{
 		(*PartitionTrimPreview_BeforeOffset)(nil),
 		(*PartitionTrimPreview_All)(nil),
 	}
-	file_kelda_v1_group_service_proto_msgTypes[36].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -219,7 +219,9 @@ type Header struct {
 	// Name, at most 255 bytes.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Value: any bytes.
-	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// Whether an empty value is null, which Kafka's clients tell from empty. It has no effect if `value` has bytes.
+	NullValue     bool `protobuf:"varint,3,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,6 +268,13 @@ func (x *Header) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Header) GetNullValue() bool {
+	if x != nil {
+		return x.NullValue
+	}
+	return false
 }
 
 // A record of a log.
@@ -727,10 +736,12 @@ var File_kelda_v1_record_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x15kelda/v1/record.proto\x12\bkelda.v1\"0\n" +
+	"\x15kelda/v1/record.proto\x12\bkelda.v1\"O\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x96\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1d\n" +
+	"\n" +
+	"null_value\x18\x03 \x01(\bR\tnullValue\"\x96\x02\n" +
 	"\tLogRecord\x12\x15\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x01R\x05value\x88\x01\x01\x12*\n" +

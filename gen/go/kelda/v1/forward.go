@@ -874,6 +874,8 @@ type CancelScheduledResponse = stubs.CancelScheduledResponse
 
 type ConsumerGroup = stubs.ConsumerGroup
 
+type KafkaGroup = stubs.KafkaGroup
+
 type CreateGroupRequest = stubs.CreateGroupRequest
 
 type CreateGroupResponse = stubs.CreateGroupResponse

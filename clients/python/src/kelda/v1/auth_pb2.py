@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13kelda/v1/auth.proto\x12\x08kelda.v1\"D\n\x05Grant\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12(\n\npermission\x18\x02 \x01(\x0b\x32\x14.kelda.v1.Permission\"\x81\x01\n\nPermission\x12&\n\toperation\x18\x01 \x01(\x0e\x32\x13.kelda.v1.Operation\x12-\n\rresource_kind\x18\x02 \x01(\x0e\x32\x16.kelda.v1.ResourceKind\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\x08\"\xab\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12\x13\n\x0b\x64\x65scription\x18\x04 \x01(\t\x12\x16\n\x0e\x63reate_time_ms\x18\x05 \x01(\x03\x12\x16\n\x0e\x65xpire_time_ms\x18\x06 \x01(\x03\x12\x1b\n\x0erevoke_time_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x42\x11\n\x0f_revoke_time_ms\"=\n\x0bHashedToken\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Token\x12\x0e\n\x06sha256\x18\x02 \x01(\x0c*\x83\x01\n\x0cResourceKind\x12\x1d\n\x19RESOURCE_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13RESOURCE_KIND_TOPIC\x10\x01\x12 \n\x1cRESOURCE_KIND_CONSUMER_GROUP\x10\x02\x12\x19\n\x15RESOURCE_KIND_CLUSTER\x10\x03*\xd8\x01\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x16\n\x12OPERATION_DESCRIBE\x10\x01\x12\x15\n\x11OPERATION_PRODUCE\x10\x02\x12\x15\n\x11OPERATION_CONSUME\x10\x03\x12\x14\n\x10OPERATION_CREATE\x10\x04\x12\x14\n\x10OPERATION_MANAGE\x10\x05\x12\x13\n\x0fOPERATION_AUDIT\x10\x06\x12\x14\n\x10OPERATION_BACKUP\x10\x07\x12\x13\n\x0fOPERATION_ADMIN\x10\x08*e\n\x08\x41uthMode\x12\x19\n\x15\x41UTH_MODE_UNSPECIFIED\x10\x00\x12\x11\n\rAUTH_MODE_OFF\x10\x01\x12\x14\n\x10\x41UTH_MODE_REPORT\x10\x02\x12\x15\n\x11\x41UTH_MODE_ENFORCE\x10\x03\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13kelda/v1/auth.proto\x12\x08kelda.v1\"D\n\x05Grant\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12(\n\npermission\x18\x02 \x01(\x0b\x32\x14.kelda.v1.Permission\"\x81\x01\n\nPermission\x12&\n\toperation\x18\x01 \x01(\x0e\x32\x13.kelda.v1.Operation\x12-\n\rresource_kind\x18\x02 \x01(\x0e\x32\x16.kelda.v1.ResourceKind\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\x08\"\xab\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tprincipal\x18\x02 \x01(\t\x12\x0e\n\x06groups\x18\x03 \x03(\t\x12\x13\n\x0b\x64\x65scription\x18\x04 \x01(\t\x12\x16\n\x0e\x63reate_time_ms\x18\x05 \x01(\x03\x12\x16\n\x0e\x65xpire_time_ms\x18\x06 \x01(\x03\x12\x1b\n\x0erevoke_time_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x42\x11\n\x0f_revoke_time_ms\"Q\n\x0bHashedToken\x12\x1e\n\x05token\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Token\x12\x0e\n\x06sha256\x18\x02 \x01(\x0c\x12\x12\n\nscram_keys\x18\x03 \x01(\x0c*\x83\x01\n\x0cResourceKind\x12\x1d\n\x19RESOURCE_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13RESOURCE_KIND_TOPIC\x10\x01\x12 \n\x1cRESOURCE_KIND_CONSUMER_GROUP\x10\x02\x12\x19\n\x15RESOURCE_KIND_CLUSTER\x10\x03*\xd8\x01\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x16\n\x12OPERATION_DESCRIBE\x10\x01\x12\x15\n\x11OPERATION_PRODUCE\x10\x02\x12\x15\n\x11OPERATION_CONSUME\x10\x03\x12\x14\n\x10OPERATION_CREATE\x10\x04\x12\x14\n\x10OPERATION_MANAGE\x10\x05\x12\x13\n\x0fOPERATION_AUDIT\x10\x06\x12\x14\n\x10OPERATION_BACKUP\x10\x07\x12\x13\n\x0fOPERATION_ADMIN\x10\x08*e\n\x08\x41uthMode\x12\x19\n\x15\x41UTH_MODE_UNSPECIFIED\x10\x00\x12\x11\n\rAUTH_MODE_OFF\x10\x01\x12\x14\n\x10\x41UTH_MODE_REPORT\x10\x02\x12\x15\n\x11\x41UTH_MODE_ENFORCE\x10\x03\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,12 +32,12 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.auth_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_RESOURCEKIND']._serialized_start=473
-  _globals['_RESOURCEKIND']._serialized_end=604
-  _globals['_OPERATION']._serialized_start=607
-  _globals['_OPERATION']._serialized_end=823
-  _globals['_AUTHMODE']._serialized_start=825
-  _globals['_AUTHMODE']._serialized_end=926
+  _globals['_RESOURCEKIND']._serialized_start=493
+  _globals['_RESOURCEKIND']._serialized_end=624
+  _globals['_OPERATION']._serialized_start=627
+  _globals['_OPERATION']._serialized_end=843
+  _globals['_AUTHMODE']._serialized_start=845
+  _globals['_AUTHMODE']._serialized_end=946
   _globals['_GRANT']._serialized_start=33
   _globals['_GRANT']._serialized_end=101
   _globals['_PERMISSION']._serialized_start=104
@@ -45,5 +45,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TOKEN']._serialized_start=236
   _globals['_TOKEN']._serialized_end=407
   _globals['_HASHEDTOKEN']._serialized_start=409
-  _globals['_HASHEDTOKEN']._serialized_end=470
+  _globals['_HASHEDTOKEN']._serialized_end=490
 # @@protoc_insertion_point(module_scope)

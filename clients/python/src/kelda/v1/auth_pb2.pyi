@@ -254,8 +254,14 @@ class HashedToken(_message.Message):
 
     TOKEN_FIELD_NUMBER: _builtins.int
     SHA256_FIELD_NUMBER: _builtins.int
+    SCRAM_KEYS_FIELD_NUMBER: _builtins.int
     sha256: _builtins.bytes
     """SHA-256 of the secret."""
+    scram_keys: _builtins.bytes
+    """Verifies logins at the Kafka port: the StoredKey and ServerKey (RFC 5802) of SCRAM-SHA-256, then those of SCRAM-SHA-512, in
+    192 bytes. They have 4,096 iterations, and the SHA-256 of "kelda scram NAME" as their salt, for the principal token:NAME.
+    Empty: the token was created before all nodes supported SCRAM.
+    """
     @_builtins.property
     def token(self) -> Global___Token:
         """The token."""
@@ -265,10 +271,11 @@ class HashedToken(_message.Message):
         *,
         token: Global___Token | None = ...,
         sha256: _builtins.bytes = ...,
+        scram_keys: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["sha256", b"sha256", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["scram_keys", b"scram_keys", "sha256", b"sha256", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

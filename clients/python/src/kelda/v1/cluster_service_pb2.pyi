@@ -276,6 +276,7 @@ class Node(_message.Message):
     READY_FIELD_NUMBER: _builtins.int
     CATALOG_VOTER_FIELD_NUMBER: _builtins.int
     LEADS_CATALOG_FIELD_NUMBER: _builtins.int
+    KAFKA_ADDRESS_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """Given by the cluster, never reused."""
     name: _builtins.str
@@ -310,6 +311,8 @@ class Node(_message.Message):
     """Whether it votes on the catalog, as far as the answering node knows. The cluster needs a majority of these nodes."""
     leads_catalog: _builtins.bool
     """Whether it leads the catalog, as far as the answering node knows."""
+    kafka_address: _builtins.str
+    """Where Kafka's clients reach it, host:port. Absent: it has no --kafka-port, or not all nodes are upgraded to know this field."""
     def __init__(
         self,
         *,
@@ -327,15 +330,20 @@ class Node(_message.Message):
         ready: _builtins.bool = ...,
         catalog_voter: _builtins.bool = ...,
         leads_catalog: _builtins.bool = ...,
+        kafka_address: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address", "_rack", b"_rack", "peer_address", b"peer_address", "rack", b"rack"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kafka_address", b"_kafka_address", "_peer_address", b"_peer_address", "_rack", b"_rack", "kafka_address", b"kafka_address", "peer_address", b"peer_address", "rack", b"rack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address", "_rack", b"_rack", "address", b"address", "alive", b"alive", "catalog_voter", b"catalog_voter", "draining", b"draining", "id", b"id", "lacks_room", b"lacks_room", "leader_count", b"leader_count", "leads_catalog", b"leads_catalog", "name", b"name", "peer_address", b"peer_address", "rack", b"rack", "ready", b"ready", "replica_count", b"replica_count", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kafka_address", b"_kafka_address", "_peer_address", b"_peer_address", "_rack", b"_rack", "address", b"address", "alive", b"alive", "catalog_voter", b"catalog_voter", "draining", b"draining", "id", b"id", "kafka_address", b"kafka_address", "lacks_room", b"lacks_room", "leader_count", b"leader_count", "leads_catalog", b"leads_catalog", "name", b"name", "peer_address", b"peer_address", "rack", b"rack", "ready", b"ready", "replica_count", b"replica_count", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__kafka_address: _TypeAlias = _typing.Literal["kafka_address"]  # noqa: Y015
+    _WhichOneofArgType__kafka_address: _TypeAlias = _typing.Literal["_kafka_address", b"_kafka_address"]  # noqa: Y015
     _WhichOneofReturnType__peer_address: _TypeAlias = _typing.Literal["peer_address"]  # noqa: Y015
     _WhichOneofArgType__peer_address: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address"]  # noqa: Y015
     _WhichOneofReturnType__rack: _TypeAlias = _typing.Literal["rack"]  # noqa: Y015
     _WhichOneofArgType__rack: _TypeAlias = _typing.Literal["_rack", b"_rack"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__kafka_address) -> _WhichOneofReturnType__kafka_address | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__peer_address) -> _WhichOneofReturnType__peer_address | None: ...
     @_typing.overload

@@ -365,6 +365,7 @@ class ConsumerGroup(_message.Message):
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
     DECLARED_FIELD_NUMBER: _builtins.int
+    KAFKA_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -387,7 +388,7 @@ class ConsumerGroup(_message.Message):
     """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
-        """Topics. Absent: it has only offsets from CommitOffsets."""
+        """Topics. Absent: it has only offsets from CommitOffsets, or only Kafka's clients have used it."""
 
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
@@ -403,6 +404,10 @@ class ConsumerGroup(_message.Message):
         changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
         """
 
+    @_builtins.property
+    def kafka(self) -> Global___KafkaGroup:
+        """Set if Kafka's clients have used it last. While it has members of theirs, Subscribe and a new filter fail with GROUP_ACTIVE."""
+
     def __init__(
         self,
         *,
@@ -416,14 +421,55 @@ class ConsumerGroup(_message.Message):
         skip_damaged: _builtins.bool = ...,
         filter: _builtins.str = ...,
         declared: _abc.Iterable[_builtins.str] | None = ...,
+        kafka: Global___KafkaGroup | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "kafka", b"kafka", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "declared", b"declared", "filter", b"filter", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "declared", b"declared", "filter", b"filter", "kafka", b"kafka", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsumerGroup: _TypeAlias = ConsumerGroup  # noqa: Y015
+
+@_typing.final
+class KafkaGroup(_message.Message):
+    """A consumer group as Kafka's clients use it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_TYPE_FIELD_NUMBER: _builtins.int
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    protocol_type: _builtins.str
+    """The kind of its members, such as "consumer" or "connect". Empty: it has only had commits."""
+    protocol: _builtins.str
+    """The assignor that the members have chosen, such as "range". Empty: it has no members."""
+    state: _builtins.str
+    """"Empty", "PreparingRebalance", "CompletingRebalance" or "Stable"."""
+    generation: _builtins.int
+    """It rises with each rebalance."""
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If ConsumerGroup.topics is absent: the first 100 topics that have subscribers or offsets."""
+
+    def __init__(
+        self,
+        *,
+        protocol_type: _builtins.str = ...,
+        protocol: _builtins.str = ...,
+        state: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "protocol", b"protocol", "protocol_type", b"protocol_type", "state", b"state", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KafkaGroup: _TypeAlias = KafkaGroup  # noqa: Y015
 
 @_typing.final
 class CreateGroupRequest(_message.Message):
@@ -770,7 +816,7 @@ class GroupMember(_message.Message):
     client_address: _builtins.str
     """IP address of the client; of IPv6, the first 64 bits."""
     client_version: _builtins.str
-    """SubscribeHello.client_version."""
+    """SubscribeHello.client_version, or the client.id of one of Kafka's clients."""
     rack: _builtins.str
     """Rack."""
     node_id: _builtins.int

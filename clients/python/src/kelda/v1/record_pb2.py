@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/record.proto\x12\x08kelda.v1\"$\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"\xe0\x01\n\tLogRecord\x12\x10\n\x03key\x18\x01 \x01(\x0cH\x00\x88\x01\x01\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12!\n\x07headers\x18\x03 \x03(\x0b\x32\x10.kelda.v1.Header\x12\x19\n\x0ctimestamp_ms\x18\x04 \x01(\x03H\x02\x88\x01\x01\x12\x1a\n\rdeliver_at_ms\x18\x05 \x01(\x03H\x03\x88\x01\x01\x12\x13\n\x06ttl_ms\x18\x06 \x01(\x03H\x04\x88\x01\x01\x42\x06\n\x04_keyB\x08\n\x06_valueB\x0f\n\r_timestamp_msB\x10\n\x0e_deliver_at_msB\t\n\x07_ttl_ms\"1\n\tRecordSet\x12$\n\x07records\x18\x01 \x03(\x0b\x32\x13.kelda.v1.LogRecord\"p\n\x0bRecordBatch\x12*\n\x0b\x63ompression\x18\x01 \x01(\x0e\x32\x15.kelda.v1.Compression\x12\x14\n\x0crecord_count\x18\x02 \x01(\x05\x12\x0e\n\x06\x63rc32c\x18\x03 \x01(\x07\x12\x0f\n\x07records\x18\x04 \x01(\x0c\"\x8e\x01\n\x0bStoredBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x16\n\x0e\x61ppend_time_ms\x18\x02 \x01(\x03\x12$\n\x05\x62\x61tch\x18\x03 \x01(\x0b\x32\x15.kelda.v1.RecordBatch\x12\r\n\x05holes\x18\x04 \x03(\x04\x12\x1d\n\x15\x61ppend_time_deltas_ms\x18\x05 \x03(\x12\"\x8c\x01\n\x0e\x43onsumedRecord\x12\x0e\n\x06offset\x18\x01 \x01(\x03\x12#\n\x06record\x18\x02 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x16\n\x0e\x64\x65livery_count\x18\x03 \x01(\x05\x12-\n\nlast_cause\x18\x04 \x01(\x0e\x32\x19.kelda.v1.RedeliveryCause\"S\n\x0fRecordViolation\x12\x14\n\x0crecord_index\x18\x01 \x01(\x05\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12\x0c\n\x04rule\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t*\x81\x01\n\x0b\x43ompression\x12\x1b\n\x17\x43OMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n\x10\x43OMPRESSION_NONE\x10\x01\x12\x13\n\x0f\x43OMPRESSION_LZ4\x10\x02\x12\x14\n\x10\x43OMPRESSION_ZSTD\x10\x03\x12\x14\n\x10\x43OMPRESSION_GZIP\x10\x04*c\n\x0cRecordFormat\x12\x1d\n\x19RECORD_FORMAT_UNSPECIFIED\x10\x00\x12\x19\n\x15RECORD_FORMAT_RECORDS\x10\x01\x12\x19\n\x15RECORD_FORMAT_BATCHES\x10\x02*\xd4\x01\n\x0fRedeliveryCause\x12 \n\x1cREDELIVERY_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n\x17REDELIVERY_CAUSE_NACKED\x10\x01\x12\"\n\x1eREDELIVERY_CAUSE_LEASE_EXPIRED\x10\x02\x12 \n\x1cREDELIVERY_CAUSE_MEMBER_LOST\x10\x03\x12\x1d\n\x19REDELIVERY_CAUSE_RELEASED\x10\x04\x12\x1d\n\x19REDELIVERY_CAUSE_REDRIVEN\x10\x05\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15kelda/v1/record.proto\x12\x08kelda.v1\"8\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x12\n\nnull_value\x18\x03 \x01(\x08\"\xe0\x01\n\tLogRecord\x12\x10\n\x03key\x18\x01 \x01(\x0cH\x00\x88\x01\x01\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x01\x88\x01\x01\x12!\n\x07headers\x18\x03 \x03(\x0b\x32\x10.kelda.v1.Header\x12\x19\n\x0ctimestamp_ms\x18\x04 \x01(\x03H\x02\x88\x01\x01\x12\x1a\n\rdeliver_at_ms\x18\x05 \x01(\x03H\x03\x88\x01\x01\x12\x13\n\x06ttl_ms\x18\x06 \x01(\x03H\x04\x88\x01\x01\x42\x06\n\x04_keyB\x08\n\x06_valueB\x0f\n\r_timestamp_msB\x10\n\x0e_deliver_at_msB\t\n\x07_ttl_ms\"1\n\tRecordSet\x12$\n\x07records\x18\x01 \x03(\x0b\x32\x13.kelda.v1.LogRecord\"p\n\x0bRecordBatch\x12*\n\x0b\x63ompression\x18\x01 \x01(\x0e\x32\x15.kelda.v1.Compression\x12\x14\n\x0crecord_count\x18\x02 \x01(\x05\x12\x0e\n\x06\x63rc32c\x18\x03 \x01(\x07\x12\x0f\n\x07records\x18\x04 \x01(\x0c\"\x8e\x01\n\x0bStoredBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x16\n\x0e\x61ppend_time_ms\x18\x02 \x01(\x03\x12$\n\x05\x62\x61tch\x18\x03 \x01(\x0b\x32\x15.kelda.v1.RecordBatch\x12\r\n\x05holes\x18\x04 \x03(\x04\x12\x1d\n\x15\x61ppend_time_deltas_ms\x18\x05 \x03(\x12\"\x8c\x01\n\x0e\x43onsumedRecord\x12\x0e\n\x06offset\x18\x01 \x01(\x03\x12#\n\x06record\x18\x02 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x16\n\x0e\x64\x65livery_count\x18\x03 \x01(\x05\x12-\n\nlast_cause\x18\x04 \x01(\x0e\x32\x19.kelda.v1.RedeliveryCause\"S\n\x0fRecordViolation\x12\x14\n\x0crecord_index\x18\x01 \x01(\x05\x12\r\n\x05\x66ield\x18\x02 \x01(\t\x12\x0c\n\x04rule\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t*\x81\x01\n\x0b\x43ompression\x12\x1b\n\x17\x43OMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n\x10\x43OMPRESSION_NONE\x10\x01\x12\x13\n\x0f\x43OMPRESSION_LZ4\x10\x02\x12\x14\n\x10\x43OMPRESSION_ZSTD\x10\x03\x12\x14\n\x10\x43OMPRESSION_GZIP\x10\x04*c\n\x0cRecordFormat\x12\x1d\n\x19RECORD_FORMAT_UNSPECIFIED\x10\x00\x12\x19\n\x15RECORD_FORMAT_RECORDS\x10\x01\x12\x19\n\x15RECORD_FORMAT_BATCHES\x10\x02*\xd4\x01\n\x0fRedeliveryCause\x12 \n\x1cREDELIVERY_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n\x17REDELIVERY_CAUSE_NACKED\x10\x01\x12\"\n\x1eREDELIVERY_CAUSE_LEASE_EXPIRED\x10\x02\x12 \n\x1cREDELIVERY_CAUSE_MEMBER_LOST\x10\x03\x12\x1d\n\x19REDELIVERY_CAUSE_RELEASED\x10\x04\x12\x1d\n\x19REDELIVERY_CAUSE_REDRIVEN\x10\x05\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,24 +32,24 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.record_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_COMPRESSION']._serialized_start=839
-  _globals['_COMPRESSION']._serialized_end=968
-  _globals['_RECORDFORMAT']._serialized_start=970
-  _globals['_RECORDFORMAT']._serialized_end=1069
-  _globals['_REDELIVERYCAUSE']._serialized_start=1072
-  _globals['_REDELIVERYCAUSE']._serialized_end=1284
+  _globals['_COMPRESSION']._serialized_start=859
+  _globals['_COMPRESSION']._serialized_end=988
+  _globals['_RECORDFORMAT']._serialized_start=990
+  _globals['_RECORDFORMAT']._serialized_end=1089
+  _globals['_REDELIVERYCAUSE']._serialized_start=1092
+  _globals['_REDELIVERYCAUSE']._serialized_end=1304
   _globals['_HEADER']._serialized_start=35
-  _globals['_HEADER']._serialized_end=71
-  _globals['_LOGRECORD']._serialized_start=74
-  _globals['_LOGRECORD']._serialized_end=298
-  _globals['_RECORDSET']._serialized_start=300
-  _globals['_RECORDSET']._serialized_end=349
-  _globals['_RECORDBATCH']._serialized_start=351
-  _globals['_RECORDBATCH']._serialized_end=463
-  _globals['_STOREDBATCH']._serialized_start=466
-  _globals['_STOREDBATCH']._serialized_end=608
-  _globals['_CONSUMEDRECORD']._serialized_start=611
-  _globals['_CONSUMEDRECORD']._serialized_end=751
-  _globals['_RECORDVIOLATION']._serialized_start=753
-  _globals['_RECORDVIOLATION']._serialized_end=836
+  _globals['_HEADER']._serialized_end=91
+  _globals['_LOGRECORD']._serialized_start=94
+  _globals['_LOGRECORD']._serialized_end=318
+  _globals['_RECORDSET']._serialized_start=320
+  _globals['_RECORDSET']._serialized_end=369
+  _globals['_RECORDBATCH']._serialized_start=371
+  _globals['_RECORDBATCH']._serialized_end=483
+  _globals['_STOREDBATCH']._serialized_start=486
+  _globals['_STOREDBATCH']._serialized_end=628
+  _globals['_CONSUMEDRECORD']._serialized_start=631
+  _globals['_CONSUMEDRECORD']._serialized_end=771
+  _globals['_RECORDVIOLATION']._serialized_start=773
+  _globals['_RECORDVIOLATION']._serialized_end=856
 # @@protoc_insertion_point(module_scope)

@@ -20,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group_service.proto.
  */
 export const file_kelda_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSKSAgoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUSDgoGZmlsdGVyGAggASgJEh4KFmZvbGxvd19kZWNsYXJlZF9maWx0ZXIYCSABKAgixwEKD1JlY2VpdmVSZXNwb25zZRImCgZsZWFzZXMYASADKAsyFi5rZWxkYS52MS5Hcm91cFJlY29yZHMSIAoEZ2FwcxgCIAMoCzISLmtlbGRhLnYxLkdyb3VwR2FwEioKCXRocm90dGxlcxgDIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSEAoIZmlsdGVyZWQYBCABKAgSLAoJb3ZlcnJpZGVzGAUgAygLMhkua2VsZGEudjEuU2V0dGluZ092ZXJyaWRlIkkKDVNldHRsZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSKQoLc2V0dGxlbWVudHMYAiADKAsyFC5rZWxkYS52MS5TZXR0bGVtZW50IjkKDlNldHRsZVJlc3BvbnNlEicKB291dGNvbWUYASABKAsyFi5rZWxkYS52MS5Hcm91cE91dGNvbWUifQoWQ2FuY2VsU2NoZWR1bGVkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDEhUKCHRvcGljX2lkGAUgASgESACIAQFCCwoJX3RvcGljX2lkIhkKF0NhbmNlbFNjaGVkdWxlZFJlc3BvbnNlIoQCCg1Db25zdW1lckdyb3VwEgwKBG5hbWUYASABKAkSIQoEbW9kZRgCIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRIlCgZ0b3BpY3MYAyABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxIUCgxtZW1iZXJfY291bnQYBSABKAUSDgoGcGF1c2VkGAYgASgIEhYKDmFkZGVkX3ByZWZpeGVzGAcgAygJEhQKDHNraXBfZGFtYWdlZBgIIAEoCBIOCgZmaWx0ZXIYCSABKAkSEAoIZGVjbGFyZWQYCiADKAkioAIKEkNyZWF0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIlCgZ0b3BpY3MYAiABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiYKBXN0YXJ0GAQgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxITCgZmaWx0ZXIYBiABKAlIAIgBARIUCgxza2lwX2RhbWFnZWQYByABKAgSFQoNaWZfbm90X2V4aXN0cxgIIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAkgASgIQgkKB19maWx0ZXIiTgoTQ3JlYXRlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXASDwoHY3JlYXRlZBgCIAEoCCJKChFMaXN0R3JvdXBzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgFEhIKCnBhZ2VfdG9rZW4YAyABKAkicgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEicKBmdyb3VwcxgBIAMoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAMoBSIlChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCSLvAgoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBINCgVlcG9jaBgCIAEoBBImCgdtZW1iZXJzGAMgAygLMhUua2VsZGEudjEuR3JvdXBNZW1iZXISLAoKcGFydGl0aW9ucxgEIAMoCzIYLmtlbGRhLnYxLkdyb3VwUGFydGl0aW9uEiUKBmNvdW50cxgFIAEoCzIVLmtlbGRhLnYxLkdyb3VwQ291bnRzEioKCXRocm90dGxlcxgGIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSHQoVY29vcmRpbmF0b3JfcGFydGl0aW9uGAcgASgFEhYKDmNvb3JkaW5hdG9yX2lkGAggASgEEhkKEWhhc19oaWRkZW5fdG9waWNzGAkgASgIEiQKBnN0YWxscxgKIAMoCzIULmtlbGRhLnYxLkdyb3VwU3RhbGwi0wIKC0dyb3VwQ291bnRzEhIKCnJlYmFsYW5jZXMYASABKAMSDQoFYWNrZWQYAiABKAMSFAoMcmVkZWxpdmVyaWVzGAMgASgDEhQKDGRlYWRfbGV0dGVycxgEIAEoAxIPCgdleHBpcmVkGAUgASgDEg8KB3NraXBwZWQYBiABKAMSDwoHZHJvcHBlZBgHIAEoAxIbChNyZWRlbGl2ZXJpZXNfbmFja2VkGAggASgDEiIKGnJlZGVsaXZlcmllc19sZWFzZV9leHBpcmVkGAkgASgDEiAKGHJlZGVsaXZlcmllc19tZW1iZXJfbG9zdBgKIAEoAxIdChVyZWRlbGl2ZXJpZXNfcmVsZWFzZWQYCyABKAMSHQoVcmVkZWxpdmVyaWVzX3JlZHJpdmVuGAwgASgDEg8KB2RhbWFnZWQYDSABKAMSEAoIZmlsdGVyZWQYDiABKAMigAIKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRIRCglpc19zdGF0aWMYAiABKAgSJAoFc3RhdGUYAyABKA4yFS5rZWxkYS52MS5NZW1iZXJTdGF0ZRIWCg5jbGllbnRfYWRkcmVzcxgEIAEoCRIWCg5jbGllbnRfdmVyc2lvbhgFIAEoCRIMCgRyYWNrGAYgASgJEg8KB25vZGVfaWQYByABKAQSFwoPcGFydGl0aW9uX2NvdW50GAggASgFEhYKDmxlYXNlZF9yZWNvcmRzGAkgASgDEiUKBnRvcGljcxgKIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzItYCCg5Hcm91cFBhcnRpdGlvbhIpCghwb3NpdGlvbhgBIAEoCzIXLmtlbGRhLnYxLkdyb3VwUG9zaXRpb24SEQoJbWVtYmVyX2lkGAIgASgJEg0KBWVwb2NoGAMgASgEEhAKCHJldm9raW5nGAQgASgIEhYKDmxlYXNlZF9yZWNvcmRzGAUgASgDEhcKD2RlbGF5ZWRfcmVjb3JkcxgGIAEoAxIZChFzY2hlZHVsZWRfcmVjb3JkcxgHIAEoAxIXCg9ibG9ja2VkX3JlY29yZHMYCCABKAMSFAoMbG9zdF9yZWNvcmRzGAkgASgDEh0KEGxvZ19zdGFydF9vZmZzZXQYCiABKANIAIgBARIQCgh0b3BpY19pZBgLIAEoBBIkCgVzdGFsbBgMIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uQhMKEV9sb2dfc3RhcnRfb2Zmc2V0IocCChJVcGRhdGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSJQoGY29uZmlnGAMgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoGcGF1c2VkGAQgASgISACIAQESGQoMc2tpcF9kYW1hZ2VkGAUgASgISAGIAQESEwoGZmlsdGVyGAYgASgJSAKIAQESEQoJdW5kZWNsYXJlGAcgAygJEhUKDXZhbGlkYXRlX29ubHkYCCABKAhCCQoHX3BhdXNlZEIPCg1fc2tpcF9kYW1hZ2VkQgkKB19maWx0ZXIiPQoTVXBkYXRlR3JvdXBSZXNwb25zZRImCgVncm91cBgBIAEoCzIXLmtlbGRhLnYxLkNvbnN1bWVyR3JvdXAiIwoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiTQoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSJgoHb2Zmc2V0cxgCIAMoCzIVLmtlbGRhLnYxLkdyb3VwT2Zmc2V0IhcKFUNvbW1pdE9mZnNldHNSZXNwb25zZSIzChNGZXRjaE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJIj4KFEZldGNoT2Zmc2V0c1Jlc3BvbnNlEiYKB29mZnNldHMYASADKAsyFS5rZWxkYS52MS5Hcm91cE9mZnNldCL+AQoTUmVzZXRPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRISCgpwYXJ0aXRpb25zGAMgAygFEisKCHBvc2l0aW9uGAQgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbkgAEhAKBmFnb19tcxgFIAEoA0gAEg8KB2RyeV9ydW4YBiABKAgSDQoFZm9yY2UYByABKAgSFQoIdG9waWNfaWQYCCABKARIAYgBARIoCglwcmV2aWV3ZWQYCSADKAsyFS5rZWxkYS52MS5PZmZzZXRSZXNldEIICgZ0YXJnZXRCCwoJX3RvcGljX2lkIj0KFFJlc2V0T2Zmc2V0c1Jlc3BvbnNlEiUKBnJlc2V0cxgBIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJlc2V0IrwBCgtPZmZzZXRSZXNldBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGAoLZnJvbV9vZmZzZXQYAyABKANIAIgBARIRCgl0b19vZmZzZXQYBCABKAMSFwoPZHJvcHBlZF9yZWNvcmRzGAUgASgDEh8KF2Ryb3BwZWRfd2FpdGluZ19yZWNvcmRzGAYgASgDEhQKDGtlcHRfcmVjb3JkcxgHIAEoA0IOCgxfZnJvbV9vZmZzZXQifAoVRGVzY3JpYmVSZWNvcmRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSFQoIdG9waWNfaWQYBSABKARIAIgBAUILCglfdG9waWNfaWQi/QEKFkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USJAoFc3RhdGUYASABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIQCghhdHRlbXB0cxgCIAEoBRItCgpsYXN0X2NhdXNlGAMgASgOMhkua2VsZGEudjEuUmVkZWxpdmVyeUNhdXNlEhEKCW1lbWJlcl9pZBgEIAEoCRIaCg11bnRpbF90aW1lX21zGAUgASgDSACIAQESEAoIaXNvbGF0ZWQYBiABKAgSKQoLZGVhZF9sZXR0ZXIYByABKAsyFC5rZWxkYS52MS5EZWFkTGV0dGVyQhAKDl91bnRpbF90aW1lX21zInUKF0xpc3RHcm91cFJlY29yZHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEiQKBXN0YXRlGAIgASgOMhUua2VsZGEudjEuUmVjb3JkU3RhdGUSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiWwoYTGlzdEdyb3VwUmVjb3Jkc1Jlc3BvbnNlEiYKB3JlY29yZHMYASADKAsyFS5rZWxkYS52MS5Hcm91cFJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkinAEKC0dyb3VwUmVjb3JkEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxI1CgtkZXNjcmlwdGlvbhgGIAEoCzIgLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2UiewoSUHJldmlld1RyaW1SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5rZWxkYS52MS5QYXJ0aXRpb25UcmltUHJldmlldxIVCgh0b3BpY19pZBgDIAEoBEgAiAEBQgsKCV90b3BpY19pZCJcChRQYXJ0aXRpb25UcmltUHJldmlldxIRCglwYXJ0aXRpb24YASABKAUSFwoNYmVmb3JlX29mZnNldBgCIAEoA0gAEg0KA2FsbBgDIAEoCEgAQgkKB3JlY29yZHMiOgoTUHJldmlld1RyaW1SZXNwb25zZRIjCgZsb3NzZXMYASADKAsyEy5rZWxkYS52MS5Hcm91cExvc3MiRAoJR3JvdXBMb3NzEg0KBWdyb3VwGAEgASgJEg8KB3JlY29yZHMYAiABKAMSFwoPd2FpdGluZ19yZWNvcmRzGAMgASgDIkMKG1Jlc2V0R3JvdXBzUGFydGl0aW9uUmVxdWVzdBIWCglwYXJ0aXRpb24YASABKAVIAIgBAUIMCgpfcGFydGl0aW9uIh4KHFJlc2V0R3JvdXBzUGFydGl0aW9uUmVzcG9uc2UqfQoLTWVtYmVyU3RhdGUSHAoYTUVNQkVSX1NUQVRFX1VOU1BFQ0lGSUVEEAASFwoTTUVNQkVSX1NUQVRFX0FDVElWRRABEh0KGU1FTUJFUl9TVEFURV9ESVNDT05ORUNURUQQAhIYChRNRU1CRVJfU1RBVEVfU1RBTExFRBADKrADCgtSZWNvcmRTdGF0ZRIcChhSRUNPUkRfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRSRUNPUkRfU1RBVEVfUEVORElORxABEhoKFlJFQ09SRF9TVEFURV9TQ0hFRFVMRUQQAhIYChRSRUNPUkRfU1RBVEVfQkxPQ0tFRBADEhYKElJFQ09SRF9TVEFURV9SRUFEWRAEEhcKE1JFQ09SRF9TVEFURV9MRUFTRUQQBRIYChRSRUNPUkRfU1RBVEVfREVMQVlFRBAGEhUKEVJFQ09SRF9TVEFURV9ET05FEAcSHAoYUkVDT1JEX1NUQVRFX0RFQURfTEVUVEVSEAgSGAoUUkVDT1JEX1NUQVRFX0VYUElSRUQQCRIaChZSRUNPUkRfU1RBVEVfQ0FOQ0VMTEVEEAoSFQoRUkVDT1JEX1NUQVRFX0xPU1QQCxIYChRSRUNPUkRfU1RBVEVfRFJPUFBFRBAMEhcKE1JFQ09SRF9TVEFURV9QQVNTRUQQDRIYChRSRUNPUkRfU1RBVEVfREFNQUdFRBAOEhkKFVJFQ09SRF9TVEFURV9GSUxURVJFRBAPMtwNCgxHcm91cFNlcnZpY2USPgoHUmVjZWl2ZRIYLmtlbGRhLnYxLlJlY2VpdmVSZXF1ZXN0Ghkua2VsZGEudjEuUmVjZWl2ZVJlc3BvbnNlEjsKBlNldHRsZRIXLmtlbGRhLnYxLlNldHRsZVJlcXVlc3QaGC5rZWxkYS52MS5TZXR0bGVSZXNwb25zZRJWCg9DYW5jZWxTY2hlZHVsZWQSIC5rZWxkYS52MS5DYW5jZWxTY2hlZHVsZWRSZXF1ZXN0GiEua2VsZGEudjEuQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2USSgoLQ3JlYXRlR3JvdXASHC5rZWxkYS52MS5DcmVhdGVHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5DcmVhdGVHcm91cFJlc3BvbnNlEkcKCkxpc3RHcm91cHMSGy5rZWxkYS52MS5MaXN0R3JvdXBzUmVxdWVzdBocLmtlbGRhLnYxLkxpc3RHcm91cHNSZXNwb25zZRJQCg1EZXNjcmliZUdyb3VwEh4ua2VsZGEudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaHy5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2USUwoORGVzY3JpYmVSZWNvcmQSHy5rZWxkYS52MS5EZXNjcmliZVJlY29yZFJlcXVlc3QaIC5rZWxkYS52MS5EZXNjcmliZVJlY29yZFJlc3BvbnNlEl4KEExpc3RHcm91cFJlY29yZHMSIS5rZWxkYS52MS5MaXN0R3JvdXBSZWNvcmRzUmVxdWVzdBoiLmtlbGRhLnYxLkxpc3RHcm91cFJlY29yZHNSZXNwb25zZSIDkAIBEkoKC1ByZXZpZXdUcmltEhwua2VsZGEudjEuUHJldmlld1RyaW1SZXF1ZXN0Gh0ua2VsZGEudjEuUHJldmlld1RyaW1SZXNwb25zZRJKCgtVcGRhdGVHcm91cBIcLmtlbGRhLnYxLlVwZGF0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USSgoLRGVsZXRlR3JvdXASHC5rZWxkYS52MS5EZWxldGVHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5EZWxldGVHcm91cFJlc3BvbnNlEmUKFFJlc2V0R3JvdXBzUGFydGl0aW9uEiUua2VsZGEudjEuUmVzZXRHcm91cHNQYXJ0aXRpb25SZXF1ZXN0GiYua2VsZGEudjEuUmVzZXRHcm91cHNQYXJ0aXRpb25SZXNwb25zZRJQCg1Db21taXRPZmZzZXRzEh4ua2VsZGEudjEuQ29tbWl0T2Zmc2V0c1JlcXVlc3QaHy5rZWxkYS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USTQoMRmV0Y2hPZmZzZXRzEh0ua2VsZGEudjEuRmV0Y2hPZmZzZXRzUmVxdWVzdBoeLmtlbGRhLnYxLkZldGNoT2Zmc2V0c1Jlc3BvbnNlEk0KDFJlc2V0T2Zmc2V0cxIdLmtlbGRhLnYxLlJlc2V0T2Zmc2V0c1JlcXVlc3QaHi5rZWxkYS52MS5SZXNldE9mZnNldHNSZXNwb25zZRJWCg9MaXN0RGVhZExldHRlcnMSIC5rZWxkYS52MS5MaXN0RGVhZExldHRlcnNSZXF1ZXN0GiEua2VsZGEudjEuTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USUwoOUGVla0RlYWRMZXR0ZXISHy5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlcXVlc3QaIC5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlc3BvbnNlElkKEFJldHJ5RGVhZExldHRlcnMSIS5rZWxkYS52MS5SZXRyeURlYWRMZXR0ZXJzUmVxdWVzdBoiLmtlbGRhLnYxLlJldHJ5RGVhZExldHRlcnNSZXNwb25zZRJfChJSZWRyaXZlRGVhZExldHRlcnMSIy5rZWxkYS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0GiQua2VsZGEudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USWQoQUHVyZ2VEZWFkTGV0dGVycxIhLmtlbGRhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0GiIua2VsZGEudjEuUHVyZ2VEZWFkTGV0dGVyc1Jlc3BvbnNlElwKEURpc2NhcmREZWFkTGV0dGVyEiIua2VsZGEudjEuRGlzY2FyZERlYWRMZXR0ZXJSZXF1ZXN0GiMua2VsZGEudjEuRGlzY2FyZERlYWRMZXR0ZXJSZXNwb25zZUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
+  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSKSAgoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUSDgoGZmlsdGVyGAggASgJEh4KFmZvbGxvd19kZWNsYXJlZF9maWx0ZXIYCSABKAgixwEKD1JlY2VpdmVSZXNwb25zZRImCgZsZWFzZXMYASADKAsyFi5rZWxkYS52MS5Hcm91cFJlY29yZHMSIAoEZ2FwcxgCIAMoCzISLmtlbGRhLnYxLkdyb3VwR2FwEioKCXRocm90dGxlcxgDIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSEAoIZmlsdGVyZWQYBCABKAgSLAoJb3ZlcnJpZGVzGAUgAygLMhkua2VsZGEudjEuU2V0dGluZ092ZXJyaWRlIkkKDVNldHRsZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSKQoLc2V0dGxlbWVudHMYAiADKAsyFC5rZWxkYS52MS5TZXR0bGVtZW50IjkKDlNldHRsZVJlc3BvbnNlEicKB291dGNvbWUYASABKAsyFi5rZWxkYS52MS5Hcm91cE91dGNvbWUifQoWQ2FuY2VsU2NoZWR1bGVkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDEhUKCHRvcGljX2lkGAUgASgESACIAQFCCwoJX3RvcGljX2lkIhkKF0NhbmNlbFNjaGVkdWxlZFJlc3BvbnNlIqkCCg1Db25zdW1lckdyb3VwEgwKBG5hbWUYASABKAkSIQoEbW9kZRgCIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRIlCgZ0b3BpY3MYAyABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxIUCgxtZW1iZXJfY291bnQYBSABKAUSDgoGcGF1c2VkGAYgASgIEhYKDmFkZGVkX3ByZWZpeGVzGAcgAygJEhQKDHNraXBfZGFtYWdlZBgIIAEoCBIOCgZmaWx0ZXIYCSABKAkSEAoIZGVjbGFyZWQYCiADKAkSIwoFa2Fma2EYCyABKAsyFC5rZWxkYS52MS5LYWZrYUdyb3VwImgKCkthZmthR3JvdXASFQoNcHJvdG9jb2xfdHlwZRgBIAEoCRIQCghwcm90b2NvbBgCIAEoCRINCgVzdGF0ZRgDIAEoCRISCgpnZW5lcmF0aW9uGAQgASgFEg4KBnRvcGljcxgFIAMoCSKgAgoSQ3JlYXRlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEiUKBnRvcGljcxgCIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEiEKBG1vZGUYAyABKA4yEy5rZWxkYS52MS5Hcm91cE1vZGUSJgoFc3RhcnQYBCABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEiUKBmNvbmZpZxgFIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEhMKBmZpbHRlchgGIAEoCUgAiAEBEhQKDHNraXBfZGFtYWdlZBgHIAEoCBIVCg1pZl9ub3RfZXhpc3RzGAggASgIEhUKDXZhbGlkYXRlX29ubHkYCSABKAhCCQoHX2ZpbHRlciJOChNDcmVhdGVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBIPCgdjcmVhdGVkGAIgASgIIkoKEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKAUSEgoKcGFnZV90b2tlbhgDIAEoCSJyChJMaXN0R3JvdXBzUmVzcG9uc2USJwoGZ3JvdXBzGAEgAygLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSGgoSZGFtYWdlZF9wYXJ0aXRpb25zGAMgAygFIiUKFERlc2NyaWJlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIu8CChVEZXNjcmliZUdyb3VwUmVzcG9uc2USJgoFZ3JvdXAYASABKAsyFy5rZWxkYS52MS5Db25zdW1lckdyb3VwEg0KBWVwb2NoGAIgASgEEiYKB21lbWJlcnMYAyADKAsyFS5rZWxkYS52MS5Hcm91cE1lbWJlchIsCgpwYXJ0aXRpb25zGAQgAygLMhgua2VsZGEudjEuR3JvdXBQYXJ0aXRpb24SJQoGY291bnRzGAUgASgLMhUua2VsZGEudjEuR3JvdXBDb3VudHMSKgoJdGhyb3R0bGVzGAYgAygLMhcua2VsZGEudjEuR3JvdXBUaHJvdHRsZRIdChVjb29yZGluYXRvcl9wYXJ0aXRpb24YByABKAUSFgoOY29vcmRpbmF0b3JfaWQYCCABKAQSGQoRaGFzX2hpZGRlbl90b3BpY3MYCSABKAgSJAoGc3RhbGxzGAogAygLMhQua2VsZGEudjEuR3JvdXBTdGFsbCLTAgoLR3JvdXBDb3VudHMSEgoKcmViYWxhbmNlcxgBIAEoAxINCgVhY2tlZBgCIAEoAxIUCgxyZWRlbGl2ZXJpZXMYAyABKAMSFAoMZGVhZF9sZXR0ZXJzGAQgASgDEg8KB2V4cGlyZWQYBSABKAMSDwoHc2tpcHBlZBgGIAEoAxIPCgdkcm9wcGVkGAcgASgDEhsKE3JlZGVsaXZlcmllc19uYWNrZWQYCCABKAMSIgoacmVkZWxpdmVyaWVzX2xlYXNlX2V4cGlyZWQYCSABKAMSIAoYcmVkZWxpdmVyaWVzX21lbWJlcl9sb3N0GAogASgDEh0KFXJlZGVsaXZlcmllc19yZWxlYXNlZBgLIAEoAxIdChVyZWRlbGl2ZXJpZXNfcmVkcml2ZW4YDCABKAMSDwoHZGFtYWdlZBgNIAEoAxIQCghmaWx0ZXJlZBgOIAEoAyKAAgoLR3JvdXBNZW1iZXISEQoJbWVtYmVyX2lkGAEgASgJEhEKCWlzX3N0YXRpYxgCIAEoCBIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLk1lbWJlclN0YXRlEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEhYKDmNsaWVudF92ZXJzaW9uGAUgASgJEgwKBHJhY2sYBiABKAkSDwoHbm9kZV9pZBgHIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYCCABKAUSFgoObGVhc2VkX3JlY29yZHMYCSABKAMSJQoGdG9waWNzGAogASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3Mi1gIKDkdyb3VwUGFydGl0aW9uEikKCHBvc2l0aW9uGAEgASgLMhcua2VsZGEudjEuR3JvdXBQb3NpdGlvbhIRCgltZW1iZXJfaWQYAiABKAkSDQoFZXBvY2gYAyABKAQSEAoIcmV2b2tpbmcYBCABKAgSFgoObGVhc2VkX3JlY29yZHMYBSABKAMSFwoPZGVsYXllZF9yZWNvcmRzGAYgASgDEhkKEXNjaGVkdWxlZF9yZWNvcmRzGAcgASgDEhcKD2Jsb2NrZWRfcmVjb3JkcxgIIAEoAxIUCgxsb3N0X3JlY29yZHMYCSABKAMSHQoQbG9nX3N0YXJ0X29mZnNldBgKIAEoA0gAiAEBEhAKCHRvcGljX2lkGAsgASgEEiQKBXN0YWxsGAwgASgOMhUua2VsZGEudjEuU3RhbGxSZWFzb25CEwoRX2xvZ19zdGFydF9vZmZzZXQihwIKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIlCgZ0b3BpY3MYAiABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYAyABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxITCgZwYXVzZWQYBCABKAhIAIgBARIZCgxza2lwX2RhbWFnZWQYBSABKAhIAYgBARITCgZmaWx0ZXIYBiABKAlIAogBARIRCgl1bmRlY2xhcmUYByADKAkSFQoNdmFsaWRhdGVfb25seRgIIAEoCEIJCgdfcGF1c2VkQg8KDV9za2lwX2RhbWFnZWRCCQoHX2ZpbHRlciI9ChNVcGRhdGVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cCIjChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJNChRDb21taXRPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRImCgdvZmZzZXRzGAIgAygLMhUua2VsZGEudjEuR3JvdXBPZmZzZXQiFwoVQ29tbWl0T2Zmc2V0c1Jlc3BvbnNlIjMKE0ZldGNoT2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkiPgoURmV0Y2hPZmZzZXRzUmVzcG9uc2USJgoHb2Zmc2V0cxgBIAMoCzIVLmtlbGRhLnYxLkdyb3VwT2Zmc2V0Iv4BChNSZXNldE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKAUSKwoIcG9zaXRpb24YBCABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uSAASEAoGYWdvX21zGAUgASgDSAASDwoHZHJ5X3J1bhgGIAEoCBINCgVmb3JjZRgHIAEoCBIVCgh0b3BpY19pZBgIIAEoBEgBiAEBEigKCXByZXZpZXdlZBgJIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJlc2V0QggKBnRhcmdldEILCglfdG9waWNfaWQiPQoUUmVzZXRPZmZzZXRzUmVzcG9uc2USJQoGcmVzZXRzGAEgAygLMhUua2VsZGEudjEuT2Zmc2V0UmVzZXQivAEKC09mZnNldFJlc2V0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIYCgtmcm9tX29mZnNldBgDIAEoA0gAiAEBEhEKCXRvX29mZnNldBgEIAEoAxIXCg9kcm9wcGVkX3JlY29yZHMYBSABKAMSHwoXZHJvcHBlZF93YWl0aW5nX3JlY29yZHMYBiABKAMSFAoMa2VwdF9yZWNvcmRzGAcgASgDQg4KDF9mcm9tX29mZnNldCJ8ChVEZXNjcmliZVJlY29yZFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAxIVCgh0b3BpY19pZBgFIAEoBEgAiAEBQgsKCV90b3BpY19pZCL9AQoWRGVzY3JpYmVSZWNvcmRSZXNwb25zZRIkCgVzdGF0ZRgBIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlEhAKCGF0dGVtcHRzGAIgASgFEi0KCmxhc3RfY2F1c2UYAyABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2USEQoJbWVtYmVyX2lkGAQgASgJEhoKDXVudGlsX3RpbWVfbXMYBSABKANIAIgBARIQCghpc29sYXRlZBgGIAEoCBIpCgtkZWFkX2xldHRlchgHIAEoCzIULmtlbGRhLnYxLkRlYWRMZXR0ZXJCEAoOX3VudGlsX3RpbWVfbXMidQoXTGlzdEdyb3VwUmVjb3Jkc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSJAoFc3RhdGUYAiABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIRCglwYWdlX3NpemUYAyABKAUSEgoKcGFnZV90b2tlbhgEIAEoCSJbChhMaXN0R3JvdXBSZWNvcmRzUmVzcG9uc2USJgoHcmVjb3JkcxgBIAMoCzIVLmtlbGRhLnYxLkdyb3VwUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKcAQoLR3JvdXBSZWNvcmQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAxISCgplbmRfb2Zmc2V0GAUgASgDEjUKC2Rlc2NyaXB0aW9uGAYgASgLMiAua2VsZGEudjEuRGVzY3JpYmVSZWNvcmRSZXNwb25zZSJ7ChJQcmV2aWV3VHJpbVJlcXVlc3QSDQoFdG9waWMYASABKAkSMgoKcGFydGl0aW9ucxgCIAMoCzIeLmtlbGRhLnYxLlBhcnRpdGlvblRyaW1QcmV2aWV3EhUKCHRvcGljX2lkGAMgASgESACIAQFCCwoJX3RvcGljX2lkIlwKFFBhcnRpdGlvblRyaW1QcmV2aWV3EhEKCXBhcnRpdGlvbhgBIAEoBRIXCg1iZWZvcmVfb2Zmc2V0GAIgASgDSAASDQoDYWxsGAMgASgISABCCQoHcmVjb3JkcyI6ChNQcmV2aWV3VHJpbVJlc3BvbnNlEiMKBmxvc3NlcxgBIAMoCzITLmtlbGRhLnYxLkdyb3VwTG9zcyJECglHcm91cExvc3MSDQoFZ3JvdXAYASABKAkSDwoHcmVjb3JkcxgCIAEoAxIXCg93YWl0aW5nX3JlY29yZHMYAyABKAMiQwobUmVzZXRHcm91cHNQYXJ0aXRpb25SZXF1ZXN0EhYKCXBhcnRpdGlvbhgBIAEoBUgAiAEBQgwKCl9wYXJ0aXRpb24iHgocUmVzZXRHcm91cHNQYXJ0aXRpb25SZXNwb25zZSp9CgtNZW1iZXJTdGF0ZRIcChhNRU1CRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIXChNNRU1CRVJfU1RBVEVfQUNUSVZFEAESHQoZTUVNQkVSX1NUQVRFX0RJU0NPTk5FQ1RFRBACEhgKFE1FTUJFUl9TVEFURV9TVEFMTEVEEAMqsAMKC1JlY29yZFN0YXRlEhwKGFJFQ09SRF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFJFQ09SRF9TVEFURV9QRU5ESU5HEAESGgoWUkVDT1JEX1NUQVRFX1NDSEVEVUxFRBACEhgKFFJFQ09SRF9TVEFURV9CTE9DS0VEEAMSFgoSUkVDT1JEX1NUQVRFX1JFQURZEAQSFwoTUkVDT1JEX1NUQVRFX0xFQVNFRBAFEhgKFFJFQ09SRF9TVEFURV9ERUxBWUVEEAYSFQoRUkVDT1JEX1NUQVRFX0RPTkUQBxIcChhSRUNPUkRfU1RBVEVfREVBRF9MRVRURVIQCBIYChRSRUNPUkRfU1RBVEVfRVhQSVJFRBAJEhoKFlJFQ09SRF9TVEFURV9DQU5DRUxMRUQQChIVChFSRUNPUkRfU1RBVEVfTE9TVBALEhgKFFJFQ09SRF9TVEFURV9EUk9QUEVEEAwSFwoTUkVDT1JEX1NUQVRFX1BBU1NFRBANEhgKFFJFQ09SRF9TVEFURV9EQU1BR0VEEA4SGQoVUkVDT1JEX1NUQVRFX0ZJTFRFUkVEEA8y3A0KDEdyb3VwU2VydmljZRI+CgdSZWNlaXZlEhgua2VsZGEudjEuUmVjZWl2ZVJlcXVlc3QaGS5rZWxkYS52MS5SZWNlaXZlUmVzcG9uc2USOwoGU2V0dGxlEhcua2VsZGEudjEuU2V0dGxlUmVxdWVzdBoYLmtlbGRhLnYxLlNldHRsZVJlc3BvbnNlElYKD0NhbmNlbFNjaGVkdWxlZBIgLmtlbGRhLnYxLkNhbmNlbFNjaGVkdWxlZFJlcXVlc3QaIS5rZWxkYS52MS5DYW5jZWxTY2hlZHVsZWRSZXNwb25zZRJKCgtDcmVhdGVHcm91cBIcLmtlbGRhLnYxLkNyZWF0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLkNyZWF0ZUdyb3VwUmVzcG9uc2USRwoKTGlzdEdyb3VwcxIbLmtlbGRhLnYxLkxpc3RHcm91cHNSZXF1ZXN0Ghwua2VsZGEudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlElAKDURlc2NyaWJlR3JvdXASHi5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZRJTCg5EZXNjcmliZVJlY29yZBIfLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVxdWVzdBogLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USXgoQTGlzdEdyb3VwUmVjb3JkcxIhLmtlbGRhLnYxLkxpc3RHcm91cFJlY29yZHNSZXF1ZXN0GiIua2VsZGEudjEuTGlzdEdyb3VwUmVjb3Jkc1Jlc3BvbnNlIgOQAgESSgoLUHJldmlld1RyaW0SHC5rZWxkYS52MS5QcmV2aWV3VHJpbVJlcXVlc3QaHS5rZWxkYS52MS5QcmV2aWV3VHJpbVJlc3BvbnNlEkoKC1VwZGF0ZUdyb3VwEhwua2VsZGEudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuVXBkYXRlR3JvdXBSZXNwb25zZRJKCgtEZWxldGVHcm91cBIcLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USZQoUUmVzZXRHcm91cHNQYXJ0aXRpb24SJS5rZWxkYS52MS5SZXNldEdyb3Vwc1BhcnRpdGlvblJlcXVlc3QaJi5rZWxkYS52MS5SZXNldEdyb3Vwc1BhcnRpdGlvblJlc3BvbnNlElAKDUNvbW1pdE9mZnNldHMSHi5rZWxkYS52MS5Db21taXRPZmZzZXRzUmVxdWVzdBofLmtlbGRhLnYxLkNvbW1pdE9mZnNldHNSZXNwb25zZRJNCgxGZXRjaE9mZnNldHMSHS5rZWxkYS52MS5GZXRjaE9mZnNldHNSZXF1ZXN0Gh4ua2VsZGEudjEuRmV0Y2hPZmZzZXRzUmVzcG9uc2USTQoMUmVzZXRPZmZzZXRzEh0ua2VsZGEudjEuUmVzZXRPZmZzZXRzUmVxdWVzdBoeLmtlbGRhLnYxLlJlc2V0T2Zmc2V0c1Jlc3BvbnNlElYKD0xpc3REZWFkTGV0dGVycxIgLmtlbGRhLnYxLkxpc3REZWFkTGV0dGVyc1JlcXVlc3QaIS5rZWxkYS52MS5MaXN0RGVhZExldHRlcnNSZXNwb25zZRJTCg5QZWVrRGVhZExldHRlchIfLmtlbGRhLnYxLlBlZWtEZWFkTGV0dGVyUmVxdWVzdBogLmtlbGRhLnYxLlBlZWtEZWFkTGV0dGVyUmVzcG9uc2USWQoQUmV0cnlEZWFkTGV0dGVycxIhLmtlbGRhLnYxLlJldHJ5RGVhZExldHRlcnNSZXF1ZXN0GiIua2VsZGEudjEuUmV0cnlEZWFkTGV0dGVyc1Jlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLmtlbGRhLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC5rZWxkYS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJZChBQdXJnZURlYWRMZXR0ZXJzEiEua2VsZGEudjEuUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QaIi5rZWxkYS52MS5QdXJnZURlYWRMZXR0ZXJzUmVzcG9uc2USXAoRRGlzY2FyZERlYWRMZXR0ZXISIi5rZWxkYS52MS5EaXNjYXJkRGVhZExldHRlclJlcXVlc3QaIy5rZWxkYS52MS5EaXNjYXJkRGVhZExldHRlclJlc3BvbnNlQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
 
 /**
  * Asks for records of a queue.
@@ -283,7 +283,7 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
   mode: GroupMode;
 
   /**
-   * Topics. Absent: it has only offsets from CommitOffsets.
+   * Topics. Absent: it has only offsets from CommitOffsets, or only Kafka's clients have used it.
    *
    * @generated from field: kelda.v1.GroupTopics topics = 3;
    */
@@ -344,6 +344,13 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
    * @generated from field: repeated string declared = 10;
    */
   declared: string[];
+
+  /**
+   * Set if Kafka's clients have used it last. While it has members of theirs, Subscribe and a new filter fail with GROUP_ACTIVE.
+   *
+   * @generated from field: kelda.v1.KafkaGroup kafka = 11;
+   */
+  kafka?: KafkaGroup | undefined;
 };
 
 /**
@@ -352,6 +359,55 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
  */
 export const ConsumerGroupSchema: GenMessage<ConsumerGroup> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group_service, 6);
+
+/**
+ * A consumer group as Kafka's clients use it.
+ *
+ * @generated from message kelda.v1.KafkaGroup
+ */
+export type KafkaGroup = Message<"kelda.v1.KafkaGroup"> & {
+  /**
+   * The kind of its members, such as "consumer" or "connect". Empty: it has only had commits.
+   *
+   * @generated from field: string protocol_type = 1;
+   */
+  protocolType: string;
+
+  /**
+   * The assignor that the members have chosen, such as "range". Empty: it has no members.
+   *
+   * @generated from field: string protocol = 2;
+   */
+  protocol: string;
+
+  /**
+   * "Empty", "PreparingRebalance", "CompletingRebalance" or "Stable".
+   *
+   * @generated from field: string state = 3;
+   */
+  state: string;
+
+  /**
+   * It rises with each rebalance.
+   *
+   * @generated from field: int32 generation = 4;
+   */
+  generation: number;
+
+  /**
+   * If ConsumerGroup.topics is absent: the first 100 topics that have subscribers or offsets.
+   *
+   * @generated from field: repeated string topics = 5;
+   */
+  topics: string[];
+};
+
+/**
+ * Describes the message kelda.v1.KafkaGroup.
+ * Use `create(KafkaGroupSchema)` to create a new message.
+ */
+export const KafkaGroupSchema: GenMessage<KafkaGroup> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 7);
 
 /**
  * Asks for a consumer group to be created.
@@ -428,7 +484,7 @@ export type CreateGroupRequest = Message<"kelda.v1.CreateGroupRequest"> & {
  * Use `create(CreateGroupRequestSchema)` to create a new message.
  */
 export const CreateGroupRequestSchema: GenMessage<CreateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 7);
+  messageDesc(file_kelda_v1_group_service, 8);
 
 /**
  * The consumer group exists, or would with validate_only.
@@ -456,7 +512,7 @@ export type CreateGroupResponse = Message<"kelda.v1.CreateGroupResponse"> & {
  * Use `create(CreateGroupResponseSchema)` to create a new message.
  */
 export const CreateGroupResponseSchema: GenMessage<CreateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 8);
+  messageDesc(file_kelda_v1_group_service, 9);
 
 /**
  * Asks for a page of consumer groups.
@@ -491,7 +547,7 @@ export type ListGroupsRequest = Message<"kelda.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 9);
+  messageDesc(file_kelda_v1_group_service, 10);
 
 /**
  * A page of consumer groups.
@@ -526,7 +582,7 @@ export type ListGroupsResponse = Message<"kelda.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 10);
+  messageDesc(file_kelda_v1_group_service, 11);
 
 /**
  * Asks about a consumer group.
@@ -547,7 +603,7 @@ export type DescribeGroupRequest = Message<"kelda.v1.DescribeGroupRequest"> & {
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 11);
+  messageDesc(file_kelda_v1_group_service, 12);
 
 /**
  * State of a consumer group.
@@ -631,7 +687,7 @@ export type DescribeGroupResponse = Message<"kelda.v1.DescribeGroupResponse"> & 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 12);
+  messageDesc(file_kelda_v1_group_service, 13);
 
 /**
  * What has happened in a consumer group.
@@ -743,7 +799,7 @@ export type GroupCounts = Message<"kelda.v1.GroupCounts"> & {
  * Use `create(GroupCountsSchema)` to create a new message.
  */
 export const GroupCountsSchema: GenMessage<GroupCounts> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 13);
+  messageDesc(file_kelda_v1_group_service, 14);
 
 /**
  * A member of a consumer group.
@@ -780,7 +836,7 @@ export type GroupMember = Message<"kelda.v1.GroupMember"> & {
   clientAddress: string;
 
   /**
-   * SubscribeHello.client_version.
+   * SubscribeHello.client_version, or the client.id of one of Kafka's clients.
    *
    * @generated from field: string client_version = 5;
    */
@@ -827,7 +883,7 @@ export type GroupMember = Message<"kelda.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 14);
+  messageDesc(file_kelda_v1_group_service, 15);
 
 /**
  * A partition of a consumer group.
@@ -926,7 +982,7 @@ export type GroupPartition = Message<"kelda.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 15);
+  messageDesc(file_kelda_v1_group_service, 16);
 
 /**
  * Changes a consumer group. Absent fields stay as they are.
@@ -999,7 +1055,7 @@ export type UpdateGroupRequest = Message<"kelda.v1.UpdateGroupRequest"> & {
  * Use `create(UpdateGroupRequestSchema)` to create a new message.
  */
 export const UpdateGroupRequestSchema: GenMessage<UpdateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 16);
+  messageDesc(file_kelda_v1_group_service, 17);
 
 /**
  * The consumer group is changed.
@@ -1020,7 +1076,7 @@ export type UpdateGroupResponse = Message<"kelda.v1.UpdateGroupResponse"> & {
  * Use `create(UpdateGroupResponseSchema)` to create a new message.
  */
 export const UpdateGroupResponseSchema: GenMessage<UpdateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 17);
+  messageDesc(file_kelda_v1_group_service, 18);
 
 /**
  * Asks to delete a consumer group.
@@ -1041,7 +1097,7 @@ export type DeleteGroupRequest = Message<"kelda.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 18);
+  messageDesc(file_kelda_v1_group_service, 19);
 
 /**
  * The consumer group is deleted.
@@ -1056,7 +1112,7 @@ export type DeleteGroupResponse = Message<"kelda.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 19);
+  messageDesc(file_kelda_v1_group_service, 20);
 
 /**
  * Stores offsets.
@@ -1084,7 +1140,7 @@ export type CommitOffsetsRequest = Message<"kelda.v1.CommitOffsetsRequest"> & {
  * Use `create(CommitOffsetsRequestSchema)` to create a new message.
  */
 export const CommitOffsetsRequestSchema: GenMessage<CommitOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 20);
+  messageDesc(file_kelda_v1_group_service, 21);
 
 /**
  * The offsets are fsynced on a quorum.
@@ -1099,7 +1155,7 @@ export type CommitOffsetsResponse = Message<"kelda.v1.CommitOffsetsResponse"> & 
  * Use `create(CommitOffsetsResponseSchema)` to create a new message.
  */
 export const CommitOffsetsResponseSchema: GenMessage<CommitOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 21);
+  messageDesc(file_kelda_v1_group_service, 22);
 
 /**
  * Asks for stored offsets.
@@ -1127,7 +1183,7 @@ export type FetchOffsetsRequest = Message<"kelda.v1.FetchOffsetsRequest"> & {
  * Use `create(FetchOffsetsRequestSchema)` to create a new message.
  */
 export const FetchOffsetsRequestSchema: GenMessage<FetchOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 22);
+  messageDesc(file_kelda_v1_group_service, 23);
 
 /**
  * Stored offsets.
@@ -1149,7 +1205,7 @@ export type FetchOffsetsResponse = Message<"kelda.v1.FetchOffsetsResponse"> & {
  * Use `create(FetchOffsetsResponseSchema)` to create a new message.
  */
 export const FetchOffsetsResponseSchema: GenMessage<FetchOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 23);
+  messageDesc(file_kelda_v1_group_service, 24);
 
 /**
  * Moves a consumer group.
@@ -1236,7 +1292,7 @@ export type ResetOffsetsRequest = Message<"kelda.v1.ResetOffsetsRequest"> & {
  * Use `create(ResetOffsetsRequestSchema)` to create a new message.
  */
 export const ResetOffsetsRequestSchema: GenMessage<ResetOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 24);
+  messageDesc(file_kelda_v1_group_service, 25);
 
 /**
  * What a reset has changed, or would change.
@@ -1257,7 +1313,7 @@ export type ResetOffsetsResponse = Message<"kelda.v1.ResetOffsetsResponse"> & {
  * Use `create(ResetOffsetsResponseSchema)` to create a new message.
  */
 export const ResetOffsetsResponseSchema: GenMessage<ResetOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 25);
+  messageDesc(file_kelda_v1_group_service, 26);
 
 /**
  * The reset of one partition.
@@ -1320,7 +1376,7 @@ export type OffsetReset = Message<"kelda.v1.OffsetReset"> & {
  * Use `create(OffsetResetSchema)` to create a new message.
  */
 export const OffsetResetSchema: GenMessage<OffsetReset> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 26);
+  messageDesc(file_kelda_v1_group_service, 27);
 
 /**
  * Names a record.
@@ -1369,7 +1425,7 @@ export type DescribeRecordRequest = Message<"kelda.v1.DescribeRecordRequest"> & 
  * Use `create(DescribeRecordRequestSchema)` to create a new message.
  */
 export const DescribeRecordRequestSchema: GenMessage<DescribeRecordRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 27);
+  messageDesc(file_kelda_v1_group_service, 28);
 
 /**
  * What became of a record.
@@ -1432,7 +1488,7 @@ export type DescribeRecordResponse = Message<"kelda.v1.DescribeRecordResponse"> 
  * Use `create(DescribeRecordResponseSchema)` to create a new message.
  */
 export const DescribeRecordResponseSchema: GenMessage<DescribeRecordResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 28);
+  messageDesc(file_kelda_v1_group_service, 29);
 
 /**
  * Asks for a page of the records of a consumer group.
@@ -1475,7 +1531,7 @@ export type ListGroupRecordsRequest = Message<"kelda.v1.ListGroupRecordsRequest"
  * Use `create(ListGroupRecordsRequestSchema)` to create a new message.
  */
 export const ListGroupRecordsRequestSchema: GenMessage<ListGroupRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 29);
+  messageDesc(file_kelda_v1_group_service, 30);
 
 /**
  * A page of records, without those of topics that the caller may not describe.
@@ -1503,7 +1559,7 @@ export type ListGroupRecordsResponse = Message<"kelda.v1.ListGroupRecordsRespons
  * Use `create(ListGroupRecordsResponseSchema)` to create a new message.
  */
 export const ListGroupRecordsResponseSchema: GenMessage<ListGroupRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 30);
+  messageDesc(file_kelda_v1_group_service, 31);
 
 /**
  * An unsettled record, or consecutive records that ended in the same way.
@@ -1559,7 +1615,7 @@ export type GroupRecord = Message<"kelda.v1.GroupRecord"> & {
  * Use `create(GroupRecordSchema)` to create a new message.
  */
 export const GroupRecordSchema: GenMessage<GroupRecord> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 31);
+  messageDesc(file_kelda_v1_group_service, 32);
 
 /**
  * The fields of a DeleteRecordsRequest.
@@ -1594,7 +1650,7 @@ export type PreviewTrimRequest = Message<"kelda.v1.PreviewTrimRequest"> & {
  * Use `create(PreviewTrimRequestSchema)` to create a new message.
  */
 export const PreviewTrimRequestSchema: GenMessage<PreviewTrimRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 32);
+  messageDesc(file_kelda_v1_group_service, 33);
 
 /**
  * The fields of a PartitionTrim, so that this file builds without those of TopicService.
@@ -1638,7 +1694,7 @@ export type PartitionTrimPreview = Message<"kelda.v1.PartitionTrimPreview"> & {
  * Use `create(PartitionTrimPreviewSchema)` to create a new message.
  */
 export const PartitionTrimPreviewSchema: GenMessage<PartitionTrimPreview> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 33);
+  messageDesc(file_kelda_v1_group_service, 34);
 
 /**
  * What a DeleteRecords would cost.
@@ -1659,7 +1715,7 @@ export type PreviewTrimResponse = Message<"kelda.v1.PreviewTrimResponse"> & {
  * Use `create(PreviewTrimResponseSchema)` to create a new message.
  */
 export const PreviewTrimResponseSchema: GenMessage<PreviewTrimResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 34);
+  messageDesc(file_kelda_v1_group_service, 35);
 
 /**
  * The records that one consumer group would lose.
@@ -1694,7 +1750,7 @@ export type GroupLoss = Message<"kelda.v1.GroupLoss"> & {
  * Use `create(GroupLossSchema)` to create a new message.
  */
 export const GroupLossSchema: GenMessage<GroupLoss> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 35);
+  messageDesc(file_kelda_v1_group_service, 36);
 
 /**
  * Names a damaged partition of the topic "__groups".
@@ -1715,7 +1771,7 @@ export type ResetGroupsPartitionRequest = Message<"kelda.v1.ResetGroupsPartition
  * Use `create(ResetGroupsPartitionRequestSchema)` to create a new message.
  */
 export const ResetGroupsPartitionRequestSchema: GenMessage<ResetGroupsPartitionRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 36);
+  messageDesc(file_kelda_v1_group_service, 37);
 
 /**
  * The partition is empty, and takes consumer groups again.
@@ -1730,7 +1786,7 @@ export type ResetGroupsPartitionResponse = Message<"kelda.v1.ResetGroupsPartitio
  * Use `create(ResetGroupsPartitionResponseSchema)` to create a new message.
  */
 export const ResetGroupsPartitionResponseSchema: GenMessage<ResetGroupsPartitionResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_service, 37);
+  messageDesc(file_kelda_v1_group_service, 38);
 
 /**
  * State of a member.
