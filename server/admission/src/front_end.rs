@@ -49,7 +49,8 @@ pub trait FrontEnd: Send + Sync {
     /// Its kinds of requests.
     fn methods(&self) -> Vec<Method>;
 
-    /// Serves a connection until it ends. A write fails if the client reads nothing for a minute.
+    /// Serves a connection until it ends. A write fails if the client reads nothing for a minute. A stream that is dropped without a
+    /// shutdown is reset.
     fn serve(self: Arc<Self>, stream: Box<dyn Stream>, link: Link) -> BoxFuture<'static, ()>;
 }
 

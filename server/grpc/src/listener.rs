@@ -128,15 +128,16 @@ impl Listener {
         Ok(self.lobby.clone().run(listener))
     }
 
-    /// Closes each new connection while the result is polled, which must end when a server starts on this port.
+    /// Resets each new connection while the result is polled, which must end when a server starts on this port.
     pub fn close_connections(
         &self,
     ) -> Result<impl Future<Output = Infallible> + use<>, StartError> {
         let listener = TcpListener::from_std(self.inner.try_clone()?)?;
         Ok(async move {
             loop {
-                if listener.accept().await.is_err() {
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                match listener.accept().await {
+                    Ok((stream, _)) => reset_when_dropped(&stream),
+                    Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
                 }
             }
         })
@@ -177,6 +178,9 @@ pub(super) async fn accept(
         let (port, (stream, address)) = next(&ports, first, &mut connections).await;
         // A flood at one port must not keep the others waiting.
         first = port + 1;
+        if ports[port].hosted.is_some() {
+            reset_when_dropped(&stream);
+        }
         let connection = match connections.admit(address.ip()).await {
             Ok(connection) => connection,
             Err(_full) => {
@@ -237,6 +241,13 @@ async fn next(
             }
         }
     }
+}
+
+/// Makes a connection end with a reset unless it is shut down. Some of Kafka's clients retry a reset, but take a clean close
+/// before the first response for a wrong configuration.
+fn reset_when_dropped(stream: &TcpStream) {
+    // It fails only if the connection is lost already.
+    let _ = stream.set_zero_linger();
 }
 
 fn concerns_one_connection(error: &io::Error) -> bool {

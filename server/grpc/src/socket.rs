@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -120,6 +121,8 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.lingering.is_none() {
+            // The listener may have asked for a reset, which would discard the unsent bytes.
+            let _ = self.stream.with(|it| SockRef::from(&*it).set_linger(None));
             ready!(self.stream.with(|it| it.poll_shutdown(cx)))?;
             if !self.stopping.is_cancelled() {
                 return Poll::Ready(Ok(()));

@@ -9,7 +9,7 @@ use support::{
     TestNode,
     kafka::{Kafka, batch, fetch_request, node_with, produce_request},
 };
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{IN_FLIGHT, long_poll, produce, wait_for};
 
@@ -75,7 +75,9 @@ async fn an_idle_connection_makes_room_and_a_long_poll_stays() {
         kafka.call(ApiVersionsRequest::default()).await;
         idle.push(kafka);
     }
-    assert_eq!(idle[0].response().await, None);
+    // franz-go would not retry after a clean close.
+    let end = support::wait::soon("it is closed", idle[0].stream.read_u8()).await;
+    assert_eq!(end.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
     produce(&mut idle[3], "a").await;
     let fetched = reader.receive::<FetchRequest>().await;
     assert_eq!(fetched.topics[0].partitions[0].high_watermark, 1);

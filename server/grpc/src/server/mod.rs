@@ -141,22 +141,11 @@ impl Server {
         browsers: BrowserConfig,
         options: Options,
     ) -> Result<Self, StartError> {
-        Self::start_with_legacy((listener, None), broker, metrics, browsers, options)
+        Self::start_hosting((listener, None), None, broker, metrics, browsers, options)
     }
 
-    /// As [`Server::start`], perhaps with a second port for the contract of the first release. Both share the workers and
-    /// all limits.
-    pub fn start_with_legacy(
-        listeners: (Listener, Option<Listener>),
-        broker: &Broker,
-        metrics: Arc<Metrics>,
-        browsers: BrowserConfig,
-        options: Options,
-    ) -> Result<Self, StartError> {
-        Self::start_hosting(listeners, None, broker, metrics, browsers, options)
-    }
-
-    /// As [`Server::start_with_legacy`], perhaps with a further port whose front end speaks another protocol.
+    /// As [`Server::start`], perhaps with a second port for the contract of the first release, and one whose front end speaks
+    /// another protocol. They share the workers and all limits.
     pub fn start_hosting(
         (listener, legacy_listener): (Listener, Option<Listener>),
         hosted: Option<(Listener, MakeFrontEnd)>,
