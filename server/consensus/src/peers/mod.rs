@@ -49,7 +49,7 @@ use connect::{connector, endpoint};
 use lane::LaneSender;
 
 /// Most bytes of a message between nodes: a request of a client, or a snapshot of the fullest catalog.
-pub const MESSAGE_BYTES_MAX: usize = 5 * REQUEST_BYTES_MAX;
+pub const MESSAGE_BYTES_MAX: usize = 5 * REQUEST_BYTES_MAX + (4 << 20);
 
 /// A channel to one node that says who calls.
 pub type PeerChannel = InterceptedService<Channel, Credentials>;
