@@ -80,9 +80,12 @@ pub(crate) async fn produce(
     }
     // From here on the broker's own budget bounds the records.
     call.received.release();
+    let turn = call.connection.produce.turn();
     call.start_next();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    Ok(producing.wait(timeout.max(TIMEOUT_MIN)).await)
+    let deadline = Instant::now() + timeout.max(TIMEOUT_MIN);
+    let _turn = turn.await;
+    Ok(producing.wait(deadline).await)
 }
 
 impl Producing<'_> {
@@ -192,8 +195,8 @@ impl Producing<'_> {
         }
     }
 
-    async fn wait(mut self, timeout: Duration) -> ProduceResponse {
-        let (call, deadline) = (self.call, Instant::now() + timeout);
+    async fn wait(mut self, deadline: Instant) -> ProduceResponse {
+        let call = self.call;
         for Queued {
             place,
             attempt,

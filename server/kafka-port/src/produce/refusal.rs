@@ -34,8 +34,9 @@ impl Refusal {
                 let records = invalid.listed.iter().map(describe).collect();
                 // A violation may quote its record, which the readers of the log must not see.
                 let topic = &invalid.topic;
+                let rule = invalid.listed.first().map_or("", |it| &it.rule);
                 let logged = format!(
-                    "records do not fit the schema of topic {topic}: send bare protobuf messages of its type; the response names each fault"
+                    "a record breaks the rule {rule} of the schema of topic {topic}: send protobuf messages of its type, not JSON and without the prefix of a schema registry"
                 );
                 let mut failure = call.refuse(ErrorCode::INVALID_RECORD, logged);
                 failure.message = error.to_string();
