@@ -154,7 +154,7 @@ impl Settings {
 pub(super) fn changed_fields(old: &TopicConfig, new: &TopicConfig) -> Vec<String> {
     let changed = NUMBERS.iter().filter(|it| (it.get)(old) != (it.get)(new));
     let mut fields: Vec<_> = changed.map(|it| it.field).collect();
-    if old.compact != new.compact {
+    if old.compact != new.compact || only_compacts(old) != only_compacts(new) {
         // These three make up the policy.
         fields.extend(["compact", "retention_ms", "retention_bytes"]);
     }
