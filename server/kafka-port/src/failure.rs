@@ -18,12 +18,16 @@ pub(crate) struct Failure {
 impl Failure {
     pub(crate) fn of(api: Api, reply: &Reply) -> Self {
         let message = match reply.reason() {
-            Reason::CredentialsMissing => NO_CREDENTIALS,
-            _ => reply.message(),
+            Reason::CredentialsMissing => NO_CREDENTIALS.to_owned(),
+            // This is a consumer's first request, and its join would be refused next.
+            Reason::PermissionDenied if api == Api::FindCoordinator => {
+                format!("{}; a consumer needs --group instead", reply.message())
+            }
+            _ => reply.message().to_owned(),
         };
         Self {
             code: code_of(api, reply),
-            message: message.to_owned(),
+            message,
         }
     }
 }

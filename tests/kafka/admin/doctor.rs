@@ -24,7 +24,7 @@ async fn the_doctor_finds_a_closed_address_one_of_another_protocol_and_a_taken_p
         let nodes = operator::nodes(&cluster, 0).await?;
         nodes
             .iter()
-            .all(|it| it.kafka_address.is_some())
+            .all(|it| it.alive && it.kafka_address.is_some())
             .then_some(())
     })
     .await;
@@ -34,11 +34,9 @@ async fn the_doctor_finds_a_closed_address_one_of_another_protocol_and_a_taken_p
         cluster[0].kafka_address().unwrap().port(),
         cluster[0].address(),
     );
-    let output = Command::new(Build::This.path())
-        .env_clear()
-        .args(arguments.split(' '))
-        .output()
-        .unwrap();
+    let mut doctor = Command::new(Build::This.path());
+    doctor.env_clear().args(arguments.split(' '));
+    let output = doctor.output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     for (status, subject, text) in [
@@ -54,4 +52,14 @@ async fn the_doctor_finds_a_closed_address_one_of_another_protocol_and_a_taken_p
             "{report:#}"
         );
     }
+    cluster[1].kill();
+    eventually("the node counts as stopped", async || {
+        let nodes = operator::nodes(&cluster, 0).await?;
+        let stopped = nodes.iter().find(|it| it.name == "closed")?;
+        (!stopped.alive).then_some(())
+    })
+    .await;
+    let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+    assert!(report.contains("good advertises"), "{report}");
+    assert!(!report.contains("closed advertises"), "{report}");
 }

@@ -16,7 +16,7 @@ use crate::{
 
 const SERVER: Check = Check("server");
 const VERSIONS: Check = Check("versions");
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Why a comparison is skipped.
 pub(super) const NO_CONTACT: &str = "no node to compare with: name a running one with --server";

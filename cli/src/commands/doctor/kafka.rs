@@ -7,14 +7,15 @@ use bytes::BytesMut;
 use futures::future::join_all;
 use kelda_client::Tls;
 use kelda_kafka::{
-    Api, Limits, RequestHeader, decode_response, encode_request, messages::ApiVersionsRequest,
+    Api, Limits, RequestHeader, Response, decode_response, encode_request,
+    messages::{ApiVersionsRequest, ApiVersionsResponse},
     take_frame,
 };
 use kelda_proto::v1::Node;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::{
-    cluster::Contact,
+    cluster::{Contact, VERSION},
     finding::{Check, Finding},
 };
 use crate::{client::tls, page};
@@ -24,11 +25,11 @@ const FIX: &str = "set its --advertise-kafka-address to a host and port that lea
 const FIX_TLS: &str = "let its --advertise-kafka-address lead to its --kafka-port, with a host that its certificate names";
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// One finding for each address.
+/// One finding for each address of a running node. A stopped one may be the very node that is checked before its start.
 pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Finding> {
     let mut advertised = BTreeMap::new();
     for contact in contacts {
-        for node in &contact.reading.nodes {
+        for node in contact.reading.nodes.iter().filter(|it| it.alive) {
             if let Some(address) = &node.kafka_address {
                 advertised.entry(address).or_insert((node, contact));
             }
@@ -53,14 +54,21 @@ async fn judge(node: &Node, contact: &Contact, timeout: Duration) -> Finding {
     }
     let probing = Box::pin(probe(address, contact.security.tls.clone()));
     match tokio::time::timeout(timeout, probing).await {
-        Ok(Ok(())) => KAFKA.ok(format!("{subject}, which answers as Kafka")),
+        // During a migration, the address may still lead to the old Kafka.
+        Ok(Ok(apis))
+            if node.version == VERSION
+                && apis != ApiVersionsResponse::advertising(Api::ALL).into() =>
+        {
+            KAFKA.failed(format!("{subject}, where another broker answers"), FIX)
+        }
+        Ok(Ok(_)) => KAFKA.ok(format!("{subject}, which answers as Kafka")),
         Ok(Err((cause, fix))) => KAFKA.failed(format!("{subject}: {cause}"), fix),
         Err(_) => KAFKA.failed(format!("{subject}: no answer within {timeout:?}"), FIX),
     }
 }
 
 /// The error has the cause and the fix.
-async fn probe(address: &str, settings: Option<Tls>) -> Result<(), (String, &'static str)> {
+async fn probe(address: &str, settings: Option<Tls>) -> Result<Response, (String, &'static str)> {
     let stream = page::connect(address)
         .await
         .map_err(|it| (it.to_string(), FIX))?;
@@ -79,7 +87,7 @@ async fn probe(address: &str, settings: Option<Tls>) -> Result<(), (String, &'st
 /// This request needs no login, so no token goes to an address that may be wrong.
 async fn ask_versions(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-) -> Result<(), Box<dyn Error + Send + Sync>> {
+) -> Result<Response, Box<dyn Error + Send + Sync>> {
     let header = RequestHeader {
         api: Api::ApiVersions,
         version: 0,
@@ -92,8 +100,7 @@ async fn ask_versions(
     let mut received = BytesMut::new();
     while stream.read_buf(&mut received).await? > 0 {
         if let Some(frame) = take_frame(&mut received, RESPONSE_BYTES_MAX)? {
-            decode_response(&header, &frame, Limits::default())?;
-            return Ok(());
+            return Ok(decode_response(&header, &frame, Limits::default())?);
         }
     }
     Err("the connection was closed".into())

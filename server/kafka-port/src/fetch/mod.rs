@@ -42,7 +42,7 @@ const MIN_BYTES_MAX: usize = 1 << 20;
 /// Highest `max_wait_ms` that counts.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const ZSTD_SINCE_VERSION: i16 = 10;
-/// Clients keep the high watermark that they know.
+/// No client moves its position for this high watermark, though some show it to their program.
 const UNKNOWN_OFFSET: i64 = -1;
 
 struct Fetch<'a> {
