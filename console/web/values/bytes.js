@@ -66,7 +66,11 @@ export function jsonLine(record, place) {
     ...(record.error === undefined
       ? !record.json && field("value", record.value)
       : { value: null, value_base64: record.value }),
-    headers: record.headers?.map(({ key = "", value = "" }) => ({ key, ...field("value", value) })),
+    headers: record.headers?.map(({ key = "", value = "", nullValue }) => ({
+      key,
+      ...field("value", value),
+      null_value: nullValue && !value ? true : undefined,
+    })),
   });
   // JSON.stringify cannot write numbers of 64 bits.
   const literals = Object.entries({

@@ -97,6 +97,11 @@ test("a preview is one line, and a cut within a character leaves it text", () =>
   for (const size of [0, 1, 2, 3, 4]) assert.equal(sizeOf(base64("x".repeat(size))), size);
 });
 
+test("a line of JSON keeps a null header", () => {
+  const { headers } = JSON.parse(jsonLine({ headers: [{ key: "h", nullValue: true }] }));
+  assert.deepEqual(headers, [{ key: "h", value: "", null_value: true }]);
+});
+
 test("a line of JSON keeps 64 bits, a byte order mark and bytes", () => {
   const record = { key: base64("\ufeff"), value: "/w==", headers: [{}], ttlMs: "5" };
   assert.equal(
