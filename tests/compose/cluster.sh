@@ -159,6 +159,15 @@ a_volume_is_lost() {
 
 is_silent() { [[ $(json '*(node["id"] for node in it if not node["alive"])' cluster nodes) == "$1" ]]; }
 
+lists_three_brokers() { kcat -b 127.0.0.1:9091 -L | grep '3 brokers'; }
+
+the_cluster_gets_a_kafka_port() {
+    documented docs/use/kafka.md kafka
+    wait_for "each node advertises its published port" lists_three_brokers
+    timeout 60 kcat -b 127.0.0.1:9092 -C -t orders -e -q | cmp - sent
+    ok "kcat reads the old records"
+}
+
 # is_refused WHAT MESSAGE ARGUMENT...
 is_refused() {
     ! kelda "${@:3}" >refused.log 2>&1 || fail "$1 is let in"
@@ -188,6 +197,7 @@ the_leader_is_killed_under_load
 nodes_restart
 the_cluster_goes_down_and_up
 a_volume_is_lost
+the_cluster_gets_a_kafka_port
 the_cluster_becomes_secure
 docker compose down --volumes
 expect "down --volumes leaves nothing" "" "$(docker ps -aq && docker volume ls -q)"

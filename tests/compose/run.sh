@@ -18,7 +18,7 @@ grep -q "^FROM docker.io/library/rust:$rust-" Dockerfile || fail "the Dockerfile
 
 isolated=(unshare --net --mount --pid --mount-proc --kill-child)
 "${isolated[@]}" true 2>/dev/null || skip "its engine needs Linux, root and the right to create namespaces"
-tools/install docker
+tools/install docker kcat
 
 work=$(mktemp -d)
 cgroup=kelda-compose-$$

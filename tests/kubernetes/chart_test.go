@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"net"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -37,6 +38,24 @@ func TestANodeAcceptsTheArgumentsOfALargeCluster(t *testing.T) {
 			waitFor(t, func() error { return get(address(0)+":8080/health/live", address(0)) })
 		})
 	}
+}
+
+func TestTheKafkaPortIsOpenAndEachPodAdvertisesItsOwnName(t *testing.T) {
+	files := render(t, "--set=kafka.enabled=true,kafka.autoCreate=true")
+	must(t, check(files))
+	for name, expected := range map[string]string{
+		"service.yaml":     "targetPort: kafka",
+		"statefulset.yaml": "=$(POD_NAME).events-kelda-nodes.$(NAMESPACE).svc:9092",
+	} {
+		must(t, expect(strings.Contains(files[name], expected), "%q is missing from %s", expected, files[name]))
+	}
+	m, err := decode(files)
+	must(t, err)
+	spawn(t, nodeCommand(t, m, m.container(), 0, t.TempDir()))
+	waitFor(t, func() error { return get(address(0)+":8080/health/live", address(0)) })
+	connection, err := net.Dial("tcp", address(0)+":9092")
+	must(t, err)
+	must(t, connection.Close())
 }
 
 func TestRollingUpdatesNeedAKubernetesThatPausesBetweenPods(t *testing.T) {
@@ -76,6 +95,7 @@ func TestWrongValuesAreRefusedByName(t *testing.T) {
 		"updateStrategy=Recreate":               "updateStrategy",
 		"security.secret=keys":                  "security.enabled",
 		"security.auth=reprot":                  "auth",
+		"kafka.autoCreate=true":                 "kafka.enabled",
 		"image.tag=":                            "tag",
 		"storage.size=50GB":                     "size",
 		"fullnameOverride=My.Queue":             "fullnameOverride",

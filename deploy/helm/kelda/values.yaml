@@ -38,6 +38,14 @@ security:
 # Only without security: an existing secret whose entry `keys` has the gossip keys. Empty: the name of the objects, with "-gossip".
 gossipSecret: ""
 
+# Kafka's protocol on port 9092; see docs/use/kafka.md.
+kafka:
+  enabled: false
+  # Lets clients create a topic by using it, as many connectors expect.
+  autoCreate: false
+  # Where clients reach a pod, as host:port; it may contain $(POD_NAME). Empty: the pod's name in the service NAME-nodes.
+  advertisedAddress: ""
+
 # Threads that serve connections, and as many that run partitions. Raise it with the CPU request.
 workers: 2
 # No CPU limit: throttling delays heartbeats, which causes elections.

@@ -16,3 +16,6 @@ spec:
     - {name: gossip-tcp, port: 7946, targetPort: gossip-tcp, protocol: TCP}
     - {name: gossip-udp, port: 7946, targetPort: gossip-udp, protocol: UDP}
     - {name: peer, port: 8946, targetPort: peer, protocol: TCP}
+    {{- if (.Values.kafka).enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka, protocol: TCP}
+    {{- end }}

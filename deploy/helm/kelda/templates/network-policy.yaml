@@ -29,4 +29,7 @@ spec:
               kelda-client: "true"
       ports:
         - {port: 8080, protocol: TCP}
+        {{- if (.Values.kafka).enabled }}
+        - {port: 9092, protocol: TCP}
+        {{- end }}
 {{- end }}

@@ -11,3 +11,6 @@ spec:
     app.kubernetes.io/name: {{ $name }}
   ports:
     - {name: client, port: 8080, targetPort: client, protocol: TCP}
+    {{- if (.Values.kafka).enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka, protocol: TCP}
+    {{- end }}

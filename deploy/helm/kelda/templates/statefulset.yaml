@@ -3,6 +3,9 @@
 {{- if and (not $security.enabled) (or $security.secret $security.certificateSecret $security.oidc.issuers $security.kubernetes.enabled) -}}
 {{- fail "the values under security have no effect without security.enabled=true" -}}
 {{- end -}}
+{{- if and (not (.Values.kafka).enabled) (or (.Values.kafka).autoCreate (.Values.kafka).advertisedAddress) -}}
+{{- fail "the values under kafka have no effect without kafka.enabled=true" -}}
+{{- end -}}
 {{- $scheme := include "kelda.scrapesWithTLS" . | empty | ternary dict (dict "prometheus.io/scheme" "https") -}}
 # The nodes. They need your image and a secret with their keys; see docs/run/kubernetes.md.
 apiVersion: apps/v1
@@ -126,6 +129,13 @@ spec:
             - --log-format=json
             # The default is one per core of the machine, whatever the pod requests.
             - --workers={{ .Values.workers }}
+            {{- if (.Values.kafka).enabled }}
+            - --kafka-port=9092
+            - --advertise-kafka-address={{ .Values.kafka.advertisedAddress | default (printf "$(POD_NAME).%s-nodes.$(NAMESPACE).svc:9092" $name) }}
+            {{- if .Values.kafka.autoCreate }}
+            - --kafka-auto-create
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraArgs }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -155,6 +165,9 @@ spec:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peer, containerPort: 8946, protocol: TCP}
+            {{- if (.Values.kafka).enabled }}
+            - {name: kafka, containerPort: 9092, protocol: TCP}
+            {{- end }}
           # The probes need neither TLS nor a token.
           # A node is live also while it waits for the others, whose machines may still be starting.
           startupProbe:
