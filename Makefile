@@ -17,7 +17,7 @@ T ?=
 S ?=
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups" or "kill-leader wipe": see tests/chaos/main.rs.
+# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
 # The commit of a new release, for `make record-release`.
 COMMIT ?=
@@ -103,7 +103,7 @@ bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ an
 	target/release/kelda-bench $(BENCH)
 	python3 -B bench/report
 
-chaos: build ## Injects faults into clusters under load for some forty minutes, and writes bench/results/ (CHAOS="--scale 0.1" for less).
+chaos: build ## Injects faults into clusters under load for some fifty minutes, and writes bench/results/ (CHAOS="--scale 0.1" for less).
 	$(RELEASE)
 	trap 'python3 -B bench/report' EXIT; \
 		KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)
