@@ -12,7 +12,7 @@ use kelda_proto::{
 
 use crate::convert::{self, Checks};
 
-const METADATA_BYTES_MAX: usize = 1024;
+pub(super) const METADATA_BYTES_MAX: usize = 1024;
 /// Up to 12 hours, as in Amazon SQS.
 const LEASE_MS: RangeInclusive<i64> = 100..=43_200_000;
 

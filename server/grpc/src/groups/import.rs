@@ -15,6 +15,7 @@ use kelda_proto::{
     },
 };
 
+use super::checks::METADATA_BYTES_MAX;
 use crate::convert::Checks;
 
 /// Epochs and ids of leases count on from the imported ones, and must stay below 2^53.
@@ -92,7 +93,7 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
         "must be 0 to 2^62",
     );
     for (index, partition) in page.partitions.iter().enumerate() {
-        if let Some(rule) = broken_rule(partition) {
+        if let Some(rule) = broken_rule(partition, page.mode()) {
             checks.fail(format!("page.partitions[{index}]"), rule);
         }
     }
@@ -119,12 +120,14 @@ fn terms(page: &GroupExport) -> GroupTerms {
     terms
 }
 
-fn broken_rule(partition: &ExportedPartition) -> Option<String> {
+fn broken_rule(partition: &ExportedPartition, mode: GroupMode) -> Option<String> {
     let records = || partition.records.iter();
-    if partition.metadata.len() > CLASSIC_METADATA_BYTES_MAX {
-        Some(format!(
-            "must have at most {CLASSIC_METADATA_BYTES_MAX} bytes of metadata"
-        ))
+    let bytes_max = match mode {
+        GroupMode::Log => CLASSIC_METADATA_BYTES_MAX,
+        _ => METADATA_BYTES_MAX,
+    };
+    if partition.metadata.len() > bytes_max {
+        Some(format!("must have at most {bytes_max} bytes of metadata"))
     } else if records().any(|it| it.detail.len() > DETAIL_BYTES_MAX) {
         Some(format!(
             "must have details of at most {DETAIL_BYTES_MAX} bytes"
