@@ -169,13 +169,13 @@ async fn reconsider(
     if !lacks_grant || !(call.is_enforced || protects_audit) {
         return call.refuse(denied, protects_audit);
     }
-    // A request of Kafka goes on after a refusal, and may name thousands of topics.
+    // A request of Kafka goes on after a refusal, and may name thousands of topics. So the second refusal ends the catch-ups.
     let is_current = match call.was_current.get() {
         Some(was_current) => *was_current,
         None => call.caller.authenticator.catch_up().await,
     };
     let acquired = call.acquire(operation, resource);
-    if acquired.is_err() {
+    if acquired.is_err() && call.was_refused() {
         call.was_current.get_or_init(|| is_current);
     }
     match acquired {

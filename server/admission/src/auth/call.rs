@@ -46,7 +46,7 @@ pub(super) struct Call {
     pub(super) was_authenticated: bool,
     /// Whether it has passed a check of a permission.
     pub(super) was_allowed: AtomicBool,
-    /// Whether the grants were current when it first lacked one.
+    /// Whether the grants were current at its second refusal.
     pub(super) was_current: OnceLock<bool>,
     /// Whether it was allowed to delete, trim or alter the audit log.
     manages_audit: AtomicBool,
