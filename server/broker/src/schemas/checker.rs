@@ -21,8 +21,6 @@ const JSON_COST: usize = 32;
 /// Steps for the searches in all JSON values of a request, as many as their validation gets.
 const JSON_STEPS_MAX: usize = 64_000_000;
 
-const CONFLUENT_ENVELOPE: &str = "begins with a zero byte, as the envelope of Confluent's Schema Registry does: send the bare protobuf message";
-
 // Every value that a record can hold has its JSON, and the other way round.
 const _: () = assert!(json::VALUE_BYTES_MAX == RECORD_BYTES_MAX);
 
@@ -109,10 +107,6 @@ impl Pass<'_> {
                 Ok(()) => self.found.checked += 1,
                 Err(_) if self.batch.is_exhausted() => {
                     self.found.unchecked_from = Some(self.index as usize);
-                }
-                // A zero byte, a schema's id and a message's index. No protobuf message begins with a zero byte.
-                Err(found) if matches!(value, [0, _, _, _, _, _, ..]) => {
-                    self.note(&found.field, &found.rule, CONFLUENT_ENVELOPE);
                 }
                 Err(found) => self.note(&found.field, &found.rule, &found.message),
             }
