@@ -149,7 +149,9 @@ func report(step string, err error) {
 		return
 	}
 	log.Printf("%s: %v", step, err)
-	if !kgo.IsRetryableBrokerErr(err) && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, io.EOF) {
+	// A starting node resets connections, sometimes before the dial has returned.
+	isDown := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
+	if !kgo.IsRetryableBrokerErr(err) && !isDown {
 		emit("Failed", fmt.Sprintf("%s: %v", step, err))
 	}
 }
