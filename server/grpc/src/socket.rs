@@ -169,7 +169,7 @@ mod tests {
     async fn full_frames_are_held_back_only_until_their_writer_waits_or_ends() {
         let (_client, mut socket) = pair().await;
         let tcp = socket.stream.clone();
-        let is_corked = || tcp.with(|it| socket2::SockRef::from(&*it).tcp_cork().unwrap());
+        let is_corked = || tcp.with(|it| SockRef::from(&*it).tcp_cork().unwrap());
         let mut corks = |bytes: usize| {
             let mut cx = Context::from_waker(std::task::Waker::noop());
             let _ = Pin::new(&mut socket)
