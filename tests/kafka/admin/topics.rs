@@ -5,16 +5,14 @@ use support::kafka::node;
 
 use super::{create, new_topic, topic};
 
-#[tokio::test]
-async fn each_new_topic_has_its_own_outcome_and_validation_creates_none() {
-    let (node, mut kafka) = node().await;
-    node.create_topic("taken", 1).await;
+/// Topics to create, each with its code and a part of its message.
+fn creations() -> Vec<(CreateTopicsRequestTopic, ErrorCode, &'static str)> {
     let mut assigned = new_topic("assigned", -1, -1, "");
     assigned.assignments.push(CreateTopicsRequestAssignment {
         partition_index: 0,
         broker_ids: vec![1],
     });
-    let cases = [
+    vec![
         (new_topic("good", -1, -1, ""), ErrorCode::NONE, ""),
         (
             new_topic("taken", 1, 3, "a=1"),
@@ -61,7 +59,14 @@ async fn each_new_topic_has_its_own_outcome_and_validation_creates_none() {
             ErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "assignment",
         ),
-    ];
+    ]
+}
+
+#[tokio::test]
+async fn each_new_topic_has_its_own_outcome_and_validation_creates_none() {
+    let (node, mut kafka) = node().await;
+    node.create_topic("taken", 1).await;
+    let cases = creations();
     for (validate_only, topic_count) in [(true, 1), (false, 2)] {
         let topics = cases.iter().map(|it| it.0.clone());
         let topics = topics.chain([new_topic("e", 2, 1, "")]).collect();
