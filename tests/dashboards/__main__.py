@@ -62,6 +62,7 @@ def losses(stack: Stack) -> None:
 
 def faults(stack):
     stack.start_load("limited")
+    stack.start_kafka_errors()
     stack.holds("a quota and a missing collector alert", *alerts("ClientsThrottled", "ExportDropping"))
     stack.holds(
         "a worker that fails alerts, and the others work",

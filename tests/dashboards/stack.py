@@ -6,6 +6,7 @@ import json
 import os
 import random
 import socket
+import struct
 import subprocess
 import sys
 import threading
@@ -43,11 +44,11 @@ def wait_for(what, missing):
 
 
 def free_ports():
-    """The first of eight free ports in a row; those 1000 above are free too."""
+    """The first of eleven free ports in a row; those 1000 above are free too."""
     while True:
         first = random.randrange(10_000, 30_000)
         with contextlib.suppress(OSError):
-            for port in [*range(first, first + 8), *range(first + 1000, first + 1008)]:
+            for port in [*range(first, first + 11), *range(first + 1000, first + 1011)]:
                 with socket.socket() as probe:
                     probe.bind(("127.0.0.1", port))
             return first
@@ -72,7 +73,7 @@ def repeat(step):
 
 
 class Stack:
-    """Ports from the first on: Prometheus, three for clients, three for gossip, and a collector that is down."""
+    """Ports from the first on: Prometheus, three for clients, three for gossip, a collector that is down, and three for Kafka."""
 
     def __init__(self, kelda, work):
         self.kelda, self.work = kelda, work
@@ -103,7 +104,7 @@ class Stack:
     def start_node(self, n, floor="1MiB"):
         self.nodes[n] = self.spawn(
             f"node{n}", self.kelda, "serve", f"--node-id=node{n}", f"--data-dir=node{n}", "--workers=2",
-            f"--port={self.port + n}", f"--cluster-port={self.port + 3 + n}",
+            f"--port={self.port + n}", f"--cluster-port={self.port + 3 + n}", f"--kafka-port={self.port + 7 + n}",
             "--bootstrap-expect=3", "--seeds=" + ",".join(self.address(3 + other) for other in NODES),
             f"--free-floor-bytes={floor}", "--quotas=topic/limited:records-in=3", f"--otlp-endpoint=http://{self.address(7)}",
         )
@@ -145,6 +146,18 @@ class Stack:
         # lease_ms, attempts_max, retry_delay_ms and breaker_percent.
         config = bytes([1 << 3, 100, 2 << 3, 2, 3 << 3, 0, 6 << 3, 8])
         self.keep_calling("GroupService/Receive", field(1, b"failing") + field(2, field(1, topic.encode())) + field(5, config))
+
+    def start_kafka_errors(self) -> None:
+        """A Kafka client that keeps asking node 1 for a topic that does not exist."""
+        # Metadata in version 1, with a correlation id, no client id, and one topic.
+        request = struct.pack(">hhihih6s", 3, 1, 1, -1, 1, 6, b"absent")
+
+        def ask() -> None:
+            with socket.create_connection(("127.0.0.1", self.port + 8), timeout=5) as connection:
+                connection.sendall(len(request).to_bytes(4, "big") + request)
+                connection.recv(4096)
+
+        repeat(ask)
 
     def keep_calling(self, method, message):
         call = urllib.request.Request(
