@@ -3,7 +3,6 @@
 use support::{
     connect,
     kafka::{addresses, cluster},
-    pages::metric,
 };
 
 use super::*;
@@ -58,7 +57,7 @@ async fn a_partition_without_a_quorum_holds_up_no_other_and_resets_no_position()
     end.topics[0].name = "replicated".to_owned();
     soon("no leader vouches for the end", async {
         while kafka.call(end.clone()).await.topics[0].partitions[0].offset >= 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })
     .await;
@@ -73,7 +72,7 @@ async fn a_partition_without_a_quorum_holds_up_no_other_and_resets_no_position()
         let response = kafka.call(request).await;
         let leaderless = &response.topics[1].partitions[0];
         assert_eq!(leaderless.high_watermark, -1);
-        assert_ne!(leaderless.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+        assert_eq!(leaderless.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         assert_eq!(offsets(&first(response)), [offset]);
     }
     let failed = first(
@@ -85,4 +84,41 @@ async fn a_partition_without_a_quorum_holds_up_no_other_and_resets_no_position()
             .await,
     );
     assert_eq!(failed.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+}
+
+#[tokio::test]
+async fn a_client_that_polls_seldom_gets_a_slow_partition_in_its_turn() {
+    const PARTITIONS: usize = 12;
+
+    let mut cluster = cluster(3, &[]).await;
+    cluster.create_topic(TOPIC, PARTITIONS as i32, 1).await;
+    let slow = cluster.leader(TOPIC, 0, None).await;
+    let asked = (slow + 1) % 3;
+    let channel = connect(cluster[asked].address()).await;
+    for partition in 0..PARTITIONS {
+        append_sized(&channel, partition as i32, 1, 100).await;
+    }
+    // A response has room for one record, and the slow partition is the second.
+    let mut request = from(&[0; PARTITIONS], 1);
+    request.topics[0].partitions.swap(0, 1);
+    let mut kafka = soon("the first partition has had its turn", async {
+        loop {
+            let mut kafka = Kafka::connect(addresses(&cluster)[asked]).await;
+            let response = kafka.call(request.clone()).await;
+            let fetched = &response.topics[0].partitions;
+            if !bytes(&fetched[0]).is_empty() && fetched[1].high_watermark == 1 {
+                break kafka;
+            }
+        }
+    })
+    .await;
+    cursors_expire(cluster[asked].address()).await;
+
+    cluster[slow].pause();
+    kafka.send(request).await;
+    // Longer than a fetch waits for a client that polls often.
+    tokio::time::sleep(Duration::from_millis(1200)).await;
+    cluster[slow].resume();
+    let response = kafka.receive::<FetchRequest>().await;
+    assert_eq!(offsets(&response.topics[0].partitions[1]), [0]);
 }

@@ -1,6 +1,6 @@
 //! The sizes of responses, the budget and the quotas.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kelda_types::quota::{Key, Kind, Quota, Subject};
 
@@ -111,17 +111,8 @@ async fn read_ahead_counts_in_the_budget_until_its_client_falls_silent() {
             [offset]
         );
     }
-    let used = async || {
-        node.metric(r#"kelda_budget_used_bytes{budget="answer"}"#)
-            .await
-            .unwrap()
-    };
-    assert!(used().await >= 900_000.0);
-    eventually("the room is free", || async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        (used().await == 0.0).then_some(())
-    })
-    .await;
+    assert!(node.metric(USED_BYTES).await >= Some(900_000.0));
+    cursors_expire(node.node.address()).await;
     assert_eq!(offsets(&first(kafka.call(from(&[5], 1)).await)), [5]);
 }
 
@@ -147,4 +138,7 @@ async fn a_quota_makes_a_fetch_wait_but_holds_up_no_other_topic() {
     let response = kafka.call(both).await;
     assert_eq!(response.throttle_time_ms, 0);
     assert_eq!(offsets(&response.topics[1].partitions[0]).len(), 100);
+    let throttled = first(response);
+    assert!(offsets(&throttled).len() <= 10);
+    assert_eq!(throttled.high_watermark, 100);
 }

@@ -7,6 +7,8 @@ mod offsets;
 mod same_records;
 mod waits;
 
+use std::{net::SocketAddr, time::Duration};
+
 use kelda_kafka::{
     ErrorCode,
     batch::{Batch, BatchHeader},
@@ -20,6 +22,7 @@ use kelda_proto::{
 use support::{
     TestNode,
     kafka::{Kafka, fetch_request, node, node_with, records},
+    pages::metric,
     record,
     wait::{eventually, soon},
 };
@@ -31,6 +34,7 @@ const FOR_EVER_MS: i32 = 60_000;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST: i64 = -3;
+const USED_BYTES: &str = r#"kelda_budget_used_bytes{budget="answer"}"#;
 
 async fn node_with_topic(partitions: i32) -> (TestNode, Kafka) {
     let (node, kafka) = node().await;
@@ -78,6 +82,15 @@ async fn trim(node: &TestNode, before: i64) {
         topic_id: None,
     };
     node.topics().delete_records(request).await.unwrap();
+}
+
+/// Waits until the node has dropped the records that it has read and not sent.
+async fn cursors_expire(node: SocketAddr) {
+    eventually("the room is free", || async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        (metric(node, USED_BYTES).await == Some(0.0)).then_some(())
+    })
+    .await;
 }
 
 /// A fetch of the first partitions, each from its offset.

@@ -36,6 +36,8 @@ pub(super) struct Cursor {
     is_behind: bool,
     /// Whether the client has come back for the offset after its last response.
     is_continued: bool,
+    /// While its topic is over a quota, it only tells the bounds of the log.
+    pub(super) is_throttled: bool,
     /// The number and the time of the last fetch that has named it.
     pub(super) asked: (u64, Instant),
     /// Its place in the order in which the connection's cursors have delivered records; 0 if it has none.
@@ -91,6 +93,7 @@ impl Cursor {
             expansion: 1.0,
             is_behind: false,
             is_continued: false,
+            is_throttled: false,
             asked: (0, Instant::now()),
             served: 0,
             _permit: permit,
@@ -110,13 +113,18 @@ impl Cursor {
             .front()
             .is_some_and(|it| it.since.elapsed() >= KEEP);
         if is_old || (format != self.format && self.weight() > 0) {
-            self.ready.clear();
-            (self.ready_bytes, self.read_to) = (0, offset);
-            (self.job, self.error) = (None, None);
+            self.discard_reads();
         }
         self.format = format;
         self.is_continued = true;
         true
+    }
+
+    /// Frees its weight. It must have some, or the job that opens it would end too.
+    pub(super) fn discard_reads(&mut self) {
+        self.ready.clear();
+        (self.ready_bytes, self.read_to) = (0, self.offset);
+        (self.job, self.error) = (None, None);
     }
 
     pub(super) fn bounds(&self) -> Option<Bounds> {
@@ -140,7 +148,7 @@ impl Cursor {
 
     /// Whether its client reads on and on, so that larger and earlier reads pay.
     pub(super) fn is_catching_up(&self) -> bool {
-        self.is_continued && self.is_behind
+        self.is_continued && self.is_behind && !self.is_throttled
     }
 
     /// The error that the client gets now.
@@ -202,6 +210,9 @@ impl Cursor {
 
     /// Takes the batches that the limits and the quotas allow. The first batch of a response may exceed the limits.
     pub(super) fn take(&mut self, call: &Call, bytes_max: usize, is_first: bool) -> Option<Bytes> {
+        if self.is_throttled {
+            return None;
+        }
         if self.ready.is_empty() {
             return self.pass_lost_end();
         }

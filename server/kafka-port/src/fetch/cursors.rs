@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{Call, Failure};
 
-/// Most weight of the cursors that a fetch does not name. Java leaves a partition out while it still has records of it.
-const UNNAMED_WEIGHT_MAX: usize = 8 << 20;
+/// Most weight of the cursors that are throttled or not named. Java leaves a partition out while it still has records of it.
+const UNUSED_WEIGHT_MAX: usize = 8 << 20;
 
 type Outcome = (PartitionId, Result<Done, Error>);
 pub(super) type Joined = Result<(task::Id, Outcome), JoinError>;
@@ -47,6 +47,10 @@ pub(super) struct Cursors {
     pub(super) fetch: u64,
     /// The highest [`Cursor::served`].
     pub(super) served: u64,
+    /// Whether the cursors have expired since the last fetch. The work that this fetch leaves is then likely to be lost too.
+    pub(super) has_expired: bool,
+    /// The first partition whose records the last response has left out. It outlasts the cursors.
+    pub(super) next_turn: Option<PartitionId>,
 }
 
 impl State {
@@ -70,12 +74,20 @@ impl State {
     }
 
     /// Ends a fetch.
-    pub(super) fn park(&self, cursors: Cursors) {
+    pub(super) fn park(&self, mut cursors: Cursors) {
+        cursors.has_expired = false;
         let place = Arc::downgrade(&self.0);
         let expiry = tokio::spawn(async move {
             sleep(KEEP).await;
-            if let Some(place) = place.upgrade() {
-                place.locked().take();
+            if let Some(place) = place.upgrade()
+                && let Some(Parked { cursors, .. }) = place.locked().as_mut()
+            {
+                *cursors = Cursors {
+                    principal: cursors.principal.take(),
+                    has_expired: true,
+                    next_turn: cursors.next_turn,
+                    ..Cursors::default()
+                };
             }
         });
         *self.0.locked() = Some(Parked {
@@ -100,6 +112,12 @@ impl Cursors {
     /// Whether the running fetch has named this partition.
     pub(super) fn is_named(&self, id: PartitionId) -> bool {
         self.all.get(&id).is_some_and(|it| it.asked.0 == self.fetch)
+    }
+
+    /// Sorts the partition that has waited longest first. After an expiry, the turn goes round by id.
+    pub(super) fn rank(&mut self, id: PartitionId) -> impl Ord + use<> {
+        let turn = self.next_turn.filter(|_| self.has_expired);
+        (self.get(id).served, turn.map(|first| (id < first, id)))
     }
 
     /// Continues the cursor of a partition, or opens one at this offset.
@@ -137,15 +155,20 @@ impl Cursors {
         Ok(())
     }
 
-    /// Drops old and excess cursors among those that the running fetch has not named.
+    /// Drops old and excess cursors among those that the running fetch has not named, and the excess reads of throttled ones.
     pub(super) fn sweep(&mut self) {
         let mut weight = 0;
         self.all.retain(|_, cursor| {
             let (fetch, time) = cursor.asked;
-            if fetch == self.fetch {
+            let is_named = fetch == self.fetch;
+            if is_named && !cursor.is_throttled {
                 return true;
             }
-            let stays = time.elapsed() < KEEP && weight + cursor.weight() <= UNNAMED_WEIGHT_MAX;
+            let fits = weight + cursor.weight() <= UNUSED_WEIGHT_MAX;
+            if !fits {
+                cursor.discard_reads();
+            }
+            let stays = is_named || (fits && time.elapsed() < KEEP);
             weight += usize::from(stays) * cursor.weight();
             stays
         });

@@ -22,7 +22,10 @@ const SCARCE_READ_BYTES: usize = 256 << 10;
 const AHEAD_WEIGHT_MAX: usize = RESPONSE_BYTES_MAX / 4 * 3;
 /// For so long after its start, a fetch that has something to deliver waits for its slower partitions.
 const GRACE: Duration = Duration::from_millis(250);
+/// The same for partitions that it opens. It is longer, since they then get an error, for which KafkaJS drops the whole response.
+const OPEN_GRACE: Duration = Duration::from_secs(1);
 /// For so long, a fetch that has nothing waits for leaders and reads, even if the client does not want to wait for appends.
+/// So does a fetch after an expiry, or a client that polls seldom would never get a slow partition.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Clients repeat a failed fetch at once, so an error that is likely to come again waits so long for records of other partitions.
 pub(super) const ERROR_DELAY: Duration = Duration::from_millis(100);
@@ -44,6 +47,7 @@ struct Totals {
     busy: usize,
     /// Busy with a job that this fetch has started. An earlier job has already had its [`GRACE`].
     newly_busy: usize,
+    newly_opening: usize,
 }
 
 pub(super) struct Gathering<'a> {
@@ -130,10 +134,13 @@ impl<'a> Gathering<'a> {
         if totals.ready_bytes < self.until.bytes_min && now < self.until.deadline {
             return Some(self.until.deadline);
         }
-        let (jobs, wait) = if totals.ready_bytes > 0 || totals.failed > 0 {
-            (totals.newly_busy, GRACE)
-        } else {
+        let has_nothing = totals.ready_bytes == 0 && totals.failed == 0;
+        let (jobs, wait) = if has_nothing || self.cursors.has_expired {
             (totals.busy, PATIENCE)
+        } else if totals.newly_opening > 0 {
+            (totals.newly_opening, OPEN_GRACE)
+        } else {
+            (totals.newly_busy, GRACE)
         };
         Some(started + wait).filter(|wake| jobs > 0 && now < *wake)
     }
@@ -152,12 +159,20 @@ impl<'a> Gathering<'a> {
         if has_enough || !cursor.can_read() {
             return;
         }
-        if cursor.has_more() {
-            // The end of its wait would put it into the queue a second time.
-            cursor.job = None;
-            self.queue.push_back(id);
+        if !cursor.has_more() {
+            return self.cursors.start_wait(id);
+        }
+        if cursor.is_throttled {
+            return;
+        }
+        // The end of its wait would put it into the queue a second time.
+        cursor.job = None;
+        if self.cursors.has_expired && self.order.first() == Some(&id) {
+            // It has the turn, even if partitions that open sooner have used up the weight.
+            let size = self.asked_size(id);
+            self.start_read(id, size);
         } else {
-            self.cursors.start_wait(id);
+            self.queue.push_back(id);
         }
     }
 
@@ -208,13 +223,16 @@ impl<'a> Gathering<'a> {
         let (fetch, totals) = (self.cursors.fetch, &mut self.totals);
         let cursor = self.cursors.get(id);
         let is_new = cursor.job.as_ref().is_some_and(|it| it.fetch == fetch);
+        let is_opening = cursor.reader.is_none();
+        let usable = usize::from(!cursor.is_throttled);
         for (total, part) in [
-            (&mut totals.ready_bytes, cursor.ready_bytes),
-            (&mut totals.weight, cursor.weight()),
+            (&mut totals.ready_bytes, usable * cursor.ready_bytes),
+            (&mut totals.weight, usable * cursor.weight()),
             (&mut totals.failed, cursor.failure().is_some().into()),
             (&mut totals.catching_up, cursor.is_catching_up().into()),
             (&mut totals.busy, cursor.is_busy().into()),
             (&mut totals.newly_busy, (is_new && cursor.is_busy()).into()),
+            (&mut totals.newly_opening, (is_new && is_opening).into()),
         ] {
             *total = operation(*total, part);
         }

@@ -42,7 +42,7 @@ const MIN_BYTES_MAX: usize = 1 << 20;
 /// Highest `max_wait_ms` that counts.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const ZSTD_SINCE_VERSION: i16 = 10;
-/// No client moves its position for this high watermark, though some show it to their program.
+/// The high watermark beside an error. Without an error, aiokafka would show it, and its program would seem to have caught up.
 const UNKNOWN_OFFSET: i64 = -1;
 
 struct Fetch<'a> {
@@ -136,13 +136,6 @@ impl Fetch<'_> {
                 ..Default::default()
             };
             match verdict {
-                Ok((
-                    Allowed {
-                        exceeded: Some(quota),
-                        ..
-                    },
-                    _,
-                )) => self.until.at_most(quota.retry_after),
                 Ok((allowed, format)) => {
                     let id = PartitionId::new(allowed.topic.id.0, asked.partition_index);
                     // A partition that is named twice gets one answer.
@@ -199,14 +192,19 @@ impl Fetch<'_> {
         }
         format.bytes_max = format.bytes_max.min(size(asked.partition_max_bytes));
         self.cursors
-            .seek(self.call, &allowed.proof, id, asked.fetch_offset, format)
+            .seek(self.call, &allowed.proof, id, asked.fetch_offset, format)?;
+        self.cursors.get(id).is_throttled = allowed.exceeded.is_some();
+        if let Some(quota) = &allowed.exceeded {
+            self.until.at_most(quota.retry_after);
+        }
+        Ok(())
     }
 
     async fn run(mut self) -> Vec<FetchResponseTopic> {
         self.cursors.sweep();
-        // The partition that has waited longest comes first, also for a client that never changes its order.
+        // Some clients never change their order.
         self.places
-            .sort_by_cached_key(|(id, ..)| self.cursors.get(*id).served);
+            .sort_by_cached_key(|(id, ..)| self.cursors.rank(*id));
         let mut order: Vec<_> = self.places.iter().map(|(id, ..)| *id).collect();
         if !self.topics.is_empty() {
             Gathering::new(self.call, &mut self.cursors, &order, self.until)
@@ -223,16 +221,23 @@ impl Fetch<'_> {
     /// Moves the batches and the errors of the cursors into the response.
     fn fill(&mut self) {
         let (mut bytes, mut served) = (0, self.cursors.served);
-        for &(id, topic_at, at) in &self.places {
-            let answer = &mut self.topics[topic_at].partitions[at];
+        self.cursors.next_turn = None;
+        for (place, &(id, topic_at, at)) in self.places.iter().enumerate() {
+            let topic = &mut self.topics[topic_at];
+            let answer = &mut topic.partitions[at];
             let cursor = self.cursors.get(id);
             if let Some(error) = cursor.failure() {
                 answer.error_code = read_failure(self.call, error.clone());
                 self.cursors.remove(id);
                 continue;
             }
-            // Some clients drop a whole response that lacks a partition or has an error, so one that still opens is just empty.
+            // The cursor stays, and goes on looking for the leader.
             let Some(bounds) = cursor.bounds() else {
+                let error = Error::NoLeader {
+                    topic: topic.name.clone(),
+                    partition: id.number,
+                };
+                answer.error_code = read_failure(self.call, error);
                 continue;
             };
             answer.high_watermark = cursor.read_to.max(bounds.end.into());
@@ -247,6 +252,9 @@ impl Fetch<'_> {
                 served += 1;
                 cursor.served = served;
                 answer.records = Some(batches);
+            } else if place > 0 && (has_records || cursor.has_more()) {
+                // The first has had its turn, so a partition that is stuck cannot keep it.
+                self.cursors.next_turn.get_or_insert(id);
             }
         }
         self.cursors.served = served;
