@@ -226,6 +226,7 @@ fn rejected(rejection: Rejection) -> CatalogRejection {
         Rejection::NodeGivenPartitions { version } => (Reason::NodeGivenPartitions, version),
         Rejection::LastNode => (Reason::LastNode, 0),
         Rejection::PartitionsFixed => (Reason::PartitionsFixed, 0),
+        Rejection::ConfigChanged => (Reason::ConfigChanged, 0),
         Rejection::SchemaChanged => (Reason::SchemaChanged, 0),
         Rejection::SchemaLimitReached { limit } => (Reason::SchemaLimitReached, limit as u64),
         Rejection::ProtocolTooNew { protocol } => (Reason::ProtocolTooNew, protocol.into()),
@@ -259,6 +260,7 @@ fn from_rejected(rejection: CatalogRejection) -> Rejection {
         },
         Reason::LastNode => Rejection::LastNode,
         Reason::PartitionsFixed => Rejection::PartitionsFixed,
+        Reason::ConfigChanged => Rejection::ConfigChanged,
         Reason::SchemaChanged => Rejection::SchemaChanged,
         Reason::SchemaLimitReached => Rejection::SchemaLimitReached {
             limit: usize::try_from(rejection.number).unwrap_or(usize::MAX),
@@ -299,6 +301,7 @@ mod tests {
             Err(Rejection::NodeGivenPartitions { version: 6 }.into()),
             Err(Rejection::LastNode.into()),
             Err(Rejection::PartitionsFixed.into()),
+            Err(Rejection::ConfigChanged.into()),
             Err(Rejection::SchemaChanged.into()),
             Err(Rejection::SchemaLimitReached { limit: 4 }.into()),
             Err(Rejection::ProtocolTooNew { protocol: 2 }.into()),

@@ -12,7 +12,7 @@ use super::{create, new_topic, pairs};
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const SET_ON_TOPIC: i8 = 1;
-const SET: i8 = 0;
+pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
@@ -47,14 +47,14 @@ fn text(configs: &[DescribeConfigsResponseConfig]) -> String {
     .join(" ")
 }
 
-async fn overrides(kafka: &mut Kafka, topic: &str) -> String {
+pub(super) async fn overrides(kafka: &mut Kafka, topic: &str) -> String {
     let mut configs = describe(kafka, TOPIC, topic).await;
     configs.retain(|it| it.config_source == SET_ON_TOPIC);
     text(&configs)
 }
 
 /// An edit of the topic `t`.
-fn edit(config_operation: i8, settings: &str) -> IncrementalAlterConfigsRequest {
+pub(super) fn edit(config_operation: i8, settings: &str) -> IncrementalAlterConfigsRequest {
     let configs = pairs(settings).map(|(name, value)| IncrementalAlterConfigsRequestConfig {
         name,
         config_operation,
@@ -265,5 +265,29 @@ async fn replacing_all_settings_leaves_those_of_kelda_alone() {
             replace(&mut kafka, "jobs", setting).await,
             ErrorCode::INVALID_CONFIG
         );
+    }
+}
+
+#[tokio::test]
+async fn a_simultaneous_limit_never_adds_delete_to_the_policy_compact() {
+    let cluster = support::kafka::cluster(2, &[]).await;
+    cluster.create_topic("t", 1, 1).await;
+    let all = support::kafka::addresses(&cluster);
+    let (mut one, mut other) = (Kafka::connect(all[0]).await, Kafka::connect(all[1]).await);
+    for _ in 0..20 {
+        assert_eq!(replace(&mut one, "t", "").await, ErrorCode::NONE);
+        let (policy, limit) = tokio::join!(
+            one.call(edit(SET, "cleanup.policy=compact")),
+            other.call(edit(SET, "retention.ms=1000 max.message.bytes=5000")),
+        );
+        assert_eq!(
+            [policy, limit].map(|it| it.resources[0].error_code),
+            [ErrorCode::NONE; 2]
+        );
+        assert_eq!(
+            overrides(&mut one, "t").await,
+            "cleanup.policy=compact retention.ms=-1 max.message.bytes=5000"
+        );
+        std::mem::swap(&mut one, &mut other);
     }
 }

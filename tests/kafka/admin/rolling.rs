@@ -2,17 +2,20 @@
 
 use support::{
     cluster::{Build, Cluster, operator},
-    kafka::addresses,
+    kafka::{Kafka, addresses},
     releases::LATEST,
 };
 
-use super::served_by;
+use super::{
+    configs::{SET, edit, overrides},
+    served_by,
+};
 
 #[ignore = "needs the latest release: make rolling"]
 #[tokio::test]
 async fn a_node_names_only_itself_until_the_last_old_node_is_upgraded() {
     let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
-    cluster.create_topic("orders", 4, 1).await;
+    cluster.create_topic("t", 4, 1).await;
     for (at, published) in [(0, 0), (1, 2)] {
         assert!(cluster[at].terminate().await.success());
         let options = &mut cluster[at].options;
@@ -24,8 +27,14 @@ async fn a_node_names_only_itself_until_the_last_old_node_is_upgraded() {
         for asked in &all {
             assert_eq!(served_by(*asked, &all).await.topics[0].partitions.len(), 4);
         }
+        let (mut kafka, limit) = (
+            Kafka::connect(all[0]).await,
+            format!("retention.ms=500{at}"),
+        );
+        let changed = kafka.call(edit(SET, &limit)).await;
+        assert_eq!(overrides(&mut kafka, "t").await, limit, "{changed:?}");
         // The old node still applies the catalog.
-        cluster.create_topic(&format!("step{at}"), 2, 1).await;
+        cluster.create_topic(&format!("u{at}"), 2, 1).await;
         let nodes = operator::nodes(&cluster, 0).await.unwrap();
         assert_eq!(
             nodes.iter().filter(|it| it.kafka_address.is_some()).count(),

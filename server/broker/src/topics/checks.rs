@@ -62,6 +62,10 @@ pub(super) fn rejected(name: &str, rejection: Rejection) -> Error {
             "partition_count",
             format!("was changed to {partition_count} by another call: read the topic again"),
         ),
+        Rejection::ConfigChanged => Error::invalid(
+            "config",
+            "was changed by another call: read the topic again",
+        ),
         Rejection::PartitionsFixed => TableError::PartitionsFixed { topic: name.into() }.into(),
         Rejection::LimitReached { limit } => Error::LimitReached { limit },
         Rejection::ProtocolTooNew { protocol } => Error::NotUpgraded { protocol },

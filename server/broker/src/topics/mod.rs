@@ -1,6 +1,7 @@
 //! Topics: create, look up, change, delete, and delete their oldest records.
 
 mod checks;
+mod conditional;
 pub(super) mod creating;
 pub(super) mod describe;
 mod locate;
@@ -312,6 +313,7 @@ impl TopicAdmin {
             replication_factor: change.replication_factor.unsigned_abs(),
             partitions,
             partition_count_before: now.unsigned_abs(),
+            config_before: None,
         };
         self.change(name, command::Command::UpdateTopic(update))
             .await?;
@@ -408,10 +410,15 @@ impl TopicAdmin {
         };
         let known = self.catalog.view().version();
         let version = changed.as_ref().map_or(known, |version| *version);
+        self.wait_until_carried_out(version).await?;
+        changed.map(|_| ())
+    }
+
+    async fn wait_until_carried_out(&self, version: u64) -> Result<(), Error> {
         let mut directory = self.lookup.watch();
         let carried_out = directory.wait_for(|directory| directory.version >= version);
         match tokio::time::timeout(CARRY_OUT_TIMEOUT, carried_out).await {
-            Ok(Ok(_)) => changed.map(|_| ()),
+            Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(Error::NotReady),
             Err(_) => Err(Error::DeadlineExceeded),
         }

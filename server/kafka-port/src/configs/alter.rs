@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use futures::FutureExt as _;
 use kelda_broker::Error;
 use kelda_kafka::{
     ErrorCode,
@@ -24,6 +25,9 @@ use crate::{
     Call, Failure,
     topics::{Change, Changes, apply_all, error_fields},
 };
+
+/// An attempt fails only if another change of the topic succeeds, so this many simultaneous changes all succeed.
+const ATTEMPTS_MAX: usize = 32;
 
 /// The edits of one resource.
 struct Alteration<'a> {
@@ -115,6 +119,21 @@ impl Change for Alteration<'_> {
                 topic: self.name.to_owned(),
             }));
         }
+        for _ in 0..ATTEMPTS_MAX {
+            if self.attempt(changes).await? {
+                return Ok(());
+            }
+        }
+        let message = "other clients keep changing the settings of this topic: try again";
+        Err(call.refuse(ErrorCode::REQUEST_TIMED_OUT, message))
+    }
+}
+
+impl Alteration<'_> {
+    /// Returns `false` if another change came first. The edits may then mean something else: a limit has no effect under the
+    /// policy `compact`.
+    async fn attempt(&self, changes: &Changes<'_>) -> Result<bool, Failure> {
+        let call = changes.call;
         let (proof, topic) = changes.managed(self.name).await?;
         let mut edits = if self.is_incremental {
             Vec::new()
@@ -126,18 +145,28 @@ impl Change for Alteration<'_> {
         let paths = changed_fields(&topic.config, &config);
         // MirrorMaker repeats the settings of all its topics every few minutes.
         if paths.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let update = UpdateTopicRequest {
+            name: topic.name.clone(),
+            topic_id: Some(topic.id.0),
             config: Some(config),
             update_mask: Some(FieldMask { paths }),
             ..Default::default()
         };
-        changes.update(&proof, &topic, update).await
+        let admin = call.port.broker.topics();
+        let outcome = match changes.validate_only {
+            true => admin.check_update(&proof, &update).map(|_| true),
+            false => {
+                admin
+                    .update_config_if(&proof, &topic.config, update)
+                    .boxed()
+                    .await
+            }
+        };
+        outcome.map_err(|it| call.failed(it))
     }
-}
 
-impl Alteration<'_> {
     fn check_form(&self) -> Result<(), String> {
         if self.resource_type != TOPIC {
             return Err(

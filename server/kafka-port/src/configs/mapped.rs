@@ -150,13 +150,16 @@ impl Settings {
     }
 }
 
-/// The update mask for a change. It spares the fields that another call may be changing.
+/// The update mask for a change. It names no further fields, since older nodes may not know them.
 pub(super) fn changed_fields(old: &TopicConfig, new: &TopicConfig) -> Vec<String> {
-    let changed = NUMBERS.iter().filter(|it| (it.get)(old) != (it.get)(new));
-    let mut fields: Vec<_> = changed.map(|it| it.field).collect();
-    if old.compact != new.compact || only_compacts(old) != only_compacts(new) {
-        // These three make up the policy.
-        fields.extend(["compact", "retention_ms", "retention_bytes"]);
-    }
-    fields.into_iter().map(str::to_owned).collect()
+    let policy = (old.compact != new.compact).then_some("compact");
+    // A change of the policy chooses a retention of its own, unless the mask names one.
+    let changed = NUMBERS.iter().filter(|it| {
+        (it.get)(old) != (it.get)(new) || (policy.is_some() && it.field == "retention_ms")
+    });
+    changed
+        .map(|it| it.field)
+        .chain(policy)
+        .map(str::to_owned)
+        .collect()
 }

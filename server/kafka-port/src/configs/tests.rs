@@ -61,20 +61,6 @@ proptest! {
 }
 
 #[test]
-fn the_policy_compact_also_removes_a_limit_that_was_set_meanwhile() {
-    let set = |old: &TopicConfig, name: &str, value: &str| {
-        edited(old, &[Edit::set(name, Some(value))]).unwrap()
-    };
-    for policy in ["delete", "compact,delete"] {
-        let seen = set(&TopicConfig::default(), POLICY, policy);
-        let limited = set(&seen, "retention.bytes", "1000");
-        let new = set(&seen, POLICY, "compact");
-        let stored = merge(&limited, &new, &changed_fields(&seen, &new)).unwrap();
-        assert_eq!(Settings::of(&stored).policy(), "compact", "{policy}");
-    }
-}
-
-#[test]
 fn the_audit_log_gets_no_value_of_an_unknown_setting() {
     let edits = [
         Edit::set("ssl.key.password", Some("secret")),

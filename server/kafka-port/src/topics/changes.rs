@@ -3,10 +3,9 @@
 use std::{collections::HashSet, sync::Arc};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kelda_broker::{Error, Proof, may};
+use kelda_broker::{Proof, may};
 use kelda_kafka::ErrorCode;
 use kelda_machine::catalog::Topic;
-use kelda_proto::v1::UpdateTopicRequest;
 use tokio::task::coop::consume_budget;
 
 use super::Lookup;
@@ -100,30 +99,6 @@ impl Changes<'_> {
             .await
             .map_err(failed)?;
         Ok((proof, self.lookup.current(name).await.map_err(failed)?))
-    }
-
-    /// Updates this very topic, or only checks the update.
-    pub(crate) async fn update(
-        &self,
-        proof: &Proof<may::Manage>,
-        topic: &Topic,
-        update: UpdateTopicRequest,
-    ) -> Result<(), Failure> {
-        let update = UpdateTopicRequest {
-            name: topic.name.clone(),
-            topic_id: Some(topic.id.0),
-            ..update
-        };
-        let admin = self.call.port.broker.topics();
-        let outcome = match self.validate_only {
-            true => admin.check_update(proof, &update).map(drop),
-            false => admin.update_topic(proof, update).boxed().await.map(drop),
-        };
-        match outcome {
-            // The partitions exist, so a retry would fail. Kafka does not wait for leaders either.
-            Err(Error::AddedWithoutLeader { .. }) => Ok(()),
-            outcome => outcome.map_err(|it| self.call.failed(it)),
-        }
     }
 
     fn audit<C: Change>(&self, items: &[C], outcomes: &[Result<C::Done, Failure>]) {

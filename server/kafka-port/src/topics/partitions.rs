@@ -1,6 +1,7 @@
 //! CreatePartitions.
 
-use kelda_broker::TableError;
+use futures::FutureExt as _;
+use kelda_broker::{Error, TableError};
 use kelda_kafka::{
     ErrorCode,
     messages::{
@@ -60,10 +61,21 @@ impl Change for CreatePartitionsRequestTopic {
             return Err(call.failed(TableError::PartitionsFixed { topic }.into()));
         }
         let update = UpdateTopicRequest {
+            name: self.name.clone(),
+            topic_id: Some(topic.id.0),
             partition_count: self.count,
             ..Default::default()
         };
-        changes.update(&proof, &topic, update).await
+        let admin = call.port.broker.topics();
+        let outcome = match changes.validate_only {
+            true => admin.check_update(&proof, &update).map(drop),
+            false => admin.update_topic(&proof, update).boxed().await.map(drop),
+        };
+        match outcome {
+            // The partitions exist, so a retry would fail. Kafka does not wait for leaders either.
+            Err(Error::AddedWithoutLeader { .. }) => Ok(()),
+            outcome => outcome.map_err(|it| call.failed(it)),
+        }
     }
 }
 

@@ -266,6 +266,9 @@ pub enum Rejection {
     /// More partitions would separate the keys of an indexed topic from their records.
     #[error("a topic with a key index cannot get more partitions")]
     PartitionsFixed,
+    /// Somebody else changed the configuration that the command builds on.
+    #[error("the configuration of the topic has changed")]
+    ConfigChanged,
     /// Somebody else changed the topic's schema.
     #[error("the schema has changed: compare with it again")]
     SchemaChanged,

@@ -81,6 +81,9 @@ impl Catalog {
         time_ms: i64,
     ) -> Result<Change, Rejection> {
         let (name, topic) = self.find(&update.name, update.topic_id)?;
+        if update.config_before.is_some_and(|it| it != topic.config) {
+            return Err(Rejection::ConfigChanged);
+        }
         let new = update.config.unwrap_or_default();
         let config = topic_config::merge(&topic.config, &new, &update.update_mask)
             .map_err(|_| Rejection::Malformed("invalid configuration or mask"))?;

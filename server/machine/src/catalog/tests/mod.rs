@@ -431,3 +431,28 @@ fn a_node_that_joins_again_with_its_token_keeps_its_id() {
     let restored = Catalog::restore(catalog.state()).expect("consistent");
     assert_eq!(restored, catalog);
 }
+
+#[test]
+fn an_update_applies_only_to_the_configuration_that_it_builds_on() {
+    let mut catalog = three_nodes();
+    catalog.protocol = crate::protocol::THIRD;
+    apply(&mut catalog, create("a", &[&[1]])).unwrap();
+    let seen = catalog.topic("a").unwrap().config;
+    for (retention_ms, expected) in [
+        (5000, Ok(Change::TopicUpdated)),
+        (6000, Err(Rejection::ConfigChanged)),
+    ] {
+        let change = UpdateTopic {
+            name: "a".to_owned(),
+            topic_id: 1,
+            config: Some(TopicConfig {
+                retention_ms: Some(retention_ms),
+                ..seen
+            }),
+            config_before: Some(seen),
+            ..UpdateTopic::default()
+        };
+        assert_eq!(apply(&mut catalog, Command::UpdateTopic(change)), expected);
+        assert_eq!(catalog.topic("a").unwrap().config.retention_ms, Some(5000));
+    }
+}
