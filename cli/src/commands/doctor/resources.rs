@@ -15,6 +15,8 @@ const MEMORY: Check = Check("memory");
 const OTHER_FILES: u64 = 256;
 /// 80 MiB to decompress batches, and the program itself.
 const OTHER_BYTES: u64 = 128 << 20;
+/// Batches of Kafka's producers are also converted, which makes about 200 MiB of those 80.
+const KAFKA_BYTES: usize = 120 << 20;
 
 pub(super) fn open_files(config: &Config) -> Finding {
     // A node raises its soft limit to this.
@@ -59,6 +61,7 @@ fn memory_needed(config: &Config) -> u64 {
         // Requests that their calls have not read yet.
         config.receive_bytes / 4,
         config.answer_bytes,
+        config.kafka_port.map_or(0, |_| KAFKA_BYTES),
     ];
     let budgets = budgets.into_iter().map(|it| it as u64);
     budgets.fold(OTHER_BYTES + config.session_bytes, u64::saturating_add)
@@ -119,5 +122,10 @@ mod tests {
     fn all_budgets_count_and_forwarded_records_only_in_a_cluster() {
         assert_eq!(memory_needed(&Config::default()), 1152 << 20);
         assert_eq!(memory_needed(&Config::of_cluster()), 1408 << 20);
+        let with_kafka = Config {
+            kafka_port: Some(0),
+            ..Config::default()
+        };
+        assert_eq!(memory_needed(&with_kafka), 1272 << 20);
     }
 }

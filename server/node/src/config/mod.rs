@@ -333,7 +333,7 @@ pub struct Config {
     pub receive_bytes: usize,
     /// Memory for responses that are being sent; when it is full, calls wait
     ///
-    /// Decompressing batches takes up to 80 MiB more, and 64 MiB for filters.
+    /// Decompressing batches takes up to 80 MiB more (about 200 MiB with --kafka-port), and 64 MiB for filters.
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "256MiB", help_heading = MEMORY)]
     pub answer_bytes: usize,
     /// Interval of the retention check, which deletes old records
