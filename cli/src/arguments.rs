@@ -35,7 +35,7 @@ use crate::{
         top::Top,
         topic::Topic,
     },
-    failure::{EXIT_CODES_HELP, Failure},
+    failure::{EXIT_CODES_HELP, Exit, Failure},
     output::{write_line, write_stderr},
     parse::line::Line,
 };
@@ -171,6 +171,10 @@ impl Arguments {
         let outcome = match Self::dispatch(self.command, options.clone()) {
             Err(failure) if self.needs_broker && failure.suspect().is_some() => {
                 block_on(async { Err(options.suggest(failure).await) })
+            }
+            Err(failure) if self.needs_broker && failure.exit() == Exit::Unreachable => {
+                let explaining = options.explain_kafka_port(&options.target.servers, failure);
+                block_on(async { Err(explaining.await) })
             }
             outcome => outcome,
         };

@@ -2,6 +2,7 @@
 
 pub(crate) mod contexts;
 mod explain;
+pub(crate) mod kafka;
 pub(crate) mod nearest;
 mod target;
 pub(crate) mod tls;
@@ -201,6 +202,7 @@ impl ClientOptions {
             };
             if noted_at.is_none_or(|at| at.elapsed() >= NOTE_PAUSE) {
                 noted_at = Some(Instant::now());
+                let failure = self.explain_kafka_port(&self.target.servers, failure).await;
                 write_stderr(&format!("note: waiting for a broker: {failure}"));
             }
             sleep(CONNECT_PAUSE).await;

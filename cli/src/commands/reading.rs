@@ -23,6 +23,8 @@ pub(super) struct Reading {
 /// Asks the node at one address. Unlike other commands, it neither retries nor goes on to another node.
 pub(super) struct Reader {
     pub(super) address: String,
+    /// Only the metrics need a grant.
+    pub(super) with_metrics: bool,
     security: Security,
     timeout: Duration,
     client: Option<Client>,
@@ -32,6 +34,7 @@ impl Reader {
     pub(super) fn new(address: &str, security: &Security, timeout: Duration) -> Self {
         Self {
             address: address.to_owned(),
+            with_metrics: true,
             security: security.clone(),
             timeout,
             client: None,
@@ -51,14 +54,20 @@ impl Reader {
     async fn ask(&mut self) -> Result<Reading, Failure> {
         // It is put back only if it works.
         let client = self.client.take();
-        let page = page::get(&self.address, "/metrics", &self.security, self.timeout).await?;
+        // A page explains a failure of TLS better than the library does.
+        let path = if self.with_metrics {
+            "/metrics"
+        } else {
+            "/health/live"
+        };
+        let page = page::get(&self.address, path, &self.security, self.timeout).await?;
         if !page.status().is_success() {
             let (address, status) = (&self.address, page.status());
             let cause = page::refusal(&page)
                 .map(|it| format!(": {it}"))
                 .unwrap_or_default();
             return Err(Failure::failed(format!(
-                "{address} answers {status} for /metrics{cause}"
+                "{address} answers {status} for {path}{cause}"
             )));
         }
         let client = match client {
@@ -74,7 +83,10 @@ impl Reader {
         Ok(Reading {
             status,
             nodes,
-            metrics: Metrics::parse(&String::from_utf8_lossy(page.body())),
+            metrics: match self.with_metrics {
+                true => Metrics::parse(&String::from_utf8_lossy(page.body())),
+                false => Metrics::default(),
+            },
         })
     }
 

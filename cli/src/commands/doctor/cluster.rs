@@ -1,6 +1,6 @@
 //! Finds running nodes to compare this machine with, and compares their versions.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, slice, time::Duration};
 
 use futures::future::{join, join_all};
 
@@ -29,26 +29,37 @@ pub(super) struct Contact {
 }
 
 /// The nodes of `--server`, a finding for each that does not answer, and one for each certificate.
-pub(super) async fn servers(options: &ClientOptions) -> (Vec<Contact>, Vec<Finding>) {
+pub(super) async fn servers(
+    options: &ClientOptions,
+    is_client: bool,
+) -> (Vec<Contact>, Vec<Finding>) {
     const FIX: &str = "start that node, open its port, or correct --server";
-    const FIX_REFUSED: &str =
-        "correct --server, --ca-file or the credentials, which need the grant --monitor";
+    let fix_refused = match is_client {
+        true => "correct --server, --ca-file or the credentials",
+        false => "correct --server, --ca-file or the credentials, which need the grant --monitor",
+    };
     let (security, timeout) = (&options.target.security, options.timeout);
     let servers = options.target.servers.iter();
-    let asked = servers.map(|it| {
+    let asked = servers.clone().map(|it| {
         join(
-            contact(it, security, timeout),
+            contact(it, security, is_client, timeout),
             certificates::presented(it, security, timeout),
         )
     });
     let (mut contacts, mut findings) = (Vec::new(), Vec::new());
-    for (outcome, certificate) in join_all(asked).await {
+    for (server, (outcome, certificate)) in servers.zip(join_all(asked).await) {
         match outcome {
-            Ok(contact) => contacts.push(contact),
+            Ok(contact) => {
+                findings.extend(is_client.then(|| SERVER.ok(format!("{server} answers"))));
+                contacts.push(contact);
+            }
             Err(failure) if failure.exit() == Exit::Unreachable => {
+                let failure = options
+                    .explain_kafka_port(slice::from_ref(server), failure)
+                    .await;
                 findings.push(SERVER.failed(failure.to_string(), FIX));
             }
-            Err(failure) => findings.push(SERVER.failed(failure.to_string(), FIX_REFUSED)),
+            Err(failure) => findings.push(SERVER.failed(failure.to_string(), fix_refused)),
         }
         findings.extend(certificate);
     }
@@ -58,10 +69,13 @@ pub(super) async fn servers(options: &ClientOptions) -> (Vec<Contact>, Vec<Findi
 pub(super) async fn contact(
     address: &str,
     security: &Security,
+    is_client: bool,
     timeout: Duration,
 ) -> Result<Contact, Failure> {
+    let mut reader = Reader::new(address, security, timeout);
+    reader.with_metrics = !is_client;
     Ok(Contact {
-        reading: Reader::new(address, security, timeout).read().await?,
+        reading: reader.read().await?,
         address: address.to_owned(),
         security: security.clone(),
     })

@@ -1,32 +1,40 @@
-//! Whether the advertised Kafka addresses work from this machine. A client uses them after its first request, whichever
-//! address it was given.
+//! Whether the advertised Kafka addresses lead from this machine to their nodes. A client uses them after its first request,
+//! whichever address it was given.
 
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use bytes::BytesMut;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::join_all;
 use kelda_client::Tls;
 use kelda_kafka::{
-    Api, Limits, RequestHeader, Response, decode_response, encode_request,
-    messages::{ApiVersionsRequest, ApiVersionsResponse},
-    take_frame,
+    Api, ErrorCode, Response, Secret,
+    messages::{
+        ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
+        SaslAuthenticateRequest, SaslHandshakeRequest,
+    },
 };
 use kelda_proto::v1::Node;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::{
     cluster::{Contact, VERSION},
     finding::{Check, Finding},
 };
-use crate::{client::tls, page};
+use crate::{
+    client::{kafka::Connection, token},
+    failure::{Exit, Failure},
+    page,
+};
 
 const KAFKA: Check = Check("kafka");
 const FIX: &str = "set its --advertise-kafka-address to a host and port that lead clients to its --kafka-port, and open that port";
 const FIX_TLS: &str = "let its --advertise-kafka-address lead to its --kafka-port, with a host that its certificate names";
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// One finding for each address of a running node. A stopped one may be the very node that is checked before its start.
-pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Finding> {
+pub(super) async fn check(
+    contacts: &[Contact],
+    is_client: bool,
+    timeout: Duration,
+) -> Vec<Finding> {
     let mut advertised = BTreeMap::new();
     for contact in contacts {
         for node in contact.reading.nodes.iter().filter(|it| it.alive) {
@@ -35,73 +43,124 @@ pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Findin
             }
         }
     }
-    join_all(
-        advertised
-            .into_values()
-            .map(|(node, contact)| judge(node, contact, timeout)),
-    )
+    if is_client && advertised.is_empty() {
+        return vec![KAFKA.skipped("no running node advertises a --kafka-port")];
+    }
+    join_all(advertised.into_values().map(|(node, contact)| async move {
+        let subject = format!("{} advertises {}", node.name, node.kafka_address());
+        let judging = Box::pin(judge(&subject, node, contact, is_client));
+        let judged = tokio::time::timeout(timeout, judging).await;
+        judged.unwrap_or_else(|_| {
+            KAFKA.failed(format!("{subject}: no answer within {timeout:?}"), FIX)
+        })
+    }))
     .await
 }
 
-async fn judge(node: &Node, contact: &Contact, timeout: Duration) -> Finding {
-    let address = node.kafka_address();
-    let subject = format!("{} advertises {address}", node.name);
+async fn judge(subject: &str, node: &Node, contact: &Contact, is_client: bool) -> Finding {
+    let (address, security) = (node.kafka_address(), &contact.security);
     if page::is_loopback(address) && !page::is_loopback(&contact.address) {
         return KAFKA.warning(
             format!("{subject}, which works only on its own machine"),
             FIX,
         );
     }
-    let probing = Box::pin(probe(address, contact.security.tls.clone()));
-    match tokio::time::timeout(timeout, probing).await {
+    // Kafka's clients check the certificate against the advertised host.
+    let settings = security.tls.clone().map(|it| Tls {
+        server_name: None,
+        ..it
+    });
+    let mut connection = match Connection::open(address, settings.as_ref()).await {
+        Ok(connection) => connection,
+        Err(it) if it.exit() == Exit::Unreachable => {
+            return KAFKA.failed(format!("{subject}: {it}"), FIX);
+        }
+        Err(it) => return KAFKA.failed(format!("{subject}: {it}"), FIX_TLS),
+    };
+    let own = Response::from(ApiVersionsResponse::advertising(Api::ALL));
+    match connection.call(ApiVersionsRequest::default().into()).await {
+        Err(it) => {
+            return KAFKA.failed(
+                format!("{subject}: it does not answer as Kafka ({it})"),
+                FIX,
+            );
+        }
         // During a migration, the address may still lead to the old Kafka.
-        Ok(Ok(apis))
-            if node.version == VERSION
-                && apis != ApiVersionsResponse::advertising(Api::ALL).into() =>
-        {
-            KAFKA.failed(format!("{subject}, where another broker answers"), FIX)
+        Ok(apis) if node.version == VERSION && apis != own => {
+            return KAFKA.failed(format!("{subject}, where another broker answers"), FIX);
         }
-        Ok(Ok(_)) => KAFKA.ok(format!("{subject}, which answers as Kafka")),
-        Ok(Err((cause, fix))) => KAFKA.failed(format!("{subject}: {cause}"), fix),
-        Err(_) => KAFKA.failed(format!("{subject}: no answer within {timeout:?}"), FIX),
+        Ok(_) => {}
+    }
+    // The address may be wrong. A client would send its token there anyway, but that of an operator must not go there.
+    if security.token.is_some() && (!is_client || security.check_address(address).is_err()) {
+        return KAFKA.skipped(format!(
+            "{subject}, which answers as Kafka: to check which node that is, use --client with TLS"
+        ));
+    }
+    let described = match describe(&mut connection, contact).await {
+        Ok(described) => described,
+        Err(it) => {
+            return KAFKA.failed(
+                format!(
+                    "{subject}, which refuses this caller and may belong to another cluster: {it}"
+                ),
+                FIX,
+            );
+        }
+    };
+    if !is_same_cluster(
+        &described.cluster_id,
+        contact.reading.status.cluster_digest(),
+    ) {
+        return KAFKA.failed(format!("{subject}, where another cluster answers"), FIX);
+    }
+    // A node lists its own address first. Nodes behind one load balancer have the same.
+    let first = described
+        .brokers
+        .first()
+        .map(|it| format!("{}:{}", it.host, it.port));
+    match first.filter(|it| *it != address.replace(['[', ']'], "")) {
+        Some(other) => KAFKA.failed(
+            format!("{subject}, where another node answers, whose address is {other}"),
+            FIX,
+        ),
+        None => KAFKA.ok(format!("{subject}, which answers as Kafka")),
     }
 }
 
-/// The error has the cause and the fix.
-async fn probe(address: &str, settings: Option<Tls>) -> Result<Response, (String, &'static str)> {
-    let stream = page::connect(address)
-        .await
-        .map_err(|it| (it.to_string(), FIX))?;
-    let answered = match settings {
-        Some(mut settings) => {
-            // Kafka's clients check the certificate against the advertised host.
-            settings.server_name = None;
-            let secured = tls::secure(stream, address, &settings).await;
-            ask_versions(secured.map_err(|it| (it.to_string(), FIX_TLS))?).await
-        }
-        None => ask_versions(stream).await,
-    };
-    answered.map_err(|it| (format!("it does not answer as Kafka ({it})"), FIX))
+/// This needs credentials where `GetStatus` does, and no grant.
+async fn describe(
+    connection: &mut Connection,
+    contact: &Contact,
+) -> Result<DescribeClusterResponse, Failure> {
+    let mut requests = Vec::new();
+    if let Some(token) = &contact.security.token {
+        let mechanism = "PLAIN".to_owned();
+        let auth_bytes = Secret(format!("\0kelda\0{}", token::text(token)?).into());
+        requests.push(SaslHandshakeRequest { mechanism }.into());
+        requests.push(SaslAuthenticateRequest { auth_bytes }.into());
+    }
+    requests.push(DescribeClusterRequest::default().into());
+    let mut cause = None;
+    for request in requests {
+        cause = match connection.call(request).await {
+            Ok(Response::DescribeCluster(it)) if it.error_code == ErrorCode::NONE => return Ok(it),
+            Ok(Response::DescribeCluster(it)) => it.error_message,
+            Ok(Response::SaslAuthenticate(it)) if it.error_code != ErrorCode::NONE => {
+                it.error_message
+            }
+            Ok(_) => continue,
+            Err(error) => Some(error.to_string()),
+        };
+        break;
+    }
+    Err(Failure::failed(
+        cause.as_deref().unwrap_or("it names no cause"),
+    ))
 }
 
-/// This request needs no login, so no token goes to an address that may be wrong.
-async fn ask_versions(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-) -> Result<Response, Box<dyn Error + Send + Sync>> {
-    let header = RequestHeader {
-        api: Api::ApiVersions,
-        version: 0,
-        correlation_id: 1,
-        client_id: Some("kelda-doctor".to_owned()),
-    };
-    let mut request = encode_request(&header, &ApiVersionsRequest::default().into())?;
-    stream.write_all_buf(&mut request).await?;
-    stream.flush().await?;
-    let mut received = BytesMut::new();
-    while stream.read_buf(&mut received).await? > 0 {
-        if let Some(frame) = take_frame(&mut received, RESPONSE_BYTES_MAX)? {
-            return Ok(decode_response(&header, &frame, Limits::default())?);
-        }
-    }
-    Err("the connection was closed".into())
+/// Kafka's id of a cluster is its digest without the first bit.
+fn is_same_cluster(kafka_id: &str, digest: &str) -> bool {
+    u128::from_str_radix(digest, 16)
+        .is_ok_and(|it| URL_SAFE_NO_PAD.encode((it & (u128::MAX >> 1)).to_be_bytes()) == kafka_id)
 }

@@ -48,6 +48,11 @@ pub(crate) struct Doctor {
     /// Exit with 1 after warnings too
     #[arg(long)]
     strict: bool,
+    /// Check only whether a client on this machine reaches the cluster and its Kafka addresses
+    ///
+    /// Give it the client's credentials, which need no grant. It logs in at each advertised Kafka address, as the client would.
+    #[arg(long)]
+    client: bool,
     #[command(flatten)]
     output: OutputOption,
     /// TOML file with the settings of the node
@@ -59,19 +64,27 @@ pub(crate) struct Doctor {
 
 /// The help of `serve` has the settings.
 fn hide_setting(flag: Arg) -> Arg {
-    let is_own = ["strict", "output", "config"].contains(&flag.get_id().as_str());
+    let is_own = ["strict", "client", "output", "config"].contains(&flag.get_id().as_str());
     flag.hide(!is_own)
 }
 
 impl Doctor {
     pub(crate) async fn run(mut self, mut options: ClientOptions) -> Result<(), Failure> {
-        options.resolve_if_named()?;
+        if self.client {
+            options.resolve()?;
+        } else {
+            options.resolve_if_named()?;
+        }
         for server in &options.options().servers {
             page::host_and_port(server)?;
         }
-        self.settings.set_default("cluster-port", CLUSTER_PORT);
-        let config = broker::load(self.config.as_deref(), &self.settings)?;
-        let report = Report::new(Box::pin(examine(&config, &options)).await);
+        let report = Report::new(if self.client {
+            Box::pin(examine_client(&options)).await
+        } else {
+            self.settings.set_default("cluster-port", CLUSTER_PORT);
+            let config = broker::load(self.config.as_deref(), &self.settings)?;
+            Box::pin(examine(&config, &options)).await
+        });
         self.output.output.print(&report, Report::text)?;
         let least = if self.strict {
             Status::Warning
@@ -86,6 +99,14 @@ impl Doctor {
             ))),
         }
     }
+}
+
+async fn examine_client(options: &ClientOptions) -> Vec<Finding> {
+    let (contacts, mut findings) = cluster::servers(options, true).await;
+    if !contacts.is_empty() {
+        findings.extend(kafka::check(&contacts, true, options.timeout).await);
+    }
+    findings
 }
 
 async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
@@ -109,13 +130,13 @@ async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
     findings.extend(ports);
     findings.extend(seeds);
     let (contacts, of_servers) = if options.names_a_cluster() {
-        cluster::servers(options).await
+        cluster::servers(options, false).await
     } else {
         (Vec::from_iter(own), Vec::from_iter(certificate))
     };
     findings.extend(of_servers);
     findings.extend(contacts.iter().flat_map(certificates::reported));
-    findings.extend(kafka::check(&contacts, timeout).await);
+    findings.extend(kafka::check(&contacts, false, timeout).await);
     findings.push(cluster::versions(&contacts));
     findings.extend(clock::check(&contacts, timeout).await);
     findings

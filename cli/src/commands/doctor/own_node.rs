@@ -40,7 +40,7 @@ pub(super) async fn find(config: &Config, options: &ClientOptions) -> (OwnNode, 
         let page = page::get(&address, "/health/live", &Security::default(), timeout).await;
         page.is_ok_and(|it| it.status().is_success())
     };
-    let node = match contact(&address, &security, timeout).await {
+    let node = match contact(&address, &security, false, timeout).await {
         Ok(it)
             if it
                 .reading

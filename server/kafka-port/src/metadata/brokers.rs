@@ -24,6 +24,8 @@ pub(crate) struct Brokers {
     indexes: HashMap<NodeId, usize>,
     /// The index of the broker for requests that no node serves better than another.
     default: usize,
+    /// The index of this node's broker.
+    own: usize,
 }
 
 impl Brokers {
@@ -52,11 +54,13 @@ impl Brokers {
             });
             indexes.insert(node, index);
         }
-        let default = (indexes[&me] + usize::from(!is_ready)) % all.len();
+        let own = indexes[&me];
+        let default = (own + usize::from(!is_ready)) % all.len();
         Self {
             all,
             indexes,
             default,
+            own,
         }
     }
 
@@ -71,6 +75,11 @@ impl Brokers {
                 .unwrap_or_else(|| substitute(node))
         };
         &self.all[preferred.map_or(self.default, index)]
+    }
+
+    pub(super) fn into_own_first(mut self) -> impl Iterator<Item = BrokerAddress> {
+        self.all.rotate_left(self.own);
+        self.into_all()
     }
 
     pub(super) fn into_all(self) -> impl Iterator<Item = BrokerAddress> {

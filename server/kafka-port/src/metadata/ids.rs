@@ -7,7 +7,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::Call;
 
-/// A digest of the cluster's id, which may be a secret.
+/// A digest of the cluster's id, which may be a secret. Except for its first bit it is the `cluster_digest` of `GetStatus`,
+/// with which `kelda doctor` compares it.
 pub(crate) struct Ids(Uuid);
 
 impl Ids {
@@ -16,7 +17,7 @@ impl Ids {
     }
 
     fn new(cluster_id: &str) -> Self {
-        let digest = Sha256::digest(format!("kafka cluster id {cluster_id}"));
+        let digest = Sha256::digest(format!("public cluster id {cluster_id}"));
         let mut id: Uuid = std::array::from_fn(|at| digest[at]);
         // In Base64, it must not begin with a dash, which tools take for an option.
         id[0] &= 0x7f;
@@ -41,10 +42,10 @@ mod tests {
     #[test]
     fn the_ids_are_the_same_in_every_release() {
         let ids = Ids::new("a");
-        assert_eq!(ids.cluster(), "S0ucdyvEC3etQdhGXqY8ew");
+        assert_eq!(ids.cluster(), "Vf7F7I-0NqGgNHe-qOAh9Q");
         assert_eq!(
             URL_SAFE_NO_PAD.encode(ids.topic(TopicId(7))),
-            "S0ucdyvEC3cAAAAAAAAABw"
+            "Vf7F7I-0NqEAAAAAAAAABw"
         );
     }
 }

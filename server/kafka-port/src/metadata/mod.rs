@@ -15,10 +15,7 @@ use kelda_kafka::{
     },
 };
 use kelda_machine::catalog::Topic;
-use kelda_types::{
-    NodeId,
-    access::{AUDIT_TOPIC, Resource},
-};
+use kelda_types::{NodeId, access::Resource};
 
 use crate::{Call, Failure};
 pub(crate) use acls::{describe_acls, operations};
@@ -61,7 +58,7 @@ pub(crate) async fn metadata(
                 error_code: ErrorCode::NONE,
                 name: Some(topic.name.clone()),
                 topic_id: ids.topic(topic.id),
-                is_internal: topic.name == AUDIT_TOPIC,
+                is_internal: requested::INTERNAL.contains(&topic.name.as_str()),
                 partitions: partitions(&topic, locations, &brokers),
                 topic_authorized_operations: operations(
                     call,
@@ -106,13 +103,16 @@ pub(crate) async fn describe_cluster(
     }
     let brokers = Brokers::of(call);
     let controller_id = controller_id(call, &brokers);
-    let brokers = brokers.into_all().map(|it| DescribeClusterResponseBroker {
-        broker_id: it.id,
-        host: it.host,
-        port: it.port,
-        rack: it.rack,
-        is_fenced: false,
-    });
+    // `kelda doctor` tells by the order which node an address leads to.
+    let brokers = brokers
+        .into_own_first()
+        .map(|it| DescribeClusterResponseBroker {
+            broker_id: it.id,
+            host: it.host,
+            port: it.port,
+            rack: it.rack,
+            is_fenced: false,
+        });
     let with_rights = request.include_cluster_authorized_operations;
     Ok(DescribeClusterResponse {
         cluster_id: Ids::of(call).cluster(),

@@ -22,8 +22,8 @@ use crate::{
     topics::{CHANGES_AT_ONCE, Lookup, is_hidden},
 };
 
-/// Monitoring tools ask for these, and an empty topic would mislead them.
-const NEVER_CREATED: [&str; 3] = ["__consumer_offsets", "__transaction_state", AUDIT_TOPIC];
+/// Consumers of a pattern skip these. Metadata never creates them, since an empty topic would mislead monitoring tools.
+pub(super) const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", AUDIT_TOPIC];
 
 struct Search<'a> {
     call: &'a Call,
@@ -108,7 +108,7 @@ impl Search<'_> {
                     .code);
             }
             Err(Error::UnknownTopic { .. })
-                if creates && !is_hidden(name) && !NEVER_CREATED.contains(&name) =>
+                if creates && !is_hidden(name) && !INTERNAL.contains(&name) =>
             {
                 let proof = self.prove(name).await?;
                 if self.to_create.len() == CHANGES_AT_ONCE {
