@@ -15,6 +15,7 @@ SUITES = {
     "streams": streams.run,
     "mirror": mirror.run,
     "franz": franz.run,
+    "franz-full": franz.run_full,
 }
 
 parser = argparse.ArgumentParser(description=__doc__)

@@ -12,8 +12,8 @@ PACKAGE = "github.com/twmb/franz-go/pkg/kgo"
 LIST = HERE / "go/franz-tests.txt"
 # The other tests use no broker, and some of them dial fixed ports.
 USES_BROKER = re.compile(r"newTestClient|tmpTopic|adm\(\)|scramSeeds|oauthSeeds")
-# The defaults of 500,000 and 31 are too much for three nodes on two cores.
-RECORDS, PARTITIONS_MAX = 20_000, 7
+# The defaults of 500,000 and 31 are too much for a debug build on two cores.
+SMALL_WORKLOAD = {"KGO_TEST_RECORDS": "20000", "KGO_TEST_MAX_TOPIC_PARTS": "7"}
 
 
 def go(*arguments: str) -> str:
@@ -31,23 +31,31 @@ def listed(verdict: str) -> set[str]:
 
 
 async def run(kelda: Path) -> None:
+    await run_with(kelda, SMALL_WORKLOAD, "-test.parallel=6", "-test.timeout=5m")
+
+
+async def run_full(kelda: Path) -> None:
+    await run_with(kelda, {}, "-test.timeout=30m")
+
+
+async def run_with(kelda: Path, workload: dict[str, str], *flags: str) -> None:
     program, output = TARGET / "kgo.test", Path("tests.out")
     go("test", "-c", "-vet=off", f"-o={program}", PACKAGE)
     chosen = listed("PASS") | {it for it in listed("SKIP") if "/" not in it}
     same(f"the tests in {LIST.name}", sorted(chosen | listed("OMIT")), sorted(integration_tests()))
     # TestPooling expects compressed batches.
     cluster = await Kelda(kelda, "--kafka-compression=lz4").start()
+    # TestConsumeRegex needs an internal topic of this name, and reads nothing from it.
+    await cluster.create_topic("__consumer_offsets")
     # The tests of SCRAM use no TLS, and the others do not log in.
     secure = SecureKelda(kelda, "--tls=optional")
     await secure.start()
-    variables = {
+    variables = workload | {
         "KGO_SEEDS": cluster.brokers,
-        "KGO_TEST_RECORDS": str(RECORDS),
-        "KGO_TEST_MAX_TOPIC_PARTS": str(PARTITIONS_MAX),
         "KGO_TEST_SCRAM_SEEDS": secure.brokers,
         "KGO_TEST_SCRAM": f"franz:{await secure.token('franz')}",
     }
-    flags = "-test.v", "-test.parallel=6", "-test.timeout=5m", f"-test.run=^({'|'.join(chosen)})$"
+    flags += "-test.v", f"-test.run=^({'|'.join(chosen)})$"
     with output.open("wb") as results, Path("tests.log").open("wb") as log:
         tests = await machine.spawn(program, *flags, variables=variables, stdout=results, stderr=log)
     code = await tests.wait()
