@@ -21,10 +21,13 @@ use futures::FutureExt as _;
 use arguments::{Arguments, Clients};
 use report::Report;
 use support::{
-    faults::{KAFKA_GAP_MAX, Kind, Outcome, Stage},
+    faults::{Kind, Outcome, Stage},
     group_faults,
 };
 use tally::Tally;
+
+/// Kafka's clients must go on within this time after a fault.
+const KAFKA_GAP_SECONDS_MAX: f64 = 10.0;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> anyhow::Result<ExitCode> {
@@ -74,7 +77,7 @@ async fn run(kind: Kind, clients: Clients, count: u32) -> Tally {
     }
     if clients == Clients::GrpcAndKafka
         && !tally.has_failed()
-        && tally.gap(1.0) > Some(KAFKA_GAP_MAX.as_secs_f64())
+        && tally.gap(1.0) > Some(KAFKA_GAP_SECONDS_MAX)
     {
         tally.fail("Kafka's clients took too long to go on");
     }
@@ -91,7 +94,7 @@ async fn stage(
 ) -> Option<Outcome> {
     let mut stage = match clients {
         Clients::Grpc => Stage::start(kind, kind.lasts()).await?,
-        Clients::GrpcAndKafka => Stage::start_with_kafka(kind.lasts()).await?,
+        Clients::GrpcAndKafka => Stage::start_with_kafka(kind, kind.lasts()).await?,
     };
     for number in 1..=count {
         let seen = stage.gaps().len();

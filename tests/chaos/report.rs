@@ -83,7 +83,7 @@ impl<'a> Report<'a> {
             text += "\n| goal | reached | met |\n|---|---|---|\n";
             text.extend(GOALS.iter().filter_map(|goal| self.goal(goal)));
         } else {
-            text += "\nEach gap also lasts until franz-go has produced and consumed a new record in every partition.\n";
+            text += "\nEach gap is also at least the longest wait of a record of franz-go for its ack or its delivery, and `roll` has one for each node. franz-go has its default timeouts, except in `freeze-leader`.\n";
         }
         text += "\n";
         let faults = self.faults();

@@ -18,9 +18,6 @@ pub use stage::{Operations, Outcome, Stage};
 
 use std::time::Duration;
 
-/// Kafka's clients must go on within this time after a fault.
-pub const KAFKA_GAP_MAX: Duration = Duration::from_secs(10);
-
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -147,6 +144,11 @@ impl Kind {
             self,
             Self::CutLeader | Self::CutMinority | Self::MuteLeader | Self::DeafenLeader
         )
+    }
+
+    /// Whether clients get neither an error nor a closed connection, so that only their own timeouts end the wait.
+    fn is_silent(self) -> bool {
+        self == Self::FreezeLeader
     }
 
     async fn inject(self, stage: &mut Stage) {

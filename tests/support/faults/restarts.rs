@@ -9,7 +9,8 @@ pub(super) async fn roll(stage: &mut Stage) {
         let ended = stage.cluster[at].terminate().await;
         assert!(ended.success(), "it does not stop in order: {ended}");
         let gap = stage.workload.gap().await;
-        if leads {
+        // franz-go probes every partition and its coordinator.
+        if leads || stage.workload.has_kafka() {
             stage.gaps.push(gap);
         }
         stage.get_on().await;

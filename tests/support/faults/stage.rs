@@ -41,23 +41,27 @@ impl Stage {
     pub async fn start(kind: Kind, lasts: Duration) -> Option<Self> {
         let cluster = match kind {
             Kind::JumpClock => Cluster::start_with_clocks(NODES).await?,
-            Kind::CutPower => return Self::start_with_power(lasts, |ports| ports).await,
+            Kind::CutPower => return Self::start_with_power(kind, lasts, |ports| ports).await,
             _ if kind.is_cut() => Cluster::start_apart(NODES).await?,
             _ => Cluster::start(NODES).await,
         };
         Some(Self::on(cluster, lasts).await)
     }
 
-    /// The same with clients of both ports, for any of [`Kind::WITH_KAFKA`].
-    pub async fn start_with_kafka(lasts: Duration) -> Option<Self> {
-        let stage = Self::start_with_power(lasts, Ports::with_kafka).await?;
+    /// The same with clients of both ports, for any of [`Kind::WITH_KAFKA`]. franz-go has the timeouts that `kind` needs.
+    pub async fn start_with_kafka(kind: Kind, lasts: Duration) -> Option<Self> {
+        let stage = Self::start_with_power(kind, lasts, Ports::with_kafka).await?;
         // The consumer must have joined before the first fault.
         stage.workload.mark();
         stage.workload.gap().await;
         Some(stage)
     }
 
-    async fn start_with_power(lasts: Duration, ports: fn(Ports) -> Ports) -> Option<Self> {
+    async fn start_with_power(
+        kind: Kind,
+        lasts: Duration,
+        ports: fn(Ports) -> Ports,
+    ) -> Option<Self> {
         let power = Power::on();
         let options = |options: Options| Options {
             environment: power.environment(&options.name),
@@ -65,17 +69,22 @@ impl Stage {
             ..options
         };
         let cluster = Cluster::start_apart_with(NODES, options).await?;
-        let mut stage = Self::on(cluster, lasts).await;
+        let mut stage = Self::load(cluster, lasts, kind.is_silent()).await;
         stage.power = Some(power);
         Some(stage)
     }
 
     /// Starts clients on three nodes that run.
-    pub async fn on(mut cluster: Cluster, lasts: Duration) -> Self {
+    pub async fn on(cluster: Cluster, lasts: Duration) -> Self {
+        Self::load(cluster, lasts, false).await
+    }
+
+    async fn load(mut cluster: Cluster, lasts: Duration, kafka_short_timeouts: bool) -> Self {
         cluster.create_topic(TOPIC, PARTITIONS, 3).await;
         let kafka = cluster.nodes().iter().filter_map(Node::kafka_address);
         let settings = Settings {
             kafka: kafka.collect(),
+            kafka_short_timeouts,
             probes: NODES,
             pause: PAUSE,
             ..Settings::new(TOPIC, PARTITIONS)

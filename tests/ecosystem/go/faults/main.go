@@ -1,4 +1,4 @@
-// An idempotent producer and a member of a consumer group for the log checker: faults TOPIC BROKER...
+// An idempotent producer and a member of a consumer group for the log checker: faults [-short-timeouts] TOPIC BROKER...
 //
 // It produces each line "PARTITION VALUE" of its input, and prints events for tests/support/cluster/workload/kafka.rs.
 package main
@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -32,29 +33,35 @@ const (
 	probeTimeout = 500 * time.Millisecond
 )
 
-var ctx = context.Background()
+var (
+	ctx           = context.Background()
+	shortTimeouts = flag.Bool("short-timeouts", false, "leave a frozen node sooner than with franz-go's defaults")
+)
 
 func main() {
-	if len(os.Args) < 3 {
-		log.Fatal("usage: faults TOPIC BROKER...")
+	flag.Parse()
+	if flag.NArg() < 2 {
+		log.Fatal("usage: faults [-short-timeouts] TOPIC BROKER...")
 	}
-	topic, brokers := os.Args[1], os.Args[2:]
+	topic, brokers := flag.Arg(0), flag.Args()[1:]
 	go consume(topic, brokers)
 	produce(topic, brokers)
 }
 
-// connect gives an attempt at most two seconds, like the gRPC clients of the load. By default franz-go waits 20 seconds for
-// a paused node, and 5 between two requests for metadata, whatever the broker does.
 func connect(brokers []string, options ...kgo.Opt) *kgo.Client {
 	if os.Getenv("FRANZ_DEBUG") != "" {
 		clock := func() string { return time.Now().Format("15:04:05.000 ") }
 		options = append(options, kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelDebug, clock)))
 	}
-	return driver.Must(kgo.NewClient(append(options,
-		kgo.SeedBrokers(brokers...), kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second),
-		kgo.FetchMaxWait(pause), kgo.MetadataMinAge(pause), kgo.RequestRetries(math.MaxInt32),
-		kgo.RetryBackoffFn(func(int) time.Duration { return pause }),
-	)...))
+	// A frozen node says nothing, so only the client can end the wait. By default that takes 20 seconds for a produce.
+	// docs/use/kafka.md names these settings.
+	if *shortTimeouts {
+		options = append(options,
+			kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second),
+			kgo.FetchMaxWait(pause), kgo.MetadataMinAge(pause), kgo.RequestRetries(math.MaxInt32),
+			kgo.RetryBackoffFn(func(int) time.Duration { return pause }), kgo.Dialer(dial))
+	}
+	return driver.Must(kgo.NewClient(append(options, kgo.SeedBrokers(brokers...))...))
 }
 
 // dial refuses a node that does not answer. The kernel accepts connections for a paused process, and franz-go looks for another
@@ -77,7 +84,7 @@ func dial(_ context.Context, network, address string) (net.Conn, error) {
 
 func produce(topic string, brokers []string) {
 	// By default franz-go hides a refused sequence by starting a new epoch.
-	client := connect(brokers, kgo.StopProducerOnDataLossDetected(), kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client := connect(brokers, kgo.StopProducerOnDataLossDetected(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		record := &kgo.Record{Topic: topic}
 		driver.Must(fmt.Sscan(lines.Text(), &record.Partition, &record.Value))
@@ -101,7 +108,7 @@ func consume(topic string, brokers []string) {
 		return offsets, nil
 	}
 	client := connect(brokers, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
-		kgo.Dialer(dial), kgo.AdjustFetchOffsetsFn(resume),
+		kgo.AdjustFetchOffsetsFn(resume),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	committed := map[int32]int64{}
 	for {

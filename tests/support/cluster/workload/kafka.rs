@@ -65,6 +65,9 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn start(shared: Arc<Shared>) -> Self {
         let mut command = Command::new(&*PROGRAM);
+        if shared.settings.kafka_short_timeouts {
+            command.arg("-short-timeouts");
+        }
         command
             .arg(&shared.settings.topic)
             .args(shared.settings.kafka.iter().map(SocketAddr::to_string))
@@ -123,6 +126,11 @@ impl Clients {
         let probe = |record: &Record| {
             shared.settings.probes + usize::from(record.partition) * PROBES_PER_PARTITION
         };
+        let arrived = |probe: usize, began: Instant| {
+            let mut longest = shared.kafka_wait();
+            *longest = began.elapsed().max(*longest);
+            shared.gap.acknowledged(probe, began);
+        };
         match event {
             Event::Acknowledged(record) => {
                 let sent = self.unacknowledged.remove(&value(&record));
@@ -130,14 +138,14 @@ impl Clients {
                 send.ok(Some(record.offset));
                 let end = shared.end(record.partition.into());
                 end.fetch_max(record.offset + 1, Ordering::Relaxed);
-                shared.gap.acknowledged(probe(&record), began);
+                arrived(probe(&record), began);
             }
             // The consumer never records a seek, so the checker reports any reset of its position.
             Event::Read(record) => {
                 let poll = self.consumer.poll(record.partition.into());
                 poll.ok(vec![(record.offset, value(&record))]);
                 if let Some(began) = self.unread.remove(&value(&record)) {
-                    shared.gap.acknowledged(probe(&record) + 1, began);
+                    arrived(probe(&record) + 1, began);
                 }
             }
             Event::Failed(cause) => shared.refused(format!("franz-go: {cause}")),

@@ -13,7 +13,7 @@ use std::{
     net::SocketAddr,
     ops::Range,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
@@ -45,6 +45,8 @@ pub struct Settings {
     pub probes: usize,
     /// Kafka ports. With any, a producer and a consumer of franz-go join the load and the probes, which needs Go.
     pub kafka: Vec<SocketAddr>,
+    /// Whether franz-go gets short timeouts in place of its defaults.
+    pub kafka_short_timeouts: bool,
     /// Between two sends or polls of a client.
     pub pause: Duration,
     /// Number of different keys. 0: records have none.
@@ -70,6 +72,7 @@ impl Settings {
             batch_records_max: 5,
             probes: 0,
             kafka: Vec::new(),
+            kafka_short_timeouts: false,
             pause: Duration::ZERO,
             keys: 0,
             padding_bytes: 50,
@@ -93,6 +96,8 @@ struct Shared {
     refusals: Mutex<Vec<String>>,
     repeats: AtomicU64,
     gap: Gap,
+    /// The longest that a record of franz-go has waited for its ack or its delivery since the last gap.
+    kafka_wait: Mutex<Duration>,
     stop: watch::Sender<bool>,
 }
 
@@ -103,6 +108,12 @@ impl Shared {
 
     fn end(&self, partition: i32) -> &AtomicI64 {
         &self.ends[usize::try_from(partition).expect("partitions count from 0")]
+    }
+
+    fn kafka_wait(&self) -> MutexGuard<'_, Duration> {
+        self.kafka_wait
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn refused(&self, what: String) {
@@ -129,6 +140,7 @@ impl Workload {
             refusals: Mutex::default(),
             repeats: AtomicU64::new(0),
             gap: Gap::default(),
+            kafka_wait: Mutex::default(),
             stop: watch::Sender::new(false),
         });
         let servers = Servers::new(&addresses);
@@ -175,10 +187,15 @@ impl Workload {
         self.shared.recorder.moment()
     }
 
+    /// Whether franz-go is among the clients.
+    pub fn has_kafka(&self) -> bool {
+        !self.shared.settings.kafka.is_empty()
+    }
+
     /// From now on it is watched when each probe gets on: call it right before a fault.
     pub fn mark(&self) {
         let mut probes = self.shared.settings.probes;
-        if !self.shared.settings.kafka.is_empty() {
+        if self.has_kafka() {
             probes += self.shared.ends.len() * kafka::PROBES_PER_PARTITION;
         }
         self.shared.gap.mark(probes);
@@ -188,7 +205,14 @@ impl Workload {
     /// long the last of them took: what a user sees at worst, wherever it was connected.
     pub async fn gap(&self) -> Duration {
         let look = || std::future::ready(self.shared.gap.longest());
-        eventually("every probe gets on", look).await
+        let gap = eventually("every probe gets on", look).await;
+        if !self.has_kafka() {
+            return gap;
+        }
+        // franz-go may have got through before the fault took effect, and the other clients would hide its stall.
+        self.mark();
+        eventually("every probe gets on again", look).await;
+        gap.max(std::mem::take(&mut *self.shared.kafka_wait()))
     }
 
     /// Waits until this many more records have been acknowledged, and as many been read.
