@@ -2,8 +2,8 @@
 //!
 //! redb refuses everything after the first error of its file, for good. After a failed write or sync that is right. But one
 //! block says nothing of the others, so such an error is kept from redb where that can be done: in a transaction that only
-//! reads it unwinds to [`reading`], since nothing is half done there. One that writes has to be given up, and the database
-//! opened again.
+//! reads it unwinds to [`DatabaseFile::reading`], since nothing is half done there. One that writes has to be given up, and
+//! the database opened again.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -31,14 +31,6 @@ pub(crate) fn take_sync_time() -> Duration {
 
 /// What unwinds.
 struct Unreadable(io::Error);
-
-/// Runs a read of a transaction that writes nothing, also on a file that cannot be read everywhere.
-pub(super) fn reading<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    let before = READS.replace(true);
-    let result = guarded(read);
-    READS.set(before);
-    result
-}
 
 /// Runs `work` and turns a panic within redb, which a damaged file can cause, into an error.
 pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
@@ -82,6 +74,15 @@ impl DatabaseFile {
             failed: OnceLock::new(),
             reserve,
         }))
+    }
+
+    /// Runs a read of a transaction that writes nothing, also if the file cannot be read everywhere.
+    pub(super) fn reading<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        let before = READS.replace(true);
+        let result = guarded(read);
+        READS.set(before);
+        // After a failed write redb refuses to read sound pages too. That must not count as damage.
+        result.map_err(|error| self.judge(error))
     }
 
     /// Makes an error of redb final if a write or a sync has failed: what is on the disk is not known any more.

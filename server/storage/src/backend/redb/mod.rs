@@ -19,7 +19,6 @@ use crate::keys::Table;
 use crate::reserve::Reserve;
 use crate::{Config, Error};
 pub(super) use file::DatabaseFile;
-use file::reading;
 pub(crate) use file::{guarded, take_sync_time};
 pub(super) use transactions::{Changes, Snapshot};
 
@@ -206,13 +205,13 @@ impl Database {
         if let Some(snapshot) = &*snapshot {
             return Ok(snapshot.clone());
         }
-        let transaction = reading(|| {
+        let transaction = self.file.reading(|| {
             let slot = self.slot.reading();
             let handle = slot.as_ref().ok_or(Error::Closed)?;
             handle.readable().begin_read().map_err(transaction_error)
         })?;
         Ok(snapshot
-            .insert(Arc::new(Snapshot::new(transaction)))
+            .insert(Arc::new(Snapshot::new(transaction, self.file.clone())))
             .clone())
     }
 
@@ -320,3 +319,6 @@ fn storage_error(error: StorageError) -> Error {
         other => Error::damaged(&other),
     }
 }
+
+#[cfg(test)]
+mod tests;

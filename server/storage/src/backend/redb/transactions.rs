@@ -9,8 +9,7 @@ use redb::{
     WriteTransaction,
 };
 
-use super::file::reading;
-use super::{definition, storage_error, table_error};
+use super::{DatabaseFile, definition, storage_error, table_error};
 use crate::Error;
 use crate::backend::{Order, Read, Row, Visit};
 use crate::keys::Table;
@@ -22,19 +21,21 @@ pub(in crate::backend) struct Snapshot {
     /// Those that were read: opening one is not free.
     tables: [OnceLock<ReadTable>; Table::COUNT],
     transaction: ReadTransaction,
+    file: DatabaseFile,
 }
 
 impl Snapshot {
-    pub(super) fn new(transaction: ReadTransaction) -> Self {
+    pub(super) fn new(transaction: ReadTransaction, file: DatabaseFile) -> Self {
         Self {
             tables: Default::default(),
             transaction,
+            file,
         }
     }
 
     /// Names of the tables that were made.
     pub(in crate::backend) fn tables(&self) -> Result<Vec<String>, Error> {
-        reading(|| {
+        self.file.reading(|| {
             let tables = self.transaction.list_tables().map_err(storage_error)?;
             Ok(tables.map(|table| table.name().to_owned()).collect())
         })
@@ -42,7 +43,7 @@ impl Snapshot {
 
     /// All rows of a table that only an older format has.
     pub(in crate::backend) fn rows_of(&self, name: &str) -> Result<Vec<Row>, Error> {
-        reading(|| {
+        self.file.reading(|| {
             let table = self.transaction.open_table(TableDefinition::new(name));
             let table: ReadTable = table.map_err(table_error)?;
             let rows = table.iter().map_err(storage_error)?.map(|row| {
@@ -67,7 +68,7 @@ impl Snapshot {
 impl Read for Snapshot {
     fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
         // Each by itself: what was read before it is as good as ever.
-        reading(|| {
+        self.file.reading(|| {
             let value = ReadableTable::get(self.open(table)?, key).map_err(storage_error)?;
             Ok(value.map(|value| visit(value.value())).is_some())
         })
@@ -85,7 +86,7 @@ impl Read for Snapshot {
         if from >= to {
             return Ok(());
         }
-        reading(|| {
+        self.file.reading(|| {
             let rows = ReadableTable::range(self.open(table)?, from..to);
             let mut rows = rows.map_err(storage_error)?;
             loop {
