@@ -46,7 +46,11 @@ struct AsTyped(Option<Vec<PossibleValue>>);
 impl Line {
     /// Reads `words`, the first of which names the program. An error may be the help.
     pub(crate) fn read(command: &Command, mut words: Vec<OsString>) -> Result<Self, Error> {
-        let lenient = each_flag(command.clone(), as_typed);
+        let needed = words
+            .get(1)
+            .and_then(|first| command.find_subcommand(first));
+        let needed = needed.map_or_else(|| command.clone(), |it| with_only(command, it));
+        let lenient = each_flag(needed.clone(), as_typed);
         let typed = lenient.clone().try_get_matches_from(&words).or_else(|_| {
             // In a script from Windows the last word has a carriage return, also if it is a switch or a command.
             if let Some(last) = words.last_mut() {
@@ -60,7 +64,7 @@ impl Line {
         plain.words.extend(words.into_iter().take(1));
         plain.write(command, &typed)?;
         // The variables have become flags.
-        let strict = each_flag(command.clone(), |flag| flag.env(None));
+        let strict = each_flag(needed, |flag| flag.env(None));
         Ok(Self {
             matches: strict.try_get_matches_from(plain.words)?,
             typed,
@@ -138,6 +142,17 @@ impl TypedValueParser for AsTyped {
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
         Some(Box::new(self.0.as_ref()?.iter().cloned()))
     }
+}
+
+/// The root with one of its commands. Copying all the others would be a large part of a short run.
+fn with_only(root: &Command, command: &Command) -> Command {
+    Command::new("kelda")
+        .version(env!("VERSION_WITH_COMMIT"))
+        .propagate_version(true)
+        .subcommand_required(true)
+        .args(root.get_arguments().cloned())
+        .groups(root.get_groups().cloned())
+        .subcommand(command.clone())
 }
 
 /// A word such as `ls` is spelled right, and only lacks its command. clap would suggest a command with similar letters.

@@ -128,3 +128,17 @@ fn the_help_is_that_of_the_real_flags() {
         assert_eq!(meaning(line), Err(real.unwrap_err().to_string()));
     }
 }
+
+#[test]
+fn a_command_without_the_others_has_the_same_help_version_and_errors() {
+    let root = Arguments::command();
+    for command in root.get_subcommands() {
+        for flag in ["--help", "--version", "--servr"] {
+            let words = ["kelda", command.get_name(), flag];
+            let alone = with_only(&root, command).try_get_matches_from(words);
+            let whole = root.clone().try_get_matches_from(words);
+            let [alone, whole] = [alone, whole].map(|it| it.err().map(|it| it.to_string()));
+            assert_eq!(alone, whole, "{words:?}");
+        }
+    }
+}
