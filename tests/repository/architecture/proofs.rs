@@ -25,11 +25,11 @@ fn verbs(source: &Source) -> Vec<Violation> {
     if !source.is_rust_in(&["server/broker/src/"]) || source.path.ends_with("/testing.rs") {
         return Vec::new();
     }
-    let words: Vec<_> = source.tokens.iter().map(|it| it.text.as_str()).collect();
+    let words: Vec<_> = source.tokens().iter().map(|it| it.text.as_str()).collect();
     let head = |at: usize| words[at..].iter().take_while(|it| **it != "{");
     let lines: Vec<_> = source.text.lines().collect();
     let (mut found, mut is_exempt) = (Vec::new(), false);
-    for (at, token) in source.tokens.iter().enumerate() {
+    for (at, token) in source.tokens().iter().enumerate() {
         match words[at..] {
             ["impl", ..] if lines[token.line - 1].starts_with("impl") => {
                 is_exempt = head(at).any(|it| HOLDERS.contains(it) || WITHOUT_VERBS.contains(it));
@@ -61,7 +61,7 @@ fn handlers(source: &Source) -> Vec<Violation> {
     if is_exempt || !source.is_rust_in(&["server/grpc/src/", "server/kafka-port/src/"]) {
         return Vec::new();
     }
-    let shipped = source.tokens.iter().filter(|it| it.modules.is_empty());
+    let shipped = source.tokens().iter().filter(|it| it.modules.is_empty());
     shipped
         .filter(|it| {
             it.text.ends_with(PEER_SUFFIX)

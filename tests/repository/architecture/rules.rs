@@ -142,7 +142,7 @@ pub(crate) fn libraries(source: &Source) -> Vec<Violation> {
     if !source.is_rust_in(&SHIPPED) {
         return Vec::new();
     }
-    path_heads(&source.tokens)
+    path_heads(source.tokens())
         .filter_map(|token| {
             let (library, homes) = HOMES
                 .iter()
@@ -177,7 +177,7 @@ pub(crate) fn statuses(source: &Source) -> Vec<Violation> {
     {
         return Vec::new();
     }
-    let tokens = &source.tokens;
+    let tokens = source.tokens();
     let text = |at: usize| tokens.get(at).map_or("", |token| token.text.as_str());
     let name = status_name(tokens);
     let mut violations = Vec::new();
@@ -228,7 +228,7 @@ pub(crate) fn broker_parts(source: &Source) -> Vec<Violation> {
     }
     let is_below_router = source.is_rust_in(&BELOW_ROUTER);
     let is_part = !source.is_rust_in(&BROKER_MAKERS) && !source.path.contains("/test");
-    let tokens = &source.tokens;
+    let tokens = source.tokens();
     let mut violations = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let is_test = token.modules.iter().any(|module| module == "tests");
@@ -254,7 +254,7 @@ pub(crate) fn wall_clock(source: &Source) -> Vec<Violation> {
         return Vec::new();
     }
     source
-        .tokens
+        .tokens()
         .iter()
         .filter(|token| token.text == "SystemTime")
         .map(|token| source.violation(token.line, format!("SystemTime belongs in {CLOCK}")))
@@ -278,7 +278,7 @@ pub(crate) fn allows(source: &Source) -> Vec<Violation> {
     if !source.is_rust_in(&SHIPPED) {
         return Vec::new();
     }
-    let tokens = &source.tokens;
+    let tokens = source.tokens();
     let text = |at: usize| tokens.get(at).map_or("", |token| token.text.as_str());
     let lines: Vec<&str> = source.text.lines().collect();
     let mut violations = Vec::new();

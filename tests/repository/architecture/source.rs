@@ -1,5 +1,6 @@
 //! The sources that the rules read, and what they find.
 
+use std::cell::OnceCell;
 use std::fmt;
 use std::fs;
 use std::path::Path;
@@ -24,8 +25,8 @@ pub(crate) struct Source {
     pub(crate) path: String,
     /// What is in it.
     pub(crate) text: String,
-    /// The Rust tokens in it; none of another language.
-    pub(crate) tokens: Vec<Token>,
+    /// Made on first use, since most rules skip most files.
+    tokens: OnceCell<Vec<Token>>,
 }
 
 /// A place where a rule is broken.
@@ -51,16 +52,16 @@ impl fmt::Display for Violation {
 impl Source {
     /// Makes a source from what is in a file.
     pub(crate) fn new(path: &str, text: &str) -> Self {
-        let tokens = if path.ends_with(".rs") {
-            tokenize(text)
-        } else {
-            Vec::new()
-        };
         Self {
             path: path.to_owned(),
             text: text.to_owned(),
-            tokens,
+            tokens: OnceCell::new(),
         }
+    }
+
+    /// The tokens of a Rust file.
+    pub(crate) fn tokens(&self) -> &[Token] {
+        self.tokens.get_or_init(|| tokenize(&self.text))
     }
 
     /// Reads every source below `root`, in order of path.
