@@ -166,10 +166,14 @@ fetch_pypi() {
 }
 
 fetch_npm() {
-    local packages
+    local packages buf
     read -ra packages <<<"$(specs @ "$@")"
     quietly npm install --prefix "$TOOLS/npm" --save-exact --ignore-scripts --no-audit --no-fund "${packages[@]}"
     register npm/node_modules/.bin "$@"
+    # The package's own command starts Node.js only to start this program, which takes as long as most calls.
+    for buf in "$TOOLS"/npm/node_modules/@bufbuild/buf-*/bin/buf; do
+        [[ ! -x $buf || " $* " != *" buf "* ]] || ln -sf "..${buf#"$TOOLS"}" "$TOOLS/bin/buf"
+    done
 }
 
 fetch_go() {
