@@ -110,6 +110,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .codec_path("crate::codec::GuardedCodec")
         // A copy for builds that lack group.proto. A test of the contract keeps the two equal.
         .extern_path(".kelda.v1.GroupStatsStall", "crate::v1::GroupStall")
+        // See proto/header.rs.
+        .extern_path(".kelda.v1.Header", "crate::v1::Header")
         .extern_path(".google.rpc", "::tonic_types::pb")
         .compile_fds(descriptors)?;
     Ok(())

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod codec;
 pub mod errors;
+mod header;
 mod json;
 pub mod limits;
 pub mod partitioner;

@@ -18,21 +18,7 @@ mod generated {
 
 pub use generated::*;
 
-impl Header {
-    /// A header whose value may be null, as in Kafka.
-    pub fn nullable(key: String, value: Option<bytes::Bytes>) -> Self {
-        Self {
-            key,
-            null_value: value.is_none(),
-            value: value.unwrap_or_default(),
-        }
-    }
-
-    /// The value, unless it is null.
-    pub fn nullable_value(&self) -> Option<&[u8]> {
-        (!self.null_value || !self.value.is_empty()).then_some(&self.value)
-    }
-}
+pub use crate::header::Header;
 
 /// Leaves out the secret.
 impl std::fmt::Debug for CreateTokenResponse {

@@ -215,13 +215,33 @@ pub fn check_each(
     rules: &Rules,
     visit: impl FnMut(&[u8]),
 ) -> Result<Summary, Error> {
+    check_from(wire::Origin::Producer, batch, rules, visit)
+}
+
+/// As [`check_each`], for a batch from a log or a backup. It allows headers whose field 3 is older than `null_value`.
+pub fn check_stored(
+    batch: &RecordBatch,
+    rules: &Rules,
+    visit: impl FnMut(&[u8]),
+) -> Result<Summary, Error> {
+    check_from(wire::Origin::Log, batch, rules, visit)
+}
+
+fn check_from(
+    origin: wire::Origin,
+    batch: &RecordBatch,
+    rules: &Rules,
+    visit: impl FnMut(&[u8]),
+) -> Result<Summary, Error> {
     if batch.records.len() > rules.batch_bytes_max {
         return Err(Error::BatchTooLarge {
             size: batch.records.len(),
             limit: rules.batch_bytes_max,
         });
     }
-    let summary = verified_records(batch, rules)?.summary(visit)?;
+    let mut records = verified_records(batch, rules)?;
+    records.origin = origin;
+    let summary = records.summary(visit)?;
     check_count(batch, summary.record_count)?;
     Ok(summary)
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use super::codec::{self, Decoder};
-use super::wire::{self, Fields, Walk};
+use super::wire::{self, Fields, Origin, Walk};
 use super::{Error, QueueTimes, Rules, Summary};
 use crate::v1::Compression;
 
@@ -28,6 +28,7 @@ pub struct Records<'a> {
     /// Records that are read or passed over.
     position: usize,
     rules: Rules,
+    pub(super) origin: Origin,
     /// Of the records that are read.
     queue_times: QueueTimes,
 }
@@ -45,6 +46,7 @@ impl<'a> Records<'a> {
             decoder,
             position: 0,
             rules: *rules,
+            origin: Origin::Log,
             queue_times: QueueTimes::default(),
         })
     }
@@ -127,7 +129,13 @@ impl<'a> Records<'a> {
         self.fill(size)?;
         let rest = &self.buffer[self.unread.clone()];
         let record = rest.get(..size).ok_or(wire::TRUNCATED)?;
-        let timestamp_ms = wire::scan_record(record, index, &self.rules, &mut self.queue_times)?;
+        let timestamp_ms = wire::scan_record(
+            record,
+            index,
+            &self.rules,
+            self.origin,
+            &mut self.queue_times,
+        )?;
         self.unread.start += size;
         self.position += 1;
         Ok(Some((size, timestamp_ms)))

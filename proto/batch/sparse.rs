@@ -5,7 +5,7 @@ use std::{iter::repeat, mem, ops::Range};
 use bytes::BytesMut;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use super::{Error, check_each, pack_encoded, reading_rules, wire};
+use super::{Error, check_stored, pack_encoded, reading_rules, wire};
 use crate::{
     limits::{BATCH_RECORDS_MAX, DECOMPRESSED_BYTES_MAX},
     v1::{Compression, StoredBatch},
@@ -55,7 +55,7 @@ pub fn repack(batches: &[StoredBatch], offsets: &Range<i64>) -> Result<Vec<Store
         let batch = end_offset(stored).and(stored.batch.as_ref());
         let batch = batch.ok_or(wire::malformed("not one hole and one time for each record"))?;
         let mut places = places(stored);
-        check_each(batch, &reading_rules(DECOMPRESSED_BYTES_MAX), |record| {
+        check_stored(batch, &reading_rules(DECOMPRESSED_BYTES_MAX), |record| {
             if let Some(place) = places.next().filter(|it| offsets.contains(&it.0)) {
                 packer.push(place, record);
             }

@@ -20,11 +20,11 @@ pub(crate) const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
 
 /// Field `key` of both `LogRecord` and `Header`.
-pub(super) const KEY: u32 = 1;
+pub(crate) const KEY: u32 = 1;
 /// Field `value` of both.
-pub(super) const VALUE: u32 = 2;
+pub(crate) const VALUE: u32 = 2;
 /// Field `Header.null_value`.
-pub(super) const NULL_VALUE: u32 = 3;
+pub(crate) const NULL_VALUE: u32 = 3;
 /// Field `LogRecord.headers`.
 pub(super) const HEADER: u32 = 3;
 /// Field `LogRecord.timestamp_ms`.
@@ -143,11 +143,20 @@ pub(super) fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]>
     })
 }
 
+/// Where a record comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Producer,
+    /// An earlier release may have stored a field that it did not know, with another type than the field has now.
+    Log,
+}
+
 /// Checks the fields of an encoded record, the `index`th, adds it to `queue_times`, and returns its timestamp.
 pub(super) fn scan_record(
     record: &[u8],
     index: usize,
     rules: &Rules,
+    origin: Origin,
     queue_times: &mut QueueTimes,
 ) -> Result<Option<i64>, Error> {
     let (mut timestamp_ms, mut deliver_at_ms, mut ttl_ms) = (None, None, None);
@@ -166,7 +175,7 @@ pub(super) fn scan_record(
                         limit: rules.record_headers_max,
                     });
                 }
-                scan_header(fields.bytes(wire_type)?, index, rules)?;
+                scan_header(fields.bytes(wire_type)?, index, rules, origin)?;
             }
             // A repeated field's last value counts. The bits of an int64 are those of the varint.
             (TIMESTAMP, VARINT) => timestamp_ms = Some(fields.varint()? as i64),
@@ -183,7 +192,7 @@ pub(super) fn scan_record(
     Ok(timestamp_ms)
 }
 
-fn scan_header(header: &[u8], index: usize, rules: &Rules) -> Result<(), Error> {
+fn scan_header(header: &[u8], index: usize, rules: &Rules, origin: Origin) -> Result<(), Error> {
     let mut fields = Fields(header);
     while !fields.is_empty() {
         match fields.key()? {
@@ -201,7 +210,7 @@ fn scan_header(header: &[u8], index: usize, rules: &Rules) -> Result<(), Error> 
             (VALUE, wire_type) => {
                 fields.bytes(wire_type)?;
             }
-            (NULL_VALUE, wire_type) if wire_type != VARINT => {
+            (NULL_VALUE, wire_type) if wire_type != VARINT && origin == Origin::Producer => {
                 return Err(malformed("null_value is not a varint"));
             }
             (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX - 2)?,

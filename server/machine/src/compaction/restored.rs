@@ -39,7 +39,7 @@ impl RestoredBase {
             ..self.lost(stored.base_offset..end)
         };
         let mut times = sparse::places(&stored).map(|(_, time_ms)| time_ms);
-        batch::check_each(packed, &rules, |record| {
+        batch::check_stored(packed, &rules, |record| {
             let time_ms = times.next().unwrap_or_default();
             let timestamp_ms = batch::timestamp_of(record).unwrap_or(time_ms);
             carry.record_count += 1;

@@ -120,7 +120,7 @@ fn each_record(
         ..Rules::default()
     };
     let mut places = places.zip(first_ordinal..);
-    let checking = batch::check_each(batch, &rules, |encoded| {
+    let checking = batch::check_stored(batch, &rules, |encoded| {
         if let Some(((offset, append_time_ms), ordinal)) = places.next() {
             visit(Record {
                 offset: Offset(offset),

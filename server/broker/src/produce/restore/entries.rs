@@ -107,7 +107,7 @@ fn check_stored(stored: StoredBatch) -> Result<Batch, Error> {
         batch_bytes_max: BATCH_BYTES_MAX,
         ..Rules::default()
     };
-    let summary = batch::check(&packed, &rules)
+    let summary = batch::check_stored(&packed, &rules, |_| {})
         .map_err(|error| refused_in("batches.stored.batch", &error))?;
     let compression = match packed.compression() {
         Compression::Unspecified => Compression::None,
