@@ -8,7 +8,8 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
-use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use lz4_flex::block::{compress_into, get_maximum_output_size};
+use lz4_flex::frame::FrameDecoder;
 use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
 
 use super::Error;
@@ -23,6 +24,11 @@ const GROWTH_GUESS: usize = 4;
 /// Largest window of a Zstandard frame that is decompressed in pieces: that of the default level. The library takes it
 /// from the C allocator, which keeps about as much for every thread that has done so.
 const ZSTD_PIECES_WINDOW_MAX: u64 = 2 << 20;
+/// The magic number, independent blocks without checksums, 64 KiB a block, and the checksum of that.
+const LZ4_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+const LZ4_END_MARK: [u8; 4] = [0; 4];
+/// The most content for which the library uses its smaller and faster hash table.
+const LZ4_BLOCK_BYTES: usize = u16::MAX as usize - 1;
 /// A flag in the size of an LZ4 block.
 const LZ4_UNCOMPRESSED: u32 = 1 << 31;
 
@@ -47,16 +53,20 @@ pub(super) fn compress(compression: Compression, bytes: &Bytes) -> Bytes {
         .into()
 }
 
-fn lz4(bytes: &[u8], room: Vec<u8>) -> io::Result<Vec<u8>> {
-    let block_size = if bytes.len() <= 64 * 1024 {
-        BlockSize::Max64KB
-    } else {
-        BlockSize::Max256KB
-    };
-    let info = FrameInfo::new().block_size(block_size);
-    let mut encoder = FrameEncoder::with_frame_info(info, room);
-    encoder.write_all(bytes)?;
-    encoder.finish().map_err(io::Error::from)
+/// Writes the frame here, because the library's frame encoder takes half as long again as its block encoder.
+fn lz4(bytes: &[u8], mut frame: Vec<u8>) -> io::Result<Vec<u8>> {
+    let mut room = vec![0; get_maximum_output_size(bytes.len().min(LZ4_BLOCK_BYTES))];
+    frame.extend_from_slice(&LZ4_HEADER);
+    for content in bytes.chunks(LZ4_BLOCK_BYTES) {
+        let (block, flag) = match compress_into(content, &mut room).map_err(io::Error::other)? {
+            size if size < content.len() => (&room[..size], 0),
+            _ => (content, LZ4_UNCOMPRESSED),
+        };
+        frame.extend_from_slice(&(block.len() as u32 | flag).to_le_bytes());
+        frame.extend_from_slice(block);
+    }
+    frame.extend_from_slice(&LZ4_END_MARK);
+    Ok(frame)
 }
 
 /// Decompresses the content of a batch to at most `limit` bytes. Memory grows with what is really there, never
@@ -79,11 +89,9 @@ pub fn decompress(compression: Compression, bytes: &Bytes, limit: usize) -> Resu
 /// Decompresses an LZ4 frame of one block, as this crate writes it, without the large buffers that a decoder of frames clears
 /// first. `None` for more content than `bytes_max` and for any other frame, which [`decompress`] may still take.
 pub fn decompress_small_lz4(frame: &Bytes, bytes_max: usize) -> Option<Bytes> {
-    // The magic number, independent blocks without checksums, 64 KiB a block, and the checksum of that.
-    const HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
-    const END_MARK: [u8; 4] = [0; 4];
-
-    let blocks = frame.strip_prefix(&HEADER)?.strip_suffix(&END_MARK)?;
+    let blocks = frame
+        .strip_prefix(&LZ4_HEADER)?
+        .strip_suffix(&LZ4_END_MARK)?;
     let (size, block) = blocks.split_first_chunk::<4>()?;
     let size = u32::from_le_bytes(*size);
     if (size & !LZ4_UNCOMPRESSED) as usize != block.len() || block.len() > bytes_max {
@@ -410,6 +418,18 @@ mod tests {
         encoder.write_all(&content).expect("memory");
         let frame = Bytes::from(encoder.finish().expect("memory"));
         assert_eq!(decompress(Compression::Zstd, &frame, LIMIT), Ok(content));
+    }
+
+    #[test]
+    fn the_library_reads_lz4_frames_that_end_around_a_block() {
+        for size in [0, 1, LZ4_BLOCK_BYTES, LZ4_BLOCK_BYTES + 1, 3 << 16] {
+            let content = Bytes::from_iter((0..size).map(|it| (it % 251) as u8));
+            let frame = compress(Compression::Lz4, &content);
+            assert!(
+                decompress(Compression::Lz4, &frame, size) == Ok(content),
+                "{size}"
+            );
+        }
     }
 
     #[test]
