@@ -114,8 +114,8 @@ impl Caller {
         self.with_token(hash)
     }
 
-    pub(super) fn with_scram(self, proof: &scram::Proof, now_ms: i64) -> Self {
-        match proof.find_token(&self.view.access, now_ms) {
+    pub(super) fn with_scram(self, proof: &scram::Proof) -> Self {
+        match proof.find_token(&self.view.access) {
             Some(hash) => self.with_token(hash),
             None => self.with(Credentials::UnknownToken),
         }

@@ -55,7 +55,7 @@ impl Presented {
         Arc::new(match offer {
             Offer::Certificate(it) => Caller::identify(authenticator, None, it.as_ref(), now_ms),
             Offer::Secret(secret) => stranger.with_secret(secret.clone(), now_ms),
-            Offer::Scram(proof) => stranger.with_scram(proof, now_ms),
+            Offer::Scram(proof) => stranger.with_scram(proof),
             Offer::Malformed(rule) => stranger.refused(Denied::Invalid(rule)),
         })
     }

@@ -3,7 +3,7 @@
 //! The salt follows from the user's name alone. So one challenge fits all tokens of a principal, and tells nobody whether there
 //! are any. A token has 256 random bits, so neither a random salt nor more iterations would make it harder to guess.
 
-use std::{cmp::Reverse, num::NonZeroU32};
+use std::num::NonZeroU32;
 
 use kelda_machine::access::Access;
 use kelda_types::access::{Principal, ScramKeys};
@@ -96,14 +96,9 @@ impl Hash {
 
 impl Proof {
     /// The hash of the token that it was made with. That may be expired or revoked, so that its bearer hears the cause.
-    pub(super) fn find_token(&self, access: &Access, now_ms: i64) -> Option<[u8; 32]> {
-        let principal = Principal::token(&self.user).ok()?;
-        let own = access
-            .tokens()
-            .filter(|it| it.identity.principal == principal);
-        let mut own: Vec<_> = own.collect();
-        own.sort_by_key(|it| Reverse((it.is_valid(now_ms), it.create_time_ms)));
-        own.into_iter()
+    pub(super) fn find_token(&self, access: &Access) -> Option<[u8; 32]> {
+        access
+            .scram_tokens(Principal::token(&self.user).ok()?)
             .take(CANDIDATES_MAX)
             .find(|it| it.scram_keys.as_ref().is_some_and(|keys| self.fits(keys)))
             .map(|it| it.sha256)

@@ -3,15 +3,22 @@
 //! A token is forgotten only when its room is needed. So its bearer hears why it is refused, a restore does not undo its
 //! revocation, and a proposer whose clock is years ahead does not delete all tokens.
 
-use kelda_types::access::{Token, TokenId};
-use rpds::RedBlackTreeMapSync;
+use std::cmp::Reverse;
+
+use kelda_types::access::{Principal, Token, TokenId};
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::{Access, TOKENS_BYTES_MAX, TOKENS_MAX};
 use crate::catalog::{Rejection, limited};
 
+/// The principal of a token, whether it is revoked, its expiry, and its id. Valid tokens sort first at any time.
+type Rank = (Principal, bool, Reverse<i64>, TokenId);
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Tokens {
     by_id: RedBlackTreeMapSync<TokenId, Token>,
+    /// The tokens that have keys for SCRAM.
+    for_scram: RedBlackTreeSetSync<Rank>,
     bytes: usize,
 }
 
@@ -37,6 +44,15 @@ impl Access {
     pub fn tokens_from(&self, first: TokenId) -> impl Iterator<Item = &Token> {
         self.tokens.by_id.range(first..).map(|(_, token)| token)
     }
+
+    /// The tokens of a principal that have keys for SCRAM, with the latest expiry first and the revoked ones last.
+    pub fn scram_tokens(&self, principal: Principal) -> impl Iterator<Item = &Token> {
+        let first = (principal.clone(), false, Reverse(i64::MAX), TokenId(0));
+        let ranks = self.tokens.for_scram.range(first..);
+        ranks
+            .take_while(move |(owner, ..)| *owner == principal)
+            .filter_map(|(.., id)| self.token_by_id(*id))
+    }
 }
 
 impl Tokens {
@@ -50,6 +66,9 @@ impl Tokens {
             Some(_) => Ok(token.revoke_time_ms.is_some_and(|it| self.revoke(id, it))),
             None => {
                 self.bytes += bytes(&token);
+                if token.scram_keys.is_some() {
+                    self.for_scram.insert_mut(rank(&token));
+                }
                 self.by_id.insert_mut(id, token);
                 Ok(true)
             }
@@ -62,7 +81,11 @@ impl Tokens {
             return false;
         };
         let is_new = token.revoke_time_ms.is_none();
+        let is_ranked = self.for_scram.remove_mut(&rank(token));
         token.revoke_time_ms.get_or_insert(time_ms);
+        if is_ranked {
+            self.for_scram.insert_mut(rank(token));
+        }
         is_new
     }
 
@@ -78,6 +101,7 @@ impl Tokens {
             .collect();
         invalid.sort_unstable();
         for (_, id, bytes) in invalid {
+            self.for_scram.remove_mut(&rank(&self.by_id[&id]));
             self.by_id.remove_mut(&id);
             self.bytes -= bytes;
             forgotten.push(id);
@@ -92,6 +116,15 @@ impl Tokens {
         limited(self.by_id.size(), TOKENS_MAX)?;
         limited(self.bytes, TOKENS_BYTES_MAX)
     }
+}
+
+fn rank(token: &Token) -> Rank {
+    (
+        token.identity.principal.clone(),
+        token.revoke_time_ms.is_some(),
+        Reverse(token.expire_time_ms),
+        token.id(),
+    )
 }
 
 fn bytes(token: &Token) -> usize {

@@ -1,7 +1,7 @@
 mod properties;
 
 use kelda_proto::internal::v1::{CatalogCommand, catalog_command::Command};
-use kelda_types::access::{Operation, Permission, Resource, SCRAM_KEYS_BYTES};
+use kelda_types::access::{Operation, Permission, Principal, Resource, SCRAM_KEYS_BYTES};
 
 use super::*;
 use crate::catalog::Catalog;
@@ -137,6 +137,33 @@ fn a_cluster_with_nodes_of_the_first_protocol_stores_no_token() {
         Catalog::new().apply(&command),
         Err(Rejection::ProtocolTooNew { protocol: 2 })
     );
+}
+
+#[test]
+fn the_scram_tokens_of_a_principal_follow_each_change_with_the_valid_ones_first() {
+    let of = |name: &str, id, expire_time_ms| {
+        let mut it = token(id, expire_time_ms, None);
+        it.scram_keys = vec![7; SCRAM_KEYS_BYTES].into();
+        it.token.as_mut().unwrap().principal = format!("token:{name}");
+        it
+    };
+    let ids = |access: &Access| {
+        let tokens = access.scram_tokens(Principal::token("b").unwrap());
+        Vec::from_iter(tokens.map(|it| it.id().0))
+    };
+    let own = [of("b", 0, 1), of("b", 1, 9), of("b", 2, 8)];
+    let mut access = Access::restore(&own, &[], 1).unwrap();
+    access
+        .add(&page([of("a", 3, 9), of("bb", 4, 9)], []), 5)
+        .unwrap();
+    assert_eq!(ids(&access), [1, 2, 0]);
+    access.revoke(&[1, 1], 5);
+    assert_eq!(ids(&access), [2, 0, 1]);
+    let others = (5..=10_000).map(|id| token(id, 9, None));
+    access.add(&page(others, []), 5).unwrap();
+    assert_eq!(ids(&access), [2, 1]);
+    let stored = Vec::from_iter(access.tokens().map(v1::HashedToken::from));
+    assert!(Access::restore(&stored, &[], access.version()).unwrap() == access);
 }
 
 #[test]
