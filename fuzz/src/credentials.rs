@@ -39,7 +39,7 @@ pub fn credentials(input: &[u8]) {
     let Some((kind, edit)) = Edit::of(input) else {
         return;
     };
-    let checks: [fn(&Edit<'_>); 8] = [
+    let checks: [fn(&Edit<'_>); 9] = [
         token,
         claims,
         key_set,
@@ -48,6 +48,7 @@ pub fn credentials(input: &[u8]) {
         certificate,
         key,
         super::buckets::buckets,
+        super::sasl::sasl,
     ];
     checks[kind % checks.len()](&edit);
 }

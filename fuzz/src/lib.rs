@@ -12,6 +12,7 @@ mod http_requests;
 mod kafka;
 mod machines;
 mod requests;
+mod sasl;
 mod typed;
 mod webhooks;
 

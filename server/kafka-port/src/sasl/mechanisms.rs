@@ -1,26 +1,13 @@
 //! The messages of PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802). An error is the rule that a message breaks, and
 //! never quotes it.
+//!
+//! The fuzz targets include this file, so it uses no other crate of Kelda.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use kelda_admission::auth::scram::{self, Hash, Proof};
 
 /// Holds the longest name of a principal with its escapes. A proof is checked by hashing the messages once for each token.
 const SCRAM_MESSAGE_BYTES_MAX: usize = 2048;
 const OTHER_IDENTITY: &str = "the authorization id must be empty or the user name";
-
-#[derive(Clone, Copy)]
-pub(super) enum Mechanism {
-    Plain,
-    OAuthBearer,
-    Scram(Hash),
-}
-
-pub(super) const MECHANISMS: [(&str, Mechanism); 4] = [
-    ("PLAIN", Mechanism::Plain),
-    ("OAUTHBEARER", Mechanism::OAuthBearer),
-    ("SCRAM-SHA-256", Mechanism::Scram(Hash::Sha256)),
-    ("SCRAM-SHA-512", Mechanism::Scram(Hash::Sha512)),
-];
 
 /// The password of PLAIN. It names the principal, so the user name may be any.
 pub(super) fn password(message: &str) -> Result<String, &'static str> {
@@ -44,7 +31,6 @@ pub(super) fn bearer_token(message: &str) -> Result<String, &'static str> {
 
 /// An exchange of SCRAM between its two steps.
 pub(super) struct Challenge {
-    hash: Hash,
     user: String,
     /// The start of the client's first message, which its last one repeats in Base64.
     header: String,
@@ -54,9 +40,21 @@ pub(super) struct Challenge {
     pub(super) server_first: String,
 }
 
+/// The result of a well-formed exchange. Its proof is not checked yet.
+pub(super) struct ClientFinal {
+    pub(super) user: String,
+    pub(super) auth_message: String,
+    pub(super) client_proof: Vec<u8>,
+}
+
 impl Challenge {
     /// Reads the client's first message.
-    pub(super) fn new(hash: Hash, message: &str, random: &[u8]) -> Result<Self, &'static str> {
+    pub(super) fn new(
+        message: &str,
+        random: &[u8],
+        salt_of: fn(&str) -> [u8; 32],
+        iterations: u32,
+    ) -> Result<Self, &'static str> {
         const FORM: &str =
             "the first message of SCRAM must be n,,n=USER,r=NONCE, without channel binding";
         check_size(message)?;
@@ -71,20 +69,19 @@ impl Challenge {
         )?;
         let user = user.replace("=2C", ",").replace("=3D", "=");
         let nonce = format!("{client_nonce}{}", STANDARD.encode(random));
-        let salt = STANDARD.encode(scram::salt(&user));
+        let salt = STANDARD.encode(salt_of(&user));
         Ok(Self {
-            hash,
             user,
             header: format!("{binding},{identity},"),
             client_first_bare: bare.to_owned(),
             client_nonce: client_nonce.to_owned(),
-            server_first: format!("r={nonce},s={salt},i={}", scram::ITERATIONS),
+            server_first: format!("r={nonce},s={salt},i={iterations}"),
             nonce,
         })
     }
 
     /// Reads the client's last message.
-    pub(super) fn proof(self, message: &str) -> Result<Proof, &'static str> {
+    pub(super) fn client_final(self, message: &str) -> Result<ClientFinal, &'static str> {
         const FORM: &str = "the last message of SCRAM must be c=HEADER,r=NONCE,p=PROOF";
         check_size(message)?;
         let (signed, proof) = message.rsplit_once(",p=").ok_or(FORM)?;
@@ -96,8 +93,7 @@ impl Challenge {
             has_nonce && header == STANDARD.encode(&self.header),
             "the last message of SCRAM must repeat the header and the nonce",
         )?;
-        Ok(Proof {
-            hash: self.hash,
+        Ok(ClientFinal {
             user: self.user,
             auth_message: format!("{},{},{signed}", self.client_first_bare, self.server_first),
             client_proof: STANDARD.decode(proof).map_err(|_| FORM)?,

@@ -12,7 +12,10 @@ use bytes::Bytes;
 use http::{Extensions, Uri};
 use kelda_admission::{
     Client,
-    auth::{Authenticator, Denied, Login, Mode, Offer, scram::Hash},
+    auth::{
+        Authenticator, Denied, Login, Mode, Offer,
+        scram::{self, Hash, Proof},
+    },
 };
 use kelda_kafka::{
     Api, ErrorCode, Response, Secret,
@@ -26,7 +29,7 @@ use kelda_tls::ClientCertificate;
 use tokio::{sync::watch, time::sleep};
 
 pub(crate) use closing::Closing;
-use mechanisms::{Challenge, MECHANISMS, Mechanism};
+use mechanisms::Challenge;
 
 /// Some clients reconnect at once after a refusal, and the protocol cannot ask them to wait.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -34,6 +37,20 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 const LIFETIME_MS_MAX: i64 = i32::MAX as i64;
 /// A multiple of three, so that its Base64 has no padding.
 const NONCE_BYTES: usize = 24;
+
+#[derive(Clone, Copy)]
+enum Mechanism {
+    Plain,
+    OAuthBearer,
+    Scram(Hash),
+}
+
+const MECHANISMS: [(&str, Mechanism); 4] = [
+    ("PLAIN", Mechanism::Plain),
+    ("OAUTHBEARER", Mechanism::OAuthBearer),
+    ("SCRAM-SHA-256", Mechanism::Scram(Hash::Sha256)),
+    ("SCRAM-SHA-512", Mechanism::Scram(Hash::Sha512)),
+];
 
 /// See the module.
 pub(crate) struct Session {
@@ -52,7 +69,7 @@ enum Step {
     #[default]
     Idle,
     Chosen(Mechanism),
-    Challenged(Challenge),
+    Challenged(Hash, Challenge),
 }
 
 impl Session {
@@ -143,7 +160,9 @@ impl Session {
         let secret = match mem::take(&mut self.step) {
             Step::Idle => return Err(Closing::out_of_order()),
             Step::Chosen(Mechanism::Scram(hash)) => return self.challenge(hash, message).await,
-            Step::Challenged(challenge) => return self.verify(challenge, message).await,
+            Step::Challenged(hash, challenge) => {
+                return self.verify(hash, challenge, message).await;
+            }
             Step::Chosen(Mechanism::Plain) => mechanisms::password(message),
             Step::Chosen(Mechanism::OAuthBearer) => mechanisms::bearer_token(message),
         };
@@ -215,18 +234,29 @@ impl Session {
         let mut random = [0; NONCE_BYTES];
         getrandom::fill(&mut random)
             .map_err(|_| Denied::Unavailable("it has no random numbers"))?;
-        let challenge = match Challenge::new(hash, message, &random) {
+        let challenge = match Challenge::new(message, &random, scram::salt, scram::ITERATIONS.get())
+        {
             Ok(challenge) => challenge,
             Err(rule) => return self.refuse(rule).await,
         };
         let answer = challenge.server_first.clone().into();
-        self.step = Step::Challenged(challenge);
+        self.step = Step::Challenged(hash, challenge);
         Ok(answer)
     }
 
-    async fn verify(&mut self, challenge: Challenge, message: &str) -> Result<Bytes, Closing> {
-        let proof = match challenge.proof(message) {
-            Ok(proof) => Arc::new(proof),
+    async fn verify(
+        &mut self,
+        hash: Hash,
+        challenge: Challenge,
+        message: &str,
+    ) -> Result<Bytes, Closing> {
+        let proof = match challenge.client_final(message) {
+            Ok(it) => Arc::new(Proof {
+                hash,
+                user: it.user,
+                auth_message: it.auth_message,
+                client_proof: it.client_proof,
+            }),
             Err(rule) => return self.refuse(rule).await,
         };
         let offer = Offer::Scram(Arc::clone(&proof));
