@@ -223,7 +223,13 @@ async fn a_node_that_only_reports_serves_everybody_but_keeps_the_audit_log_close
             assert_ne!(it.topics[0].partitions[0].error_code, ErrorCode::NONE);
         }
     }
-    for cause in ["_MISSING", "_INVALID", "_REVOKED", "cert:ann"] {
+    for cause in [
+        "_MISSING",
+        "give the client a token",
+        "_INVALID",
+        "_REVOKED",
+        "cert:ann",
+    ] {
         audited(&node, &["kafka/Produce", "would_refuse", cause]).await;
     }
     let unknown = log_in(&mut connect(&node).await, SCRAM_256, "app", &wrong).await;

@@ -192,7 +192,14 @@ impl Call {
             } else {
                 Outcome::WouldRefuse
             };
-            self.audit(outcome, denied.reason().name(), denied.to_string());
+            let cause = if denied == Denied::Missing {
+                // The advice to the caller depends on its protocol.
+                "the call has no credentials: give the client a token or a client certificate"
+                    .to_owned()
+            } else {
+                denied.to_string()
+            };
+            self.audit(outcome, denied.reason().name(), cause);
         }
         if is_enforced { Err(denied) } else { Ok(()) }
     }
