@@ -1,12 +1,15 @@
 //! Joins the front end for Kafka's clients to the node's server. Neither of the two crates knows the other.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use kelda_admission::front_end::MakeFrontEnd;
 use kelda_kafka_port::Port;
 
 use super::StartError;
 use crate::{broker::Broker, config::Config, rpc::Listener, telemetry::Metrics};
+
+/// Connections wait through a start of this length, so that a program can be started together with its node.
+const QUICK_START: Duration = Duration::from_secs(2);
 
 /// The port, while it is bound and not served yet.
 pub(super) struct KafkaPort {
@@ -47,7 +50,7 @@ impl KafkaPort {
     }
 }
 
-/// Closes new connections until `start` serves the port. A client would otherwise wait for its timeout before it tries another node.
+/// Closes new connections if `start` is slow to serve the port. A client would otherwise wait for its timeout before it tries another node.
 pub(super) async fn while_starting<T, F: Future<Output = Result<T, StartError>>>(
     listener: Option<Listener>,
     start: impl FnOnce(Option<Listener>) -> F,
@@ -56,10 +59,36 @@ pub(super) async fn while_starting<T, F: Future<Output = Result<T, StartError>>>
         .as_ref()
         .map(Listener::close_connections)
         .transpose()?;
-    let closing = async { Some(closing?.await) };
+    let closing = async {
+        let closing = closing?;
+        tokio::time::sleep(QUICK_START).await;
+        Some(closing.await)
+    };
     tokio::select! {
         biased;
         started = Box::pin(start(listener)) => started,
         Some(never) = closing => match never {},
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use tokio::{io::AsyncReadExt as _, net::TcpStream, time::Instant};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_reset_only_once_the_start_has_become_slow() {
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "--kafka-port").unwrap();
+        let (address, began) = (listener.address(), Instant::now());
+        let reading = async { TcpStream::connect(address).await?.read_u8().await };
+        let read = while_starting(Some(listener), |_| async { Ok(reading.await) }).await;
+        assert_eq!(
+            read.unwrap().unwrap_err().kind(),
+            ErrorKind::ConnectionReset
+        );
+        assert!(began.elapsed() >= QUICK_START);
     }
 }
