@@ -28,10 +28,15 @@ def free_cluster_port() -> int:
             return port
 
 
+def wait_until_healthy(rig: Rig, address: str) -> None:
+    output_of([rig.servers.binary, "cluster", "health", "--wait", f"--server={address}"], STEP_SECONDS_MAX)
+
+
 @contextlib.contextmanager
 def lone_node(rig: Rig) -> Iterator[Server]:
     port = free_port()
     with rig.directory() as directory, rig.node(directory, f"--kafka-port={port}") as server:
+        wait_until_healthy(rig, server.address)
         yield replace(server, address=f"127.0.0.1:{port}")
 
 
@@ -47,7 +52,7 @@ def cluster(rig: Rig, count: int) -> Iterator[Server]:
             directory = stack.enter_context(rig.directory())
             command: Command = [binary, "serve", *flags.split(), *seeds, "--data-dir", directory]
             process = stack.enter_context(listening(command, port))
-            output_of([binary, "cluster", "health", "--wait", f"--server=127.0.0.1:{port}"], STEP_SECONDS_MAX)
+            wait_until_healthy(rig, f"127.0.0.1:{port}")
             seeds = [f"--seeds=127.0.0.1:{cluster_port}"]
         yield Server(f"127.0.0.1:{kafka_port}", process.pid)
 
@@ -97,6 +102,9 @@ def idle(rig: Rig) -> Measures:
         rounds = range(rig.arguments.repeat)
         off = [stack.enter_context(rig.node(stack.enter_context(rig.directory()))) for _ in rounds]
         on = [stack.enter_context(lone_node(rig)) for _ in rounds]
+        # A first call takes memory, so both sides get one.
+        for node in off:
+            wait_until_healthy(rig, node.address)
         time.sleep(REST_SECONDS)
         before = {node: activity(node) for node in off + on}
         time.sleep(IDLE_SECONDS)
