@@ -1,5 +1,7 @@
 //! Joining, rebalancing and leaving.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use kelda_kafka::{ErrorCode, messages::*};
 use support::{
@@ -159,4 +161,43 @@ async fn a_new_coordinator_keeps_the_generation_and_the_offsets() {
         second.committed().await,
         Ok(7) | Err(ErrorCode::NOT_COORDINATOR)
     ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_that_was_given_up_at_a_frozen_node_fences_nobody() {
+    let mut cluster = kafka::cluster(1, &[]).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let address = kafka::addresses(&cluster)[0];
+    let mut member = Member::new(Kafka::connect(address).await);
+    member.join.group_instance_id = Some("worker".to_owned());
+    let first_join = member.join.clone();
+    member.lead().await;
+    // The node finds the request and the end of its connection at once, and may see either first.
+    for _ in 0..10 {
+        cluster.nodes()[0].pause();
+        member.kafka.send(first_join.clone()).await;
+        member.kafka = Kafka::connect(address).await;
+        cluster.nodes()[0].resume();
+        assert_eq!(member.commit(1).await, OK);
+        assert_eq!(member.heartbeat().await, OK);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_count_from_the_takeover_and_not_from_the_first_call() {
+    const SESSION: Duration = Duration::from_secs(6);
+    let mut cluster = kafka::cluster(1, &[]).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let mut old = Member::new(Kafka::connect(kafka::addresses(&cluster)[0]).await);
+    old.join.session_timeout_ms = SESSION.as_millis().try_into().unwrap();
+    old.lead().await;
+    cluster.nodes()[0].kill();
+    cluster.nodes()[0].start();
+    cluster.ready().await;
+    // Any question would load the consumer group.
+    tokio::time::sleep(SESSION).await;
+    let mut new = Member::new(Kafka::connect(kafka::addresses(&cluster)[0]).await);
+    let started = Instant::now();
+    new.lead().await;
+    assert!(started.elapsed() < SESSION.mul_f32(0.9));
 }

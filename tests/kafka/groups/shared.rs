@@ -240,55 +240,90 @@ async fn retention_waits_for_a_member_before_its_first_commit() {
     assert_eq!((first.await, slow.committed().await), (Some(0), Ok(-1)));
 }
 
+fn backups(node: &TestNode) -> BackupServiceClient<Channel> {
+    BackupServiceClient::new(node.channel.clone())
+}
+
+/// Exports the consumer group, and returns the request that imports it.
+async fn export(node: &TestNode) -> v1::ImportGroupRequest {
+    let export = v1::ExportGroupRequest {
+        group: GROUP.to_owned(),
+    };
+    let pages = backups(node).export_group(export).await.unwrap();
+    v1::ImportGroupRequest {
+        page: pages.into_inner().message().await.unwrap().unwrap().page,
+        restore_id: 7,
+        ..Default::default()
+    }
+}
+
+/// Begins to restore an empty topic with two partitions, and returns the request that opens it.
+async fn begin_restore(old: &TestNode, node: &TestNode, name: &str) -> v1::FinishRestoreRequest {
+    let source = v1::Topic {
+        partitions: Vec::new(),
+        ..topic(old, name).await
+    };
+    let begin = v1::BeginRestoreRequest {
+        name: name.to_owned(),
+        source: Some(source),
+        restore_id: 7,
+        ..Default::default()
+    };
+    let begun = backups(node).begin_restore(begin).await.unwrap();
+    v1::FinishRestoreRequest {
+        topic: name.to_owned(),
+        topic_id: begun.into_inner().topic.unwrap().id,
+        end_offsets: vec![0, 0],
+    }
+}
+
 #[tokio::test]
 async fn a_client_waits_for_the_offsets_of_a_restore() {
     let (old, mut member) = start().await;
     member.lead().await;
     assert_eq!(member.commit_all(&[(TOPIC, 0, 0, 4096)]).await, [OK]);
-    let export = v1::ExportGroupRequest {
-        group: GROUP.to_owned(),
-    };
-    let pages = BackupServiceClient::new(old.channel.clone())
-        .export_group(export)
-        .await;
-    let page = pages
-        .unwrap()
-        .into_inner()
-        .message()
-        .await
-        .unwrap()
-        .unwrap()
-        .page;
+    let import = export(&old).await;
 
     let (node, kafka) = kafka::node().await;
-    let (mut backups, mut early) = (
-        BackupServiceClient::new(node.channel.clone()),
-        Member::new(kafka),
-    );
-    let source = v1::Topic {
-        partitions: Vec::new(),
-        ..topic(&old, TOPIC).await
-    };
-    let begin = v1::BeginRestoreRequest {
-        name: TOPIC.to_owned(),
-        source: Some(source),
-        restore_id: 7,
-        ..Default::default()
-    };
-    let begun = backups.begin_restore(begin).await.unwrap().into_inner();
+    let mut early = Member::new(kafka);
+    let finish = begin_restore(&old, &node, TOPIC).await;
     early.lead().await;
-    let import = v1::ImportGroupRequest {
-        page,
-        restore_id: 7,
-        ..Default::default()
-    };
-    backups.import_group(import).await.unwrap();
+    backups(&node).import_group(import).await.unwrap();
     assert_eq!(early.committed().await, Err(ErrorCode::NOT_COORDINATOR));
-    let finish = v1::FinishRestoreRequest {
-        topic: TOPIC.to_owned(),
-        topic_id: begun.topic.unwrap().id,
-        end_offsets: vec![0, 0],
-    };
-    backups.finish_restore(finish).await.unwrap();
+    backups(&node).finish_restore(finish).await.unwrap();
     assert_eq!(early.committed().await, Ok(0));
+    assert_eq!(early.heartbeat().await, OK);
+}
+
+#[tokio::test]
+async fn a_restored_service_moves_to_grpc_topic_by_topic() {
+    let (old, mut member) = start().await;
+    old.create_topic("open", 2).await;
+    old.create_topic("late", 2).await;
+    member.lead().await;
+    let offsets = [TOPIC, "open", "late"].map(|name| (name, 0, 0, 1));
+    assert_eq!(member.commit_all(&offsets).await, [OK; 3]);
+    let import = export(&old).await;
+
+    let (node, _kafka) = kafka::node().await;
+    let own = begin_restore(&old, &node, TOPIC).await;
+    let open = begin_restore(&old, &node, "open").await;
+    let late = begin_restore(&old, &node, "late").await;
+    let mut bad = import.clone();
+    bad.page.as_mut().unwrap().kafka_protocol_type = Some("\n".to_owned());
+    let refused = backups(&node).import_group(bad).await.unwrap_err();
+    assert_eq!(refused.code(), Code::InvalidArgument);
+    backups(&node).import_group(import).await.unwrap();
+    backups(&node).finish_restore(own).await.unwrap();
+    backups(&node).finish_restore(open).await.unwrap();
+    let restored = describe(&node).await.group.unwrap().kafka.unwrap();
+    assert_eq!(restored.protocol_type, "consumer");
+
+    let (_stream, offsets) = subscribe(&node).await.unwrap();
+    assert_eq!((offsets.len(), offsets[0]), (2, Some(0)));
+    backups(&node).finish_restore(late).await.unwrap();
+    assert_eq!(describe(&node).await.partitions.len(), 6);
+    let mut kept = export(&node).await.page.unwrap().partitions;
+    kept.retain(|it| !it.metadata.is_empty());
+    assert_eq!(kept.len(), 3);
 }

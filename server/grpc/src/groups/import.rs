@@ -2,7 +2,7 @@
 
 use kelda_broker::Error;
 use kelda_machine::{
-    consumer_group::{CLASSIC_METADATA_BYTES_MAX, DETAIL_BYTES_MAX, are_counters},
+    consumer_group::{CLASSIC_METADATA_BYTES_MAX, DETAIL_BYTES_MAX, are_counters, is_classic_name},
     topic_config::validate_name,
 };
 use kelda_proto::{
@@ -92,12 +92,23 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
         "page.counts",
         "must be 0 to 2^62",
     );
+    require(
+        page.kafka_protocol_type
+            .as_deref()
+            .is_none_or(|it| page.mode() == GroupMode::Log && is_classic_name(it)),
+        "page.kafka_protocol_type",
+        "must have at most 249 bytes and no control characters, and needs the mode LOG",
+    );
+    check_partitions(page, &mut checks);
+    checks.done()
+}
+
+fn check_partitions(page: &GroupExport, checks: &mut Checks) {
     for (index, partition) in page.partitions.iter().enumerate() {
         if let Some(rule) = broken_rule(partition, page.mode()) {
             checks.fail(format!("page.partitions[{index}]"), rule);
         }
     }
-    checks.done()
 }
 
 fn terms(page: &GroupExport) -> GroupTerms {

@@ -52,7 +52,7 @@ fn code(api: Api, refusal: ClassicRefusal) -> ErrorCode {
         Refusal::OffsetTooHigh => ErrorCode::OFFSET_OUT_OF_RANGE,
         Refusal::TooManyPartitions if is_commit => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
         Refusal::TooManyPartitions | Refusal::TooManyMembers => ErrorCode::GROUP_MAX_SIZE_REACHED,
-        Refusal::Full | Refusal::Rewinds => ErrorCode::NOT_COORDINATOR,
+        Refusal::Full | Refusal::Rewinds | Refusal::InstanceHeld => ErrorCode::NOT_COORDINATOR,
     }
 }
 
@@ -95,6 +95,9 @@ fn cause(refusal: ClassicRefusal) -> Option<&'static str> {
             "would exceed 10,000 partitions, or 100 topics if it was created or used through gRPC: use fewer topics"
         }
         Refusal::Full => "has no room at its coordinator: delete unused consumer groups",
+        Refusal::InstanceHeld => {
+            "may have had a later join with this group.instance.id: join again"
+        }
         Refusal::Rewinds => {
             "has a higher offset, and the client has gone: wait for the response to a commit that moves back"
         }

@@ -13,7 +13,10 @@ use kelda_kafka::{
         LeaveGroupResponseMember, SyncGroupRequest, SyncGroupResponse,
     },
 };
-use kelda_machine::topic_config::validate_name;
+use kelda_machine::{
+    consumer_group::{CLASSIC_NAME_BYTES_MAX, is_classic_name},
+    topic_config::validate_name,
+};
 use kelda_proto::internal::v1::{
     ClassicAssignment, ClassicCaller, ClassicJoin, ClassicLeave, ClassicMember, ClassicPartitions,
     ClassicProtocol, ClassicRefusal, ClassicSync, classic_request::Action,
@@ -30,8 +33,6 @@ const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 6000..=1_800_000;
 /// With less, the timer of a round could keep the coordinator busy.
 const REBALANCE_TIMEOUT_MS_MIN: i32 = 100;
 const PROTOCOLS_MAX: usize = 16;
-/// Longest instance id, protocol type and name of a protocol.
-const NAME_BYTES_MAX: usize = 249;
 /// The part of a client's id that is stored.
 const CLIENT_ID_CHARS: usize = 200;
 /// From this version of JoinGroup on, a new member first gets its id. Then a lost response leaves no member behind.
@@ -64,12 +65,23 @@ async fn join(call: &Call, request: &JoinGroupRequest) -> Result<JoinGroupRespon
         member_id: request.member_id.clone(),
         ..Default::default()
     };
-    let join = Action::Join(ClassicJoin {
-        member: Some(member),
-        protocol_type: request.protocol_type.clone(),
-        requires_known_id: call.header.version >= KNOWN_ID_VERSION,
-    });
-    let joined = group.act_as_classic_member(caller, join).await;
+    let join = |replaced_id| {
+        let action = Action::Join(ClassicJoin {
+            member: Some(member.clone()),
+            protocol_type: request.protocol_type.clone(),
+            requires_known_id: call.header.version >= KNOWN_ID_VERSION,
+            replaced_id,
+        });
+        group.act_as_classic_member(caller.clone(), action)
+    };
+    let mut joined = join(String::new()).await;
+    // If the client has given this request up, the holder may be its own later join through another node.
+    if let Ok(held) = &joined
+        && held.refusal() == ClassicRefusal::InstanceHeld
+        && !call.is_client_gone()
+    {
+        joined = join(held.holder_id.clone()).await;
+    }
     if joined
         .as_ref()
         .is_ok_and(|it| it.refusal() == ClassicRefusal::MemberIdRequired)
@@ -115,14 +127,13 @@ fn check_join(call: &Call, request: &JoinGroupRequest) -> Result<(), Failure> {
         let message = format!("the member offers too many assignors: name at most {PROTOCOLS_MAX}");
         return Err(call.refuse(ErrorCode::INVALID_REQUEST, message));
     }
-    // Operators see these names in their terminals.
     let protocols = request.protocols.iter().map(|it| &it.name);
     let mut names = protocols
         .chain(&request.group_instance_id)
         .chain([&request.protocol_type]);
-    if names.any(|it| it.len() > NAME_BYTES_MAX || it.contains(char::is_control)) {
+    if names.any(|it| !is_classic_name(it)) {
         let message = format!(
-            "group.instance.id and the names of protocols must have at most {NAME_BYTES_MAX} bytes, and no control characters"
+            "group.instance.id and the names of protocols must have at most {CLASSIC_NAME_BYTES_MAX} bytes, and no control characters"
         );
         return Err(call.refuse(ErrorCode::INVALID_REQUEST, message));
     }

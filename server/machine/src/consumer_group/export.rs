@@ -83,11 +83,8 @@ impl Export {
                             .and_modify(|it| it.endings.push(ending));
                     }
                 }
-                Row::Settings(_)
-                | Row::Member(_)
-                | Row::Chunk(_)
-                | Row::Generation(_)
-                | Row::ClassicMember(_) => {}
+                Row::Generation(it) => header.kafka_protocol_type = Some(it.protocol_type),
+                Row::Settings(_) | Row::Member(_) | Row::Chunk(_) | Row::ClassicMember(_) => {}
             }
         }
         let letters = catalog.topic(&format!("{name}{DEAD_LETTER_SUFFIX}"));

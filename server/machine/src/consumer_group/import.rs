@@ -194,6 +194,9 @@ impl ConsumerGroup {
                 }
                 self.put_consumer(consumer);
             }
+            if let Some(protocol_type) = &page.kafka_protocol_type {
+                self.import_classic(protocol_type);
+            }
         }
         self.counts = page.counts.unwrap_or_default();
         Ok(())

@@ -57,7 +57,10 @@ pub use activity::Activity;
 pub use audience::{Act, Audience};
 use budget::Usage;
 pub use causes::Causes;
-pub use classic::{CLASSIC_METADATA_BYTES_MAX, classic_state_name, needs_cleanup};
+pub use classic::{
+    CLASSIC_METADATA_BYTES_MAX, CLASSIC_NAME_BYTES_MAX, classic_state_name, is_classic_name,
+    needs_cleanup,
+};
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
 pub use declared::{FILTER_SETTING, named_settings, setting_names};

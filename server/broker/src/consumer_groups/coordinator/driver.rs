@@ -90,7 +90,10 @@ impl Drop for Ending<'_> {
 }
 
 async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
-    let group = load(tenure, &running.name, running.now()).await?;
+    let silence = tenure.silent_since.locked().elapsed();
+    let mut group = load(tenure, &running.name, running.now()).await?;
+    // A client that comes back with a new id waits until its old session ends, so sessions count from the takeover.
+    group.backdate_classic_sessions(silence.as_millis() as i64);
     let mut driver = Driver {
         tenure,
         running,
@@ -103,7 +106,9 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
     };
     running.with_state(|state, _| (state.group, state.followed, state.writes) = (group, 0, 1));
     running.set_committed(1);
-    driver.run().await
+    let ended = driver.run().await;
+    // Its members may be alive, and this tenure may load it again.
+    ended.inspect_err(|_| *tenure.silent_since.locked() = Instant::now())
 }
 
 async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Error> {

@@ -51,7 +51,7 @@ use running::Running;
 use tokio::{
     runtime::Handle,
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -78,6 +78,8 @@ struct Tenure {
     table: TableGroup,
     term: u64,
     running: Mutex<HashMap<String, Arc<Running>>>,
+    /// Since this time, no heartbeat was accepted for a consumer group that has members and does not run.
+    silent_since: Mutex<Instant>,
     histories: Arc<GroupHistories>,
     drivers: TaskTracker,
     ended: CancellationToken,
@@ -140,6 +142,7 @@ async fn hold_tenures(
             table: table.clone(),
             term: raft_group.term(),
             running: Mutex::default(),
+            silent_since: Mutex::new(Instant::now()),
             histories: GroupHistories::new(),
             drivers: TaskTracker::new(),
             ended: CancellationToken::new(),
@@ -179,6 +182,7 @@ impl Tenure {
         {
             return sleep(POLL_INTERVAL).await;
         }
+        *self.silent_since.locked() = Instant::now();
         tenures.send_replace(Some(Arc::clone(self)));
         self.ended.cancelled().await;
     }

@@ -151,7 +151,7 @@ async fn the_last_ack_of_a_waiting_member_shares_the_next_write_or_gets_its_own(
 #[tokio::test]
 async fn a_refusal_of_dead_letters_is_forgotten_once_none_waits() {
     let (running, _alive) = queue().await;
-    running.change(|state, _| state.dead_letters_refused_from = Some(tokio::time::Instant::now()));
+    running.change(|state, _| state.dead_letters_refused_from = Some(Instant::now()));
     let forgotten = async {
         while running.with_state(|state, _| state.dead_letters_refused_from.is_some()) {
             yield_now().await;

@@ -24,6 +24,13 @@ impl ConsumerGroup {
     ) -> Outcome {
         let id = &member.member_id;
         let old_id = self.admit_classic(caller, join, member)?;
+        if old_id != *id && old_id != join.replaced_id {
+            return Ok(Some(ClassicResponse {
+                refusal: ClassicRefusal::InstanceHeld.into(),
+                holder_id: old_id,
+                ..ClassicResponse::default()
+            }));
+        }
         let old = self.classic.members.get(&old_id);
         let mut stored = member.clone();
         if let Some(old) = old {

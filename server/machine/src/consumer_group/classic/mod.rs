@@ -25,6 +25,8 @@ use crate::catalog::Catalog;
 
 /// Most bytes of metadata that Kafka's clients may store with an offset.
 pub const CLASSIC_METADATA_BYTES_MAX: usize = 4096;
+/// Longest instance id, protocol type and name of a protocol.
+pub const CLASSIC_NAME_BYTES_MAX: usize = 249;
 /// The protocol type whose subscriptions and assignments the gateway decodes.
 const CONSUMER: &str = "consumer";
 /// Time from the departure of the last member to the cleanup, so that a restart before the first commit releases no records.
@@ -201,6 +203,22 @@ impl ConsumerGroup {
         !self.classic.pending.is_empty()
     }
 
+    /// Shortens the sessions of Kafka's members by the time for which they were silent before [`ConsumerGroup::restore`].
+    pub fn backdate_classic_sessions(&mut self, silent_ms: i64) {
+        for member in self.classic.members.values_mut() {
+            member.until_ms -= silent_ms;
+        }
+    }
+
+    /// Notes that Kafka's clients used it before a backup, unless others have come since.
+    pub(super) fn import_classic(&mut self, protocol_type: &str) {
+        if !self.classic.is_used() && self.members.is_empty() {
+            let generation = self.generation_mut();
+            generation.set_state(ClassicState::Empty);
+            protocol_type.clone_into(&mut generation.protocol_type);
+        }
+    }
+
     pub(super) fn check_no_classic_members(&self) -> Result<(), Refusal> {
         if self.classic.members.is_empty() {
             Ok(())
@@ -232,6 +250,11 @@ impl ConsumerGroup {
             Err(ClassicRefusal::TooManyMembers)
         }
     }
+}
+
+/// Whether this may be an instance id, a protocol type or the name of a protocol. Operators see these in their terminals.
+pub fn is_classic_name(name: &str) -> bool {
+    name.len() <= CLASSIC_NAME_BYTES_MAX && !name.contains(char::is_control)
 }
 
 /// The response to a call whose items are taken or refused by themselves.

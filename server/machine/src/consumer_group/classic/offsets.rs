@@ -174,7 +174,8 @@ impl ConsumerGroup {
             return;
         }
         self.drop_unused_topics();
-        let mut others = self.topics_with_offsets().names;
+        let mut others = BTreeSet::from_iter(self.topics_with_offsets().names);
+        others.extend(self.settings.restoring_topic_ids.keys().cloned());
         others.retain(|it| !includes(Some(topics), it));
         if topics.names.len() + others.len() <= GROUP_TOPIC_NAMES_MAX {
             topics.names.extend(others);

@@ -11,6 +11,13 @@ fn join(id: &str, topics: &str) -> Action {
     Action::Join(joining(id, topics, "x"))
 }
 
+fn replace(old_id: &str, id: &str, topics: &str) -> Action {
+    Action::Join(ClassicJoin {
+        replaced_id: old_id.to_owned(),
+        ..joining(id, topics, "x")
+    })
+}
+
 /// All subscribe to the same topics, and the first leads.
 fn stable(ids: &[&str], topics: &str) -> Rig {
     let mut rig = Rig::classic();
@@ -67,14 +74,38 @@ fn a_leader_that_sends_no_assignment_is_removed() {
 #[test]
 fn a_static_member_restarts_without_a_rebalance_unless_its_topics_change() {
     let mut rig = stable(&["a/1", "b"], "t");
-    let joined = rig.serve("", -1, join("a/2", "t")).unwrap();
+    let joined = rig.serve("", -1, replace("a/1", "a/2", "t")).unwrap();
     assert_eq!(joined.generation.unwrap().leader, "a/1");
     assert_eq!(rig.generation().leader, "a/2");
     assert_eq!(rig.attempt("b", HEARTBEAT), Ok(()));
     assert_eq!(rig.attempt("a/1", HEARTBEAT), Err(Refused::Fenced));
     assert_eq!(rig.group.describe().unwrap().partitions[0].member_id, "a/2");
-    assert_eq!(rig.serve("", -1, join("a/3", "tu")), None);
+    assert_eq!(rig.serve("", -1, replace("a/2", "a/3", "tu")), None);
     assert_eq!(rig.attempt("b", HEARTBEAT), Err(Refused::Rebalancing));
+}
+
+#[test]
+fn a_late_join_does_not_fence_its_successor() {
+    let mut rig = stable(&["a/1"], "t");
+    rig.attempt("", replace("a/1", "a/3", "t")).unwrap();
+    for late in [join("a/2", "t"), replace("a/1", "a/2", "t")] {
+        let held = rig.serve("", -1, late).unwrap();
+        assert_eq!(held.refusal(), Refused::InstanceHeld);
+        assert_eq!(held.holder_id, "a/3");
+        assert_eq!(rig.attempt("a/3", HEARTBEAT), Ok(()));
+    }
+}
+
+#[test]
+fn the_silence_before_a_load_counts_for_a_session() {
+    let mut rig = stable(&["a", "b"], "t");
+    rig.take_over(0);
+    rig.group.follow(&rig.catalog);
+    rig.group.backdate_classic_sessions(SESSION_MS - 2);
+    rig.wait(1);
+    assert_eq!(rig.attempt("a", HEARTBEAT), Ok(()));
+    rig.wait(1);
+    assert_eq!(ids(&mut rig), ["a"]);
 }
 
 #[test]

@@ -89,6 +89,15 @@ impl World {
         };
         client.open = None;
         match (response.refusal(), request.action.unwrap()) {
+            (Refused::InstanceHeld, Action::Join(mut join)) => {
+                join.replaced_id = response.holder_id;
+                let again = ClassicRequest {
+                    caller: request.caller,
+                    action: Some(Action::Join(join)),
+                };
+                client.open = Some((again, id));
+                return self.serve(at, false);
+            }
             (Refused::UnknownMember, _) => (client.id, client.next) = (String::new(), None),
             (Refused::Rebalancing | Refused::IllegalGeneration, _) => client.next = None,
             (Refused::Unspecified, Action::Join(_)) => {

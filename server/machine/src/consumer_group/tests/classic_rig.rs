@@ -45,6 +45,7 @@ pub(super) fn joining(id: &str, topics: &str, protocols: &str) -> ClassicJoin {
         }),
         protocol_type: "consumer".to_owned(),
         requires_known_id: false,
+        replaced_id: String::new(),
     }
 }
 
