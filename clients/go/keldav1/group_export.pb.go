@@ -58,9 +58,11 @@ type GroupExport struct {
 	// Its last consumers, oldest first. An import ignores them unless its caller is an administrator.
 	Consumers []*QueueConsumer `protobuf:"bytes,16,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// As ConsumerGroup.declared.
-	Declared      []string `protobuf:"bytes,17,rep,name=declared,proto3" json:"declared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Declared []string `protobuf:"bytes,17,rep,name=declared,proto3" json:"declared,omitempty"`
+	// As KafkaGroup.protocol_type. Absent: Kafka's clients do not use it. Only in the mode LOG.
+	KafkaProtocolType *string `protobuf:"bytes,18,opt,name=kafka_protocol_type,json=kafkaProtocolType,proto3,oneof" json:"kafka_protocol_type,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GroupExport) Reset() {
@@ -210,6 +212,13 @@ func (x *GroupExport) GetDeclared() []string {
 		return x.Declared
 	}
 	return nil
+}
+
+func (x *GroupExport) GetKafkaProtocolType() string {
+	if x != nil && x.KafkaProtocolType != nil {
+		return *x.KafkaProtocolType
+	}
+	return ""
 }
 
 // A principal that has created a queue, chosen its topics or its filter, or asked it for records. While no caller asks, its present
@@ -672,7 +681,7 @@ var File_kelda_v1_group_export_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xce\x05\n" +
+	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\x9b\x06\n" +
 	"\vGroupExport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -693,7 +702,9 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\x12\x16\n" +
 	"\x06filter\x18\x0f \x01(\tR\x06filter\x125\n" +
 	"\tconsumers\x18\x10 \x03(\v2\x17.kelda.v1.QueueConsumerR\tconsumers\x12\x1a\n" +
-	"\bdeclared\x18\x11 \x03(\tR\bdeclared\"|\n" +
+	"\bdeclared\x18\x11 \x03(\tR\bdeclared\x123\n" +
+	"\x13kafka_protocol_type\x18\x12 \x01(\tH\x00R\x11kafkaProtocolType\x88\x01\x01B\x16\n" +
+	"\x14_kafka_protocol_type\"|\n" +
 	"\rQueueConsumer\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\x16\n" +
@@ -806,6 +817,7 @@ func file_kelda_v1_group_export_proto_init() {
 	file_kelda_v1_group_proto_init()
 	file_kelda_v1_group_service_proto_init()
 	file_kelda_v1_record_proto_init()
+	file_kelda_v1_group_export_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kelda_v1_group_export_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_group_export_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}

@@ -47,6 +47,7 @@ class GroupExport(_message.Message):
     FILTER_FIELD_NUMBER: _builtins.int
     CONSUMERS_FIELD_NUMBER: _builtins.int
     DECLARED_FIELD_NUMBER: _builtins.int
+    KAFKA_PROTOCOL_TYPE_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -65,6 +66,8 @@ class GroupExport(_message.Message):
     """When that topic was created, which tells it from one with the same id in another cluster."""
     filter: _builtins.str
     """As ConsumerGroup.filter."""
+    kafka_protocol_type: _builtins.str
+    """As KafkaGroup.protocol_type. Absent: Kafka's clients do not use it. Only in the mode LOG."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Absent: it has only committed offsets."""
@@ -117,12 +120,15 @@ class GroupExport(_message.Message):
         filter: _builtins.str = ...,
         consumers: _abc.Iterable[Global___QueueConsumer] | None = ...,
         declared: _abc.Iterable[_builtins.str] | None = ...,
+        kafka_protocol_type: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "counts", b"counts", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "config", b"config", "counts", b"counts", "kafka_protocol_type", b"kafka_protocol_type", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "declared", b"declared", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "declared", b"declared", "epoch", b"epoch", "filter", b"filter", "group", b"group", "kafka_protocol_type", b"kafka_protocol_type", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__kafka_protocol_type: _TypeAlias = _typing.Literal["kafka_protocol_type"]  # noqa: Y015
+    _WhichOneofArgType__kafka_protocol_type: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__kafka_protocol_type) -> _WhichOneofReturnType__kafka_protocol_type | None: ...
 
 Global___GroupExport: _TypeAlias = GroupExport  # noqa: Y015
 
