@@ -377,10 +377,9 @@ FAULTS = (
     Case(
         "chaos-kafka",
         "The same load, with an idempotent producer and a member of a consumer group on the Kafka port. Both are "
-        "franz-go, with two seconds for each attempt, like the gRPC clients. A fatal error code, or a "
-        "position that moves back, is a violation too. The gap also lasts until franz-go has produced and consumed a "
-        "new record in every partition. The consumer probes each node that it dials, because franz-go would otherwise "
-        "keep retrying a paused coordinator.",
+        "franz-go with its default timeouts and retries. Only in `freeze-leader` do they have two seconds for each "
+        "attempt, and probe each node that they dial. A fatal error code, or a position that moves back, is a "
+        "violation too. The gap is also at least the longest wait of one of their records for its ack or its delivery.",
         grids=(BY_COLON,),
     ),
     Case(
