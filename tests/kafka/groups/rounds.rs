@@ -1,6 +1,9 @@
 //! Joining, rebalancing and leaving.
 
-use std::time::{Duration, Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use kelda_kafka::{ErrorCode, messages::*};
@@ -10,6 +13,19 @@ use support::{
 };
 
 use super::member::*;
+
+/// The index of the coordinator's address.
+async fn coordinator(kafka: &mut Kafka, addresses: &[SocketAddr]) -> usize {
+    let find = FindCoordinatorRequest {
+        key: GROUP.to_owned(),
+        key_type: 0,
+    };
+    let port = kafka.call(find).await.port;
+    addresses
+        .iter()
+        .position(|it| i32::from(it.port()) == port)
+        .unwrap()
+}
 
 /// The second member joins, and gets partition 1 from the leader, which commits offset 7 on the way.
 async fn rebalance(leader: &mut Member, second: &mut Member) {
@@ -133,15 +149,7 @@ async fn a_new_coordinator_keeps_the_generation_and_the_offsets() {
     }
     assert_eq!(listed.len(), 1, "{listed:?}");
 
-    let find = FindCoordinatorRequest {
-        key: GROUP.to_owned(),
-        key_type: 0,
-    };
-    let port = first.kafka.call(find).await.port;
-    let at = addresses
-        .iter()
-        .position(|it| i32::from(it.port()) == port)
-        .unwrap();
+    let at = coordinator(&mut first.kafka, &addresses).await;
     cluster.nodes()[at].kill();
     second.kafka = Kafka::connect(addresses[(at + 1) % 3]).await;
     let fetching = async {
@@ -165,21 +173,38 @@ async fn a_new_coordinator_keeps_the_generation_and_the_offsets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_that_was_given_up_at_a_frozen_node_fences_nobody() {
-    let mut cluster = kafka::cluster(1, &[]).await;
-    cluster.create_topic(TOPIC, 1, 1).await;
-    let address = kafka::addresses(&cluster)[0];
-    let mut member = Member::new(Kafka::connect(address).await);
+    let mut cluster = kafka::cluster(3, &[]).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    let addresses = kafka::addresses(&cluster);
+    let mut member = Member::new(Kafka::connect(addresses[0]).await);
     member.join.group_instance_id = Some("worker".to_owned());
     let first_join = member.join.clone();
     member.lead().await;
-    // The node finds the request and the end of its connection at once, and may see either first.
-    for _ in 0..10 {
-        cluster.nodes()[0].pause();
-        member.kafka.send(first_join.clone()).await;
-        member.kafka = Kafka::connect(address).await;
-        cluster.nodes()[0].resume();
-        assert_eq!(member.commit(1).await, OK);
-        assert_eq!(member.heartbeat().await, OK);
+    let at = coordinator(&mut member.kafka, &addresses).await;
+    let gateway = (at + 1) % 3;
+    member.kafka = Kafka::connect(addresses[gateway]).await;
+    assert_eq!(member.heartbeat().await, OK);
+
+    cluster.nodes()[at].pause();
+    member.kafka.send(first_join).await;
+    // During these round trips, the gateway forwards the join. Once it is frozen, it cannot cancel that call.
+    let mut other = Kafka::connect(addresses[gateway]).await;
+    for _ in 0..20 {
+        other.call(ApiVersionsRequest::default()).await;
+    }
+    cluster.nodes()[gateway].pause();
+    member.kafka = Kafka::connect(addresses[at]).await;
+    cluster.nodes()[at].resume();
+    for offset in 1..4 {
+        let committing = async {
+            loop {
+                match member.commit(offset).await {
+                    ErrorCode::NOT_COORDINATOR => {}
+                    code => break code,
+                }
+            }
+        };
+        assert_eq!(soon("a coordinator responds", committing).await, OK);
     }
 }
 
