@@ -167,12 +167,16 @@ mod tests {
     use prost::Message as _;
 
     use super::super::tests::{CODECS, any_record};
-    use super::super::{check, pack, scan};
+    use super::super::{check, pack};
     use super::*;
 
     #[test]
     fn the_flag_of_a_null_header_is_a_varint() {
-        let with_flag = |key| scan(&[0x0a, 4, 0x1a, 2, key, 0], &Rules::default());
+        let with_flag = |key: u8| {
+            let set = vec![0x0a, 4, 0x1a, 2, key, 0].into();
+            let packed = pack_encoded(&set, 1, Compression::None).unwrap();
+            check(&packed, &Rules::default())
+        };
         assert!(with_flag(0x18).is_ok());
         assert!(matches!(with_flag(0x1a), Err(Error::Malformed { .. })));
     }
