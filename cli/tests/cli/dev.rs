@@ -11,7 +11,10 @@ use std::{
 
 use rustix::process::{Signal, kill_process};
 
-use crate::support::{Broker, run, wait};
+use crate::{
+    leases::cluster_ports,
+    support::{Broker, run, wait},
+};
 
 /// Runs a broker that must not start, and returns what it says.
 fn refused(arguments: &[&str], code: i32) -> String {
@@ -47,23 +50,12 @@ fn dev_says_that_it_is_ready_and_what_to_try() {
     );
 }
 
-/// A port that is free together with those that three nodes of a cluster take. Each test has its own range, 0 to 3.
-pub(crate) fn cluster_port(range: u16) -> u16 {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let start = u16::try_from(std::process::id() % 100).expect("it is small");
-    let candidates = (0..33).map(|step| 30_935 + 5 * (33 * range + (start + step) % 33));
-    let mut free = candidates.filter(|port| {
-        let mut ports = (0..3).flat_map(|node| [port + node, port + node + 1000]);
-        ports.all(is_free)
-    });
-    free.next().expect("some ports are free")
-}
-
 #[test]
 fn dev_runs_a_cluster_of_three_nodes_that_stop_in_order() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("the path is text");
-    let port = cluster_port(0).to_string();
+    let (port, _leases) = cluster_ports(3);
+    let port = port.to_string();
     let start = || Broker::start(&["--nodes", "3", "--data-dir", path, "--cluster-port", &port]);
     let addresses = |broker: &Broker| -> Vec<String> {
         let line = broker.greeting.lines().nth(1).expect("the addresses");
@@ -125,7 +117,8 @@ fn paste(line: &str) -> Child {
 
 #[test]
 fn the_commands_that_a_cluster_of_two_prints_work_as_they_are() {
-    let port = cluster_port(1).to_string();
+    let (port, _leases) = cluster_ports(3);
+    let port = port.to_string();
     let broker = Broker::start(&["--nodes", "2", "--ephemeral", "--cluster-port", &port]);
     let (_, commands) = broker
         .greeting
@@ -159,7 +152,8 @@ fn the_commands_that_a_cluster_of_two_prints_work_as_they_are() {
 fn a_directory_that_was_used_another_way_is_refused_before_anything_is_written() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("the path is text");
-    let port = cluster_port(2).to_string();
+    let (port, _leases) = cluster_ports(3);
+    let port = port.to_string();
     let files = || {
         let files = fs::read_dir(directory.path()).expect("a directory");
         let names = files.map(|file| file.expect("a file").file_name());

@@ -12,6 +12,8 @@ mod groups;
 mod health;
 mod json;
 mod kills;
+#[path = "../../../tests/support/cluster/leases.rs"]
+mod leases;
 mod library;
 mod mistakes;
 mod outages;

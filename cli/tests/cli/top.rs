@@ -1,22 +1,19 @@
 //! `kelda top`; also `kelda health`, where it needs a cluster.
 
-use std::{fs, io::Write as _, net::TcpListener, thread, time::Instant};
+use std::{fs, io::Write as _, thread, time::Instant};
 
 use rustix::process::{Signal, kill_process};
 
 use crate::{
+    leases::cluster_ports,
     proxy,
     support::{Broker, eventually, run},
     terminal::Terminal,
 };
 
-/// Three processes, with ports apart from those of other tests.
-fn cluster() -> [Broker; 3] {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let start = u16::try_from(std::process::id() % 50).expect("it is small");
-    let ports = (0..150).map(|step| 31_600 + (3 * start + step) % 150);
-    let free = ports.filter(|port| is_free(*port) && is_free(port + 1000));
-    let ports: Vec<u16> = free.take(3).collect();
+/// Three processes with consecutive cluster ports.
+fn cluster(first_port: u16) -> [Broker; 3] {
+    let ports = [0, 1, 2].map(|node| first_port + node);
     let seeds = Vec::from_iter(ports.iter().map(|it| format!("127.0.0.1:{it}"))).join(",");
     let starting = [1, 2, 3].map(|number| {
         let port = ports[number - 1];
@@ -88,7 +85,8 @@ fn top_shows_load_and_throttling_in_a_terminal_and_q_ends_it() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
-    let [first, second, third] = cluster();
+    let (port, _leases) = cluster_ports(3);
+    let [first, second, third] = cluster(port);
     first.ok(&["cluster", "health", "--wait", "--timeout", "1m"]);
     first.ok(&[
         "topic",

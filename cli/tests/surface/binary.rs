@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    net::{TcpListener, UdpSocket},
+    net::TcpListener,
     panic::Location,
     path::{Path, PathBuf},
     process::{Child, Command},
@@ -12,6 +12,8 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+use crate::leases::{Leases, cluster_ports};
 
 /// Longest wait for anything: a machine under load is slow, a hang is a fault.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -51,7 +53,8 @@ pub(crate) struct Ports {
     pub(crate) taken: u16,
     /// Each is free as a cluster port, and so is the port 1000 above it.
     pub(crate) cluster: [u16; 3],
-    _lease: TcpListener,
+    _listener: TcpListener,
+    _leases: Leases,
 }
 
 impl Binary {
@@ -172,24 +175,14 @@ impl Ended {
 }
 
 impl Ports {
-    /// They lie above those of the other tests, and below those that systems give to outgoing connections.
     pub(crate) fn lease() -> Self {
-        let is_free = |port: u16| {
-            let at = ("127.0.0.1", port);
-            TcpListener::bind(at).is_ok() && UdpSocket::bind(at).is_ok()
-        };
-        let lease = |taken: u16| {
-            let lease = TcpListener::bind(("127.0.0.1", taken)).ok()?;
-            let cluster = [1, 2, 3].map(|node| taken + node);
-            let are_free = cluster.iter().all(|it| is_free(*it) && is_free(it + 1000));
-            are_free.then_some(Self {
-                taken,
-                cluster,
-                _lease: lease,
-            })
-        };
-        let mut leases = (31_600..31_760).step_by(4).filter_map(lease);
-        leases.next().expect("some ports are free")
+        let (taken, leases) = cluster_ports(4);
+        Self {
+            taken,
+            cluster: [1, 2, 3].map(|node| taken + node),
+            _listener: TcpListener::bind(("127.0.0.1", taken)).expect("the port is leased"),
+            _leases: leases,
+        }
     }
 }
 

@@ -6,6 +6,8 @@
 
 mod binary;
 mod help;
+#[path = "../../../tests/support/cluster/leases.rs"]
+mod leases;
 mod probes;
 mod release;
 mod scenario;

@@ -11,6 +11,7 @@
 mod binary;
 mod clock;
 mod damage;
+mod leases;
 mod moving;
 mod network;
 mod node;

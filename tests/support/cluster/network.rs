@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use super::ports::lock;
+use super::leases::lock;
 
 /// Networks of tests at a time.
 const NETWORKS: u8 = 200;

@@ -5,14 +5,14 @@ use std::thread;
 use rustix::process::{Signal, kill_process};
 
 use crate::{
-    dev::cluster_port,
+    leases::cluster_ports,
     secure::Site,
     support::{Broker, eventually, json},
 };
 
 #[test]
 fn a_pruned_topic_and_a_new_one_of_that_name_warn_of_a_silent_replica() {
-    let port = cluster_port(3);
+    let (port, _leases) = cluster_ports(3);
     let seeds = [0, 1, 2]
         .map(|it| format!("127.0.0.1:{}", port + it))
         .join(",");
