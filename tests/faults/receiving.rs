@@ -133,6 +133,13 @@ async fn a_keyed_produce_needs_room_for_its_copy_before_it_counts_for_a_quota() 
     .await;
     node.create_topic(TOPIC, 1).await;
     let _half = flood(&node, 1, 1, 1).await;
+    // A large request that overtook the half would take its room, and the node would refuse the half instead.
+    eventually("the half has arrived", async || {
+        let series = r#"kelda_budget_used_bytes{budget="receive"}"#;
+        let mebibytes = node.metric(series).await? / MIB as f64;
+        (mebibytes > 13.9).then_some(())
+    })
+    .await;
     let reason = async |count: usize, key: &str| {
         let request = v1::ProduceRequest {
             payload: payload::records(vec![v1::LogRecord::default(); count]),
