@@ -1,7 +1,7 @@
 //! Timestamps and durations.
 
-use chrono::{DateTime, FixedOffset, NaiveDateTime, Offset, TimeZone, Timelike};
-use chrono_tz::Tz;
+use chrono::{DateTime, FixedOffset, NaiveDateTime, Timelike};
+use jiff::{Timestamp, tz::TimeZone};
 
 use super::Outcome;
 use crate::context::Context;
@@ -137,12 +137,10 @@ pub(crate) fn zone_offset(zone: &str, utc: NaiveDateTime) -> Result<FixedOffset,
         })
     };
     let named = || {
-        Some(
-            zone.parse::<Tz>()
-                .ok()?
-                .offset_from_utc_datetime(&utc)
-                .fix(),
-        )
+        let zone = TimeZone::get(zone).ok().filter(|it| !it.is_unknown())?;
+        // The library's range ends a day before that of CEL.
+        let time = Timestamp::from_second(utc.and_utc().timestamp()).unwrap_or(Timestamp::MAX);
+        FixedOffset::east_opt(zone.to_offset(time).seconds())
     };
     zone.split_once(':')
         .map_or_else(named, fixed)
