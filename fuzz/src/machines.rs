@@ -28,13 +28,14 @@ pub fn partition_machine(input: &[u8]) {
         let Some(command) = decode::<PartitionCommand>(piece) else {
             continue;
         };
-        let batches = match &command.command {
-            Some(Command::Append(append)) => append.batches.len(),
-            _ => 0,
+        let (batches, steps) = match &command.command {
+            Some(Command::Append(append)) => (append.batches.len(), append.steps.len()),
+            _ => (0, 0),
         };
         let before = partition.clone();
         let effects = partition.apply(LogIndex(index), &command, &vec![1; batches]);
-        assert_eq!(effects.outcomes.len(), batches);
+        assert_eq!(effects.outcomes.len(), if steps > 0 { 0 } else { batches });
+        assert_eq!(effects.steps.len(), steps);
         assert!(partition.next_offset() >= before.next_offset());
         assert!(partition.log_start() >= before.log_start());
         assert!(partition.log_start() <= partition.next_offset());

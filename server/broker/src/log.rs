@@ -187,7 +187,7 @@ impl Log {
             append_time_ms: self.raft_group.group().now_ms(),
             batches: Vec::new(),
             session_bytes_max: Some(session_bytes_max),
-            format_2: false,
+            ..Default::default()
         };
         let command = partition_command::Command::Append(append);
         self.carry_out(command).await

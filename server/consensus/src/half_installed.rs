@@ -134,7 +134,7 @@ mod tests {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let store = storage.group(RaftGroupId(1));
         let (partition, point) = (Partition::new(), RetentionPoint::default());
-        let machine = PartitionMachine::new(partition, point, Default::default());
+        let machine = PartitionMachine::new(partition, point, Default::default(), Arc::default());
         let machine = Box::new(machine);
         let before = AppliedState::default();
         let observer = crate::observer::Observer::new(Peers::alone());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use super::{inbox::Inbox, network::InFlight, session_memory::SessionMemory};
 use crate::peers::Peers;
@@ -18,6 +18,8 @@ pub(super) struct Home {
     pub(super) missing: watch::Sender<u64>,
     /// Tells that the leader or the members of a group may have changed.
     pub(super) changes: watch::Sender<()>,
+    /// Tells that a replica without stages has got one.
+    pub(super) stage_begun: Arc<Notify>,
     pub(super) in_flight: InFlight,
     pub(super) sessions: Arc<SessionMemory>,
     /// A budget of its own, so that idempotency keys never push sessions out.

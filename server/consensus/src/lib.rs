@@ -138,6 +138,8 @@ pub enum Reply {
     Nothing,
     /// One outcome for each batch.
     Partition(Vec<partition::Outcome>),
+    /// One outcome for each step of a transaction.
+    Steps(Vec<partition::stages::StepOutcome>),
     /// The change of the catalog.
     Catalog(Result<catalog_machine::Change, catalog_machine::Rejection>),
     /// Whether a table has taken the write.

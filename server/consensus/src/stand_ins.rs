@@ -24,7 +24,7 @@ use kelda_storage::{
     self as storage, Entry, EntryHead, EntryId, EntryKind, Part, RaftGroupState, RaftGroupStore,
     Search,
 };
-use kelda_types::{LogIndex, NodeId, lock::Locked as _};
+use kelda_types::{LogIndex, NodeId, Offset, OffsetRow, lock::Locked as _};
 use openraft::EntryPayload;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -199,6 +199,9 @@ impl StandIns {
         let mut command: PartitionCommand = encode::whole(&head.header, "command").ok()?;
         let index = head.id.index;
         let parts = match command.command.as_mut()? {
+            Command::Append(append) if !append.steps.is_empty() => {
+                self.sound_stages(&head, append).await?
+            }
             Command::Append(append) => self.sound_batches(&head, append).await?,
             Command::Carry(carry) => {
                 let read = self.store.read(index, LogIndex(index.0 + 1), 0).await;
@@ -242,6 +245,28 @@ impl StandIns {
             };
             batch.lost |= sound.is_none();
             parts.push(sound.unwrap_or_else(|| filler(*length)));
+        }
+        Some(parts)
+    }
+
+    /// The same for steps of transactions, whose bytes have no offset rows.
+    async fn sound_stages(&self, head: &EntryHead, append: &mut Append) -> Option<Vec<Part>> {
+        let mut parts: Vec<_> = head.part_lengths.iter().copied().map(filler).collect();
+        let staged = (0..).zip(append.batches.iter_mut().zip(&mut parts));
+        for (number, (batch, part)) in staged.filter(|(_, (it, _))| it.source.is_none()) {
+            let row = OffsetRow {
+                index: head.id.index,
+                part: number,
+                record_count: batch.record_count,
+                base_offset: Offset(0),
+                append_time_ms: 0,
+                max_timestamp_ms: 0,
+                end_bytes: 0,
+            };
+            match self.store.read_parts(&[row]).await {
+                Err(storage::Error::Corrupt { .. }) => batch.lost = true,
+                read => *part = read.ok()?.pop()?.part,
+            }
         }
         Some(parts)
     }

@@ -79,6 +79,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
                 Partition::new(),
                 RetentionPoint::default(),
                 Default::default(),
+                Default::default(),
             )),
             Kind::Catalog => Box::new(CatalogMachine::new(Catalog::default())),
         };

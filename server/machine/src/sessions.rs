@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kelda_proto::internal::v1::{PartitionState, RecentAppend, SessionStamp, SessionState};
 use kelda_proto::limits::{PARTITION_SESSIONS_MAX, SESSION_RECENT_MAX};
+use kelda_types::COUNTER_MAX;
 
 use super::partition::{Rejection, record_sequences};
 use super::{Invalid, ensure};
@@ -123,6 +124,7 @@ impl Sessions {
                 owner => owner,
             },
             first_sequence: None,
+            has_forecasts: before.has_forecasts,
         };
         let mut begins = stamp.sequence == 0;
         if stamp.records.is_some() {
@@ -147,6 +149,13 @@ impl Sessions {
             .flatten();
         self.insert(id, session);
         forgotten
+    }
+
+    /// Notes that the offset of a session's newest append is only a forecast.
+    pub(super) fn note_forecast(&mut self, id: &str) {
+        if let Some(session) = self.by_id.get_mut(id) {
+            session.has_forecasts = true;
+        }
     }
 
     /// Forgets the sessions that are idle for too long at `active_ms`, and returns their ids.
@@ -239,6 +248,10 @@ fn check(state: &PartitionState, session: &SessionState) -> Result<(), Invalid> 
         recent.len() as u64 - 1 <= session.last_sequence.cast_unsigned(),
         "session remembers more appends than it made",
     )?;
+    // Forecasts may pass the end of the log, and fall again after a drop.
+    if session.has_forecasts {
+        return record_sequences::check_stored(session, COUNTER_MAX.cast_signed());
+    }
     let mut end = 0;
     for append in recent {
         ensure(

@@ -19,6 +19,7 @@ mod known_damage;
 mod layout;
 mod marker;
 mod open;
+mod parts;
 mod queue;
 mod raft_group;
 mod reader;

@@ -16,7 +16,7 @@ use super::types::{
 use super::{Error, reader};
 
 /// Bytes read from the disk in one go: the writer waits for the reads under way before it seals or deletes a volume.
-const STEP_BYTES: usize = 4 << 20;
+pub(super) const STEP_BYTES: usize = 4 << 20;
 
 /// The log and the state of one group. Cheap to clone.
 #[derive(Clone)]
@@ -327,7 +327,7 @@ impl RaftGroupStore {
             let Some(last) = batches.last() else { break };
             next = last.row.end_offset();
             for batch in batches {
-                let bytes = batch.part.bytes.len();
+                let bytes = batch.bytes_after(found.last());
                 let follows = found
                     .last()
                     .is_none_or(|last| last.row.end_offset() == batch.row.base_offset);
@@ -388,7 +388,7 @@ impl RaftGroupStore {
         });
     }
 
-    fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         self.handle.check_open()?;
         self.group.with(|tail| tail.check(self.group.id))
     }
@@ -431,7 +431,7 @@ impl RaftGroupStore {
 }
 
 /// What was read next, or nothing if that is damaged: what was `found` in front of it is whole.
-fn unless_found<T>(found: &[T], next: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
+pub(super) fn unless_found<T>(found: &[T], next: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
     match next {
         Err(error) if error.is_corrupt() && !found.is_empty() => Ok(Vec::new()),
         next => next,

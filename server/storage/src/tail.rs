@@ -386,7 +386,7 @@ impl Tail {
         let mut unread = rows.take_while(|row| row.base_offset < to).peekable();
         while let Some(row) = unread.peek().copied() {
             let Some(batch) = self.batch(row) else { break };
-            bytes += batch.part.bytes.len();
+            bytes += batch.bytes_after(batches.last());
             if bytes > bytes_max && !batches.is_empty() {
                 break;
             }
@@ -404,7 +404,7 @@ impl Tail {
         self.rows.front().map(|held| held.item.base_offset)
     }
 
-    fn batch(&self, row: OffsetRow) -> Option<BatchRead> {
+    pub(super) fn batch(&self, row: OffsetRow) -> Option<BatchRead> {
         let first = self.entries.front()?.item.id.index;
         let position = usize::try_from(row.index.0.checked_sub(first.0)?).ok()?;
         let entry = &self.entries.get(position)?.item;

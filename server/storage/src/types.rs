@@ -33,7 +33,7 @@ pub enum EntryKind {
 }
 
 /// A piece of an entry's payload with its checksum.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
     /// The bytes.
     pub bytes: Bytes,
@@ -136,6 +136,17 @@ pub struct BatchRead {
     pub part: Part,
     /// Size of the buffer that `part` is a slice of; `None` for a recent batch, which is still in that of its request.
     pub buffer_bytes: Option<usize>,
+}
+
+impl BatchRead {
+    /// What it counts for in a read, after the batch `before`. An empty part may stand for bytes in another entry, which only the
+    /// rows show.
+    pub(super) fn bytes_after(&self, before: Option<&Self>) -> usize {
+        match before.filter(|_| self.part.bytes.is_empty()) {
+            Some(before) => self.row.end_bytes.saturating_sub(before.row.end_bytes) as usize,
+            None => self.part.bytes.len(),
+        }
+    }
 }
 
 /// An entry without its bulk: what is needed to apply or to skip it.

@@ -6,7 +6,11 @@ use kelda_storage::Search;
 use kelda_types::{LogIndex, Offset, OffsetRow};
 
 use super::status::Seen;
-use crate::{Error, log::Log, read::remote::offset};
+use crate::{
+    Error,
+    log::Log,
+    read::{local::batch_headers, remote::offset},
+};
 
 pub(super) struct Survey {
     pub(super) situation: Situation,
@@ -107,8 +111,12 @@ pub(crate) async fn bytes_before(log: &Log, row: &OffsetRow, at: Offset) -> u64 
     let heads = store
         .read_heads(row.index, LogIndex(row.index.0 + 1), 1)
         .await;
-    let length = heads
-        .ok()
-        .and_then(|it| it.first()?.part_lengths.get(row.part as usize).copied());
+    let length = heads.ok().and_then(|mut heads| {
+        let (head, part) = (heads.pop()?, row.part as usize);
+        match *head.part_lengths.get(part)? {
+            0 => Some(batch_headers(head.header)?.get(part)?.source?.bytes),
+            length => Some(length),
+        }
+    });
     row.end_bytes.saturating_sub(length.map_or(0, u64::from))
 }

@@ -142,8 +142,7 @@ impl LocalReader {
         if from < view.keep_from.offset {
             return self.attempt_base(from, to, bytes_max).boxed().await;
         }
-        let store = self.log.raft_group.store();
-        let damage = match store.read_batches(from, to, bytes_max).await {
+        let damage = match self.log.raft_group.read_batches(from, to, bytes_max).await {
             Ok(batches) if continuous(from, &batches) => {
                 // Their checksums are right, so all replicas have the same.
                 return decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed));
@@ -285,7 +284,7 @@ fn decode(reads: Vec<BatchRead>) -> Option<Attempt> {
     Some(Attempt::Read(batches))
 }
 
-pub(super) fn batch_headers(header: Bytes) -> Option<Vec<BatchHeader>> {
+pub(crate) fn batch_headers(header: Bytes) -> Option<Vec<BatchHeader>> {
     match PartitionCommand::decode(header).ok()?.command? {
         partition_command::Command::Append(append) => Some(append.batches),
         _ => None,

@@ -8,6 +8,7 @@ mod idempotency;
 mod inspect;
 pub(super) mod leaving;
 pub(super) mod life;
+mod published;
 pub(super) mod recovery;
 mod unapplied;
 
@@ -67,6 +68,7 @@ impl Groups {
                 ends: watch::Sender::default(),
                 missing: watch::Sender::default(),
                 changes: watch::Sender::default(),
+                stage_begun: Arc::default(),
                 in_flight: Default::default(),
                 sessions: Arc::default(),
                 keys: Arc::default(),
@@ -97,6 +99,11 @@ impl Groups {
             self.runtimes = runtimes.into();
         }
         self
+    }
+
+    /// Waits until a running replica without stages has got one since this last returned. Only one task may call it.
+    pub async fn stage_begun(&self) {
+        self.home.stage_begun.notified().await;
     }
 
     /// Memory that there is for producer sessions.

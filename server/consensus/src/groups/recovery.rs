@@ -115,7 +115,8 @@ impl Groups {
             let skips = skips
                 .into_iter()
                 .map(|(term, it)| (term, without_records(it)));
-            let moved = unapplied::take(&store, &state, next)
+            let to = LogIndex(next.0 + (payloads.len() + skips.len()) as u64);
+            let moved = unapplied::take(&store, &state, next, to)
                 .await?
                 .into_iter()
                 .map(|it| (term, it));

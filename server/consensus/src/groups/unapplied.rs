@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use kelda_proto::internal::v1::{
-    PartitionCommand, PartitionState, partition_command::Command::StartPass,
+    PartitionCommand, PartitionState,
+    partition_command::Command::{Append, StartPass},
     raft_request::AppendRequest,
 };
 use kelda_storage::{Applied, RaftGroupState, RaftGroupStore};
@@ -24,10 +25,13 @@ const BYTES_MAX: usize = 16 << 20;
 const COPY_KEY: Bytes = Bytes::from_static(b"\xffunapplied");
 
 /// Truncates the log at `from`, and returns the commands that it had there, up to the first damaged one. Safe to repeat.
+///
+/// The commands are to be appended from the index `to` on.
 pub(super) async fn take(
     store: &RaftGroupStore,
     state: &RaftGroupState,
     from: LogIndex,
+    to: LogIndex,
 ) -> Result<Vec<Command>, OpenError> {
     let entries = if state.last.is_some_and(|last| last.index >= from) {
         let entries = read(store, from).await?;
@@ -39,7 +43,7 @@ pub(super) async fn take(
         copied(state, from)?
     };
     let command = |entry: RaftEntry| match entry.payload {
-        EntryPayload::Normal(command) => Some(command),
+        EntryPayload::Normal(command) => Some((entry.log_id.index, command)),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     };
     let applied = state
@@ -50,7 +54,27 @@ pub(super) async fn take(
         .unwrap_or_default();
     let end = encode::whole::<PartitionState>(&applied.machine, "partition state")?.next_offset;
     let commands = entries.into_iter().filter_map(command);
-    Ok(commands.filter(|it| !compacts_beyond(it, end)).collect())
+    let (indexes, commands): (Vec<_>, Vec<_>) =
+        commands.filter(|(_, it)| !compacts_beyond(it, end)).unzip();
+    Ok(commands
+        .into_iter()
+        .map(|it| repoint(it, &indexes, to))
+        .collect())
+}
+
+/// Lets a publish follow its stage, if that is among the entries that move from `indexes` to `to`.
+fn repoint(mut command: Command, indexes: &[u64], to: LogIndex) -> Command {
+    if let Ok(mut header) = encode::whole::<PartitionCommand>(&command.header, "command")
+        && let Some(Append(append)) = &mut header.command
+    {
+        for source in append.batches.iter_mut().flat_map(|it| &mut it.source) {
+            if let Ok(at) = indexes.binary_search(&source.index) {
+                source.index = to.0 + at as u64;
+            }
+        }
+        command.header = header.encode_to_vec().into();
+    }
+    command
 }
 
 /// Such a pass would keep the moved records at their old offsets too. Without its start, its carries are ignored.
@@ -96,16 +120,22 @@ fn copied(state: &RaftGroupState, from: LogIndex) -> Result<Vec<RaftEntry>, Inva
 
 #[cfg(test)]
 mod tests {
-    use kelda_machine::{catalog::Partition, recovery::GAP_RECORDS};
+    use kelda_machine::{
+        catalog::Partition,
+        partition::{self, stages::StepEntry},
+        recovery::GAP_RECORDS,
+    };
     use kelda_proto::{
         batch::crc32c,
-        internal::v1::{BatchHeader, PartitionRecovery, partition_command},
+        internal::v1::{
+            BatchHeader, PartitionRecovery, StageGuard, TransactionId, partition_command,
+        },
     };
     use kelda_storage::{Config, EntryId, Hooks, Part, Storage};
-    use kelda_types::RaftGroupId;
+    use kelda_types::{Offset, RaftGroupId};
 
     use super::*;
-    use crate::{Groups, peers::Peers};
+    use crate::{Groups, PartitionGroup, peers::Peers};
 
     fn seven_records() -> Command {
         let append = partition_command::Append {
@@ -115,7 +145,7 @@ mod tests {
             }],
             ..Default::default()
         };
-        let command = Some(partition_command::Command::Append(append));
+        let command = Some(Append(append));
         let part = Part {
             bytes: "records".into(),
             crc32c: crc32c(b"records"),
@@ -132,50 +162,85 @@ mod tests {
         Command::partition(&PartitionCommand { command }, Vec::new())
     }
 
+    /// Recovers a log of unapplied commands, with so many crashes after the truncation.
+    async fn recover(commands: [Command; 2], crashes: usize) -> PartitionGroup {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+        let groups = Groups::new(storage.clone(), Peers::alone());
+        let (id, me, index) = (RaftGroupId(1), groups.node(), LogIndex(0));
+        let store = storage.group(id);
+        store.load().await.unwrap();
+        let entry = |(index, command)| {
+            encode::encode_entry(&RaftEntry {
+                log_id: encode::log_id(EntryId {
+                    term: 1,
+                    leader: me,
+                    index: LogIndex(index),
+                })
+                .unwrap(),
+                payload: EntryPayload::Normal(command),
+            })
+        };
+        let entries = (0..).zip(commands).map(entry);
+        store
+            .append(entries.collect(), Box::new(drop))
+            .await
+            .unwrap();
+        for _ in 0..crashes {
+            let state = store.load().await.unwrap();
+            take(&store, &state, index, index).await.unwrap();
+        }
+        let placed = Partition {
+            group: id,
+            replicas: vec![me],
+            founders: vec![me],
+            recovery: PartitionRecovery {
+                count: 1,
+                ..Default::default()
+            },
+        };
+        for _ in 0..2 {
+            groups.carry_out_recovery(&placed, true).await.unwrap();
+        }
+        groups.open_partition(id, &[me]).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_unapplied_publish_follows_its_stage_across_the_gap() {
+        let (id, mut leader) = (TransactionId::default(), partition::Partition::new());
+        let header = BatchHeader {
+            record_count: 7,
+            ..BatchHeader::default()
+        };
+        let (mut stage, mut publish) = (StepEntry::new(0, None), StepEntry::new(0, None));
+        stage.stage(
+            id,
+            StageGuard::default(),
+            [(header, seven_records().parts.remove(0))],
+        );
+        let stage = stage.finish();
+        leader.apply(LogIndex(0), &stage.0, &[7]);
+        publish.publish(&leader, id, 1);
+        let commands = [stage, publish.finish()].map(|(it, parts)| Command::partition(&it, parts));
+        let partition = recover(commands, 1).await;
+        let read = partition.read_batches(Offset(GAP_RECORDS.into()), partition.view().end, 0);
+        assert_eq!(read.await.unwrap()[0].part.bytes, "records");
+    }
+
     #[tokio::test]
     async fn unapplied_records_follow_the_gap_once_despite_crashes_after_the_truncation() {
         for crashes in 0..3 {
-            let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
-            let groups = Groups::new(storage.clone(), Peers::alone());
-            let (id, me, index) = (RaftGroupId(1), groups.node(), LogIndex(0));
-            let store = storage.group(id);
-            store.load().await.unwrap();
-            let entry = |(index, command)| {
-                encode::encode_entry(&RaftEntry {
-                    log_id: encode::log_id(EntryId {
-                        term: 1,
-                        leader: me,
-                        index: LogIndex(index),
-                    })
-                    .unwrap(),
-                    payload: EntryPayload::Normal(command),
-                })
-            };
-            let entries = (0..).zip([seven_records(), their_pass()]).map(entry);
-            store
-                .append(entries.collect(), Box::new(drop))
-                .await
-                .unwrap();
-            for _ in 0..crashes {
-                let state = store.load().await.unwrap();
-                take(&store, &state, index).await.unwrap();
-            }
-            let placed = Partition {
-                group: id,
-                replicas: vec![me],
-                founders: vec![me],
-                recovery: PartitionRecovery {
-                    count: 1,
-                    ..Default::default()
-                },
-            };
-            for _ in 0..2 {
-                groups.carry_out_recovery(&placed, true).await.unwrap();
-            }
-            let partition = groups.open_partition(id, &[me]).await.unwrap();
+            let partition = recover([seven_records(), their_pass()], crashes).await;
             assert_eq!(partition.view().end.0, u64::from(GAP_RECORDS) + 7);
             assert_eq!(partition.compaction().pass, None);
-            assert!(store.load().await.unwrap().state_rows.is_empty());
+            assert!(
+                partition
+                    .store()
+                    .load()
+                    .await
+                    .unwrap()
+                    .state_rows
+                    .is_empty()
+            );
         }
     }
 }

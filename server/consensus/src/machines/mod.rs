@@ -6,6 +6,7 @@ mod catalog;
 #[cfg(any(test, feature = "testing"))]
 mod counter;
 mod partition;
+mod partition_rows;
 mod retention_point;
 mod saved_states;
 mod table;

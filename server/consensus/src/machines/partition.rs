@@ -8,18 +8,19 @@ use std::sync::{
 use bytes::Bytes;
 use kelda_machine::{
     compaction::{self, CarryRows},
-    partition::{LogPosition, Partition, idempotency},
+    partition::{LogPosition, Partition, stages::StageCounts},
 };
 use kelda_proto::internal::v1 as stored;
 use kelda_storage::{Applied, RaftGroupState};
 use kelda_types::{LogIndex, Offset, lock::Locked as _};
 use prost::Message;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::{
     Home, Machine, RetentionPoint,
+    partition_rows::{saved_partition, saved_rows},
     retention_point::position_after,
-    saved_states::{KEY_PREFIX, SavedStates},
+    saved_states::SavedStates,
 };
 use crate::{
     Command, LogId, Reply, StoredMembership,
@@ -48,6 +49,8 @@ pub struct PartitionView {
     pub carried_bytes: u64,
     /// The offset after the newest tombstone that compaction has dropped; 0 without a base.
     pub tombstone_horizon: Offset,
+    /// Its open transactions.
+    pub stages: StageCounts,
 }
 
 /// All that decides up to where a partition's log is to be deleted. As long as it is the same, so is the answer.
@@ -84,6 +87,8 @@ pub(crate) struct PartitionMachine {
     /// Each purge holds it.
     pub(crate) purging: tokio::sync::Mutex<Purged>,
     view: watch::Sender<PartitionView>,
+    /// See [`Home`].
+    stage_begun: Arc<Notify>,
     sessions: SessionShare,
     keys: SessionShare,
     /// What there was when the group was opened.
@@ -95,6 +100,7 @@ impl PartitionMachine {
         partition: Partition,
         retention_point: RetentionPoint,
         [sessions, keys]: [SessionShare; 2],
+        stage_begun: Arc<Notify>,
     ) -> Arc<Self> {
         let opened_with = view_of(&partition, LogPosition::default());
         let (view, _) = watch::channel(opened_with);
@@ -111,6 +117,7 @@ impl PartitionMachine {
             retention_point: Mutex::new(retention_point),
             purging: tokio::sync::Mutex::default(),
             view,
+            stage_begun,
             sessions,
             keys,
         })
@@ -129,14 +136,18 @@ impl PartitionMachine {
         upto.is_at_most(self.partition().keep_from(self.superseded()))
     }
 
-    fn superseded(&self) -> LogPosition {
+    pub(crate) fn superseded(&self) -> LogPosition {
         *self.superseded.locked()
     }
 
     /// Moves the retention point if the log may be purged up to there, and returns whether it may.
     pub(crate) fn advance(&self, to: RetentionPoint) -> bool {
-        let may_purge = self.may_purge(to.position());
+        let (partition, mut superseded) = (self.partition(), self.superseded.locked());
+        let position = to.position();
+        let may_purge = position.is_at_most(partition.keep_from(*superseded));
         if may_purge {
+            // The hold of a hidden stage may still be joined with a later one, which must not claim these entries again.
+            superseded.index = superseded.index.max(position.index);
             self.advance_unchecked(to);
         }
         may_purge
@@ -225,8 +236,12 @@ impl PartitionMachine {
     }
 
     fn set_view(&self, view: PartitionView) {
-        self.view
-            .send_if_modified(|old| std::mem::replace(old, view) != view);
+        self.view.send_if_modified(|old| {
+            if view.stages.open > 0 && old.stages.open == 0 {
+                self.stage_begun.notify_one();
+            }
+            std::mem::replace(old, view) != view
+        });
     }
 
     /// The carry from which this replica serves an offset.
@@ -278,37 +293,8 @@ fn view_of(partition: &Partition, superseded: LogPosition) -> PartitionView {
         keep_from: partition.keep_from(superseded),
         carried_bytes: partition.carried_bytes(),
         tombstone_horizon: Offset(base.map_or(0, |it| it.tombstone_horizon.cast_unsigned())),
+        stages: partition.stage_counts(),
     }
-}
-
-fn saved_rows<M: Message + Default>(
-    state: &RaftGroupState,
-    prefix: &[u8],
-    what: &'static str,
-) -> Result<Vec<M>, Invalid> {
-    let rows = state.state_rows.iter();
-    rows.filter(|(key, _)| key.starts_with(prefix))
-        .map(|(_, row)| whole(row, what))
-        .collect()
-}
-
-fn saved_partition(state: &RaftGroupState, applied: &AppliedState) -> Result<Partition, Invalid> {
-    let invalid = || Invalid::new("partition state");
-    let partition: stored::PartitionState = whole(&applied.machine, "partition state")?;
-    let prefixes = [KEY_PREFIX, idempotency::ROW_PREFIX, compaction::ROW_PREFIX];
-    let sessions = state
-        .state_rows
-        .iter()
-        .filter(|(key, _)| !prefixes.iter().any(|it| key.starts_with(it)))
-        .map(|(id, row)| {
-            let id = String::from_utf8(id.to_vec()).map_err(|_| invalid())?;
-            Ok((id, whole(row, "session")?))
-        })
-        .collect::<Result<Vec<_>, Invalid>>()?;
-    let keys = saved_rows(state, idempotency::ROW_PREFIX, "idempotency key")?;
-    Partition::restore(partition, sessions)
-        .and_then(|it| it.with_idempotency_keys(keys))
-        .map_err(|_| invalid())
 }
 
 impl Machine for Arc<PartitionMachine> {
@@ -330,7 +316,8 @@ impl Machine for Arc<PartitionMachine> {
         let (at, position) = (point.at, point.position());
         let carries = saved_rows(state, compaction::ROW_PREFIX, "row of a carry")?;
         let carries = CarryRows::restore(&partition, carries);
-        let machine = PartitionMachine::new(partition, point, shares);
+        let stage_begun = Arc::clone(&home.stage_begun);
+        let machine = PartitionMachine::new(partition, point, shares, stage_begun);
         *machine.carries.locked() = carries;
         let mut saved = SavedStates::restore(&state.state_rows);
         saved.forget(at);
@@ -359,6 +346,7 @@ impl Machine for Arc<PartitionMachine> {
         drop(partition);
         applied.rows.extend(effects.rows);
         applied.state_rows.extend(effects.key_rows);
+        applied.state_rows.extend(effects.stage_rows);
         let forgotten = effects.sessions.iter().filter(|(_, state)| state.is_none());
         self.sessions.forgot(forgotten.count() as u64);
         let sessions = effects.sessions.into_iter();
@@ -366,7 +354,10 @@ impl Machine for Arc<PartitionMachine> {
             let state = state.map(|state| state.encode_to_vec().into());
             (Bytes::from(id), state)
         }));
-        Ok(Reply::Partition(effects.outcomes))
+        Ok(match effects.steps.is_empty() {
+            true => Reply::Partition(effects.outcomes),
+            false => Reply::Steps(effects.steps),
+        })
     }
 
     fn after_entry(&mut self, at: LogId, membership: &StoredMembership, applied: &mut Applied) {
@@ -437,10 +428,12 @@ impl Machine for Arc<PartitionMachine> {
         let state = partition.state().encode_to_vec().into();
         let mut current = self.partition();
         let old = std::mem::replace(&mut *current, partition);
-        let gone = old.idempotency_rows().map(|(key, _)| (key, None));
-        applied
-            .state_rows
-            .extend(gone.chain(current.idempotency_rows()));
+        let gone = old.idempotency_rows().chain(old.stage_rows());
+        let gone = gone.map(|(key, _)| (key, None));
+        applied.state_rows.extend(
+            gone.chain(current.idempotency_rows())
+                .chain(current.stage_rows()),
+        );
         self.carries.locked().clear(&mut applied.state_rows);
         self.note_purge(at.copied(), current.end_bytes());
         // Its sender has trimmed or compacted all these records.
@@ -461,6 +454,7 @@ mod tests {
             Partition::new(),
             RetentionPoint::default(),
             Default::default(),
+            Arc::default(),
         );
         let mut applied = Applied::default();
         // A field 1000 that says 1.

@@ -1,9 +1,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use kelda_machine::{catalog::Catalog, compaction::Source, protocol::PROTOCOL};
+use kelda_machine::{
+    catalog::Catalog, compaction::Source, partition::stages::StepEntry, protocol::PROTOCOL,
+};
 use kelda_proto::internal::v1::{
-    BatchHeader, CatalogState, IdempotencyStamp,
+    BatchHeader, CatalogState, IdempotencyStamp, StageGuard, TransactionId,
     partition_command::{Append, Carry, Command as Kind, StartPass, Trim},
 };
 use kelda_storage::{Config, Hooks, Part, Storage};
@@ -268,4 +270,110 @@ async fn no_pass_begins_while_a_node_may_not_know_it() {
         .propose(&PartitionCommand { command }, Vec::new())
         .await;
     assert!(matches!(refused, Err(crate::ProposeError::Rejected(_))));
+}
+
+fn transaction(number: u64) -> TransactionId {
+    TransactionId {
+        number,
+        ..TransactionId::default()
+    }
+}
+
+async fn step(partition: &PartitionGroup, add: impl FnOnce(&mut StepEntry<Part>, &Partition)) {
+    let mut entry = StepEntry::new(1, None);
+    partition.with_state(|state| add(&mut entry, state));
+    let (command, parts) = entry.finish();
+    propose(partition, command.command.expect("a command"), parts).await;
+}
+
+/// Stages so many batches of one record, whose bytes all equal the number of the transaction.
+async fn stage(partition: &PartitionGroup, number: u8, count: usize, bytes: usize) {
+    let bytes = Bytes::from(vec![number; bytes]);
+    let crc32c = kelda_proto::batch::crc32c(&bytes);
+    let header = BatchHeader {
+        record_count: 1,
+        ..BatchHeader::default()
+    };
+    let batches = vec![(header, Part { bytes, crc32c }); count];
+    let id = transaction(number.into());
+    step(partition, |it, _| {
+        it.stage(id, StageGuard::default(), batches);
+    })
+    .await;
+}
+
+async fn publish(partition: &PartitionGroup, number: u64) {
+    step(partition, |it, state| {
+        it.publish(state, transaction(number), 0);
+    })
+    .await;
+}
+
+/// The first byte of each batch.
+async fn read(partition: &PartitionGroup, from: u64, bytes_max: usize) -> Vec<u8> {
+    let read = partition.read_batches(Offset(from), partition.view().end, bytes_max);
+    read.await
+        .expect("read")
+        .iter()
+        .map(|it| it.part.bytes[0])
+        .collect()
+}
+
+#[tokio::test]
+async fn a_stage_outlasts_purges_and_restarts_until_its_records_are_trimmed() {
+    let groups = groups_of_this_protocol();
+    let founders = [groups.node()];
+    let open = || groups.open_partition(RaftGroupId(1), &founders);
+    let mut partition = open().await.expect("opened");
+    append(&partition).await;
+    // More than the memory holds.
+    stage(&partition, 1, 20, 100_000).await;
+    stage(&partition, 2, 1, 10).await;
+    publish(&partition, 2).await;
+    for log_start_offset in [2, 10] {
+        propose(
+            &partition,
+            Kind::Trim(Trim { log_start_offset }),
+            Vec::new(),
+        )
+        .await;
+        partition.purge().await.expect("looked");
+        partition.group().stop().await;
+        partition = open().await.expect("opened");
+        publish(&partition, 1).await;
+        assert_eq!(partition.machine().point_ahead(), None);
+        assert_eq!(read(&partition, 10, 350_000).await, [1; 3]);
+    }
+    let log_start_offset = 22;
+    propose(
+        &partition,
+        Kind::Trim(Trim { log_start_offset }),
+        Vec::new(),
+    )
+    .await;
+    assert!(partition.purge().await.expect("purged"));
+    let state = partition.store().load().await.expect("loaded");
+    assert_eq!(state.purged, state.last);
+}
+
+#[tokio::test]
+async fn a_replica_that_lacks_a_stage_hides_its_records_and_is_not_damaged() {
+    let groups = groups_of_this_protocol();
+    let founders = [groups.node()];
+    let open = || groups.open_partition(RaftGroupId(1), &founders);
+    let partition = open().await.expect("opened");
+    stage(&partition, 1, 2, 10).await;
+    stage(&partition, 2, 1, 10).await;
+    publish(&partition, 1).await;
+    publish(&partition, 2).await;
+    assert_eq!(read(&partition, 0, 100).await, [1, 1, 2]);
+    partition.machine().hide_before(Offset(2));
+    assert!(partition.purge().await.expect("purged"));
+    partition.group().stop().await;
+
+    let partition = open().await.expect("opened");
+    assert!(read(&partition, 0, 100).await.is_empty());
+    assert_eq!(partition.view().log_start, Offset(2));
+    assert_eq!(read(&partition, 2, 100).await, [2]);
+    assert!(partition.store().damage().is_none());
 }

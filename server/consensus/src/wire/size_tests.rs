@@ -5,6 +5,9 @@ use kelda_machine::catalog::{
     ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, CLUSTER_SCHEMA_BYTES_MAX, Catalog,
     DELETIONS_BYTES_MAX, NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
 };
+use kelda_machine::partition::stages::{
+    LOCKED_KEYS_MAX, RECEIPTS_MAX, STAGED_BATCHES_MAX, STAGES_MAX,
+};
 use kelda_machine::protocol::PROTOCOL;
 use kelda_machine::recovery::RECOVERIES_MAX;
 use kelda_machine::table::{self, Table};
@@ -12,7 +15,8 @@ use kelda_proto::{
     internal::v1::{
         CatalogNode, CatalogPartition, CatalogState, CatalogTopic, IdempotencyStamp,
         IdempotencyState, MachineKind, PartitionRecovery, PartitionSnapshot, RaftRequest,
-        RecentAppend, SessionState, Snapshot, TableRow, TableWrite, TopicGrowth, raft_request,
+        RecentAppend, SessionState, Snapshot, StageRow, StagedPart, TableRow, TableWrite,
+        TopicGrowth, TransactionId, raft_request, stage_row,
     },
     limits::{
         PARTITION_IDEMPOTENCY_KEYS_MAX, PARTITION_SESSIONS_MAX, SESSION_ID_BYTES_MAX,
@@ -201,6 +205,7 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         recent: vec![append; SESSION_RECENT_MAX],
         first_sequence: Some(i32::MAX.into()),
         owner: 1,
+        has_forecasts: true,
     };
     let stamp = IdempotencyStamp {
         key_high: 1,
@@ -217,11 +222,35 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         clock_ms: i64::MAX,
         append: Some(append),
     };
+    let batch = stage_row::Batch {
+        source: Some(StagedPart {
+            index: u64::MAX,
+            part: u32::MAX,
+            bytes: u32::MAX,
+        }),
+        record_count: u32::MAX,
+        max_timestamp_ms: i64::MAX,
+        lacks_timestamps: true,
+    };
+    let staged = StageRow {
+        number: u64::MAX,
+        transaction: Some(TransactionId {
+            home: u32::MAX,
+            tenure: u64::MAX,
+            number: u64::MAX,
+        }),
+        time_ms: i64::MAX,
+        locks_end: true,
+        keys: vec![1; LOCKED_KEYS_MAX.div_ceil(STAGED_BATCHES_MAX)],
+        batches: vec![batch],
+        receipt: None,
+    };
     let named = |number| (format!("{number:0>SESSION_ID_BYTES_MAX$}"), session.clone());
     let full = PartitionSnapshot {
         state: None,
         sessions: (0..PARTITION_SESSIONS_MAX).map(named).collect(),
         idempotency_keys: vec![key; PARTITION_IDEMPOTENCY_KEYS_MAX as usize],
+        stages: vec![staged; STAGES_MAX + STAGED_BATCHES_MAX + RECEIPTS_MAX],
     };
     assert_fits(full.encode_to_vec());
 }

@@ -4,6 +4,8 @@
 //!   | records 0..5 | records 5..9 | StartPass, end 5 | Carry 0..3 | records 9..12 | Carry 3..5 |
 //!                  ^ keep_from.offset                ^ keep_from.index
 //! ```
+//!
+//! A stage holds the index as a base does: while it is open, and until its published records are before the offset.
 
 use kelda_proto::internal::v1::compaction_state::Base;
 use kelda_types::{LogIndex, Offset};
@@ -36,9 +38,13 @@ impl Partition {
         let bases = self.base().into_iter().chain(self.pass());
         let needed = bases.filter(|base| is_current(base, superseded));
         let base_end = offset(self.base().map_or(0, |base| base.end_offset));
+        let offset = self.log_start().max(base_end).max(superseded.offset);
+        let staged = self.first_staged_index(offset);
+        let staged = staged.map(|index| index.max(superseded.index.0));
+        let first = needed.map(|it| it.first_index).chain(staged).min();
         LogPosition {
-            index: LogIndex(needed.map(|it| it.first_index).min().unwrap_or(u64::MAX)),
-            offset: self.log_start().max(base_end).max(superseded.offset),
+            index: LogIndex(first.unwrap_or(u64::MAX)),
+            offset,
         }
     }
 

@@ -17,6 +17,7 @@ mod keys;
 mod outcome;
 pub mod record_sequences;
 pub mod shedding;
+pub mod stages;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,15 +25,16 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::partition_command::{Append, Command};
 use kelda_proto::internal::v1::partition_state::Fall;
 use kelda_proto::internal::v1::{
-    BatchHeader, CarryRow, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend,
-    SessionStamp, SessionState,
+    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionStamp,
+    SessionState,
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
 pub use self::fence::PROBE_OFFSET;
 pub use self::floor::LogPosition;
 use self::keys::Keys;
-pub use self::outcome::{Outcome, Rejection};
+pub use self::outcome::{Effects, Outcome, Rejection};
+use self::stages::Stages;
 use super::sessions::Sessions;
 use super::{Invalid, ensure, times};
 
@@ -46,23 +48,7 @@ pub struct Partition {
     state: PartitionState,
     sessions: Sessions,
     keys: Keys,
-}
-
-/// What a command changed.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Effects {
-    /// What became of each batch of the command, in its order.
-    pub outcomes: Vec<Outcome>,
-    /// Where the accepted batches are, in ascending order.
-    pub rows: Vec<OffsetRow>,
-    /// Sessions that changed, by id, each at most once; `None` was forgotten.
-    pub sessions: Vec<(String, Option<SessionState>)>,
-    /// Rows of idempotency keys, to be written in this order.
-    pub key_rows: Vec<idempotency::Row>,
-    /// Where an accepted carry is.
-    pub carry_row: Option<CarryRow>,
-    /// Whether the log's start is another one than before.
-    pub log_start_moved: bool,
+    stages: Stages,
 }
 
 impl Partition {
@@ -108,6 +94,7 @@ impl Partition {
             state,
             sessions,
             keys: Keys::default(),
+            stages: Stages::default(),
         })
     }
 
@@ -117,7 +104,8 @@ impl Partition {
     /// If the snapshot contradicts itself.
     pub fn from_snapshot(snapshot: PartitionSnapshot) -> Result<Self, Invalid> {
         Self::restore(snapshot.state.unwrap_or_default(), snapshot.sessions)?
-            .with_idempotency_keys(snapshot.idempotency_keys)
+            .with_idempotency_keys(snapshot.idempotency_keys)?
+            .with_stages(snapshot.stages)
     }
 
     /// Returns the whole state.
@@ -127,10 +115,11 @@ impl Partition {
             state: Some(self.state.clone()),
             sessions: self.sessions.iter().map(session).collect(),
             idempotency_keys: self.keys.iter().map(|(key, it)| it.stored(key)).collect(),
+            stages: self.stages.rows().collect(),
         }
     }
 
-    /// Returns the state without the sessions and the idempotency keys.
+    /// Returns the state without the sessions, the idempotency keys and the stages.
     pub fn state(&self) -> PartitionState {
         self.state.clone()
     }
@@ -227,6 +216,9 @@ impl Partition {
         part_bytes: &[u64],
     ) -> Effects {
         match &command.command {
+            Some(Command::Append(append)) if !append.steps.is_empty() => {
+                self.apply_steps(index, append, part_bytes)
+            }
             Some(Command::Append(append)) => self.append(index, append, part_bytes),
             Some(Command::Trim(trim)) => self.trim(trim.log_start_offset),
             Some(Command::StartAt(offset)) => self.start_at(*offset),
@@ -263,18 +255,16 @@ impl Partition {
                 append.append_time_ms,
             )),
         }
-        let (active_ms, entry_offset) = (self.state.active_ms, self.state.next_offset);
-        let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
-        let clock_ms = self.state.idempotency_clock_ms;
-        self.keys
-            .expire(clock_ms, append.batches.len(), &mut effects.key_rows);
+        let entry_offset = self.state.next_offset;
+        let is_locked = self.has_locks_after(append.checked_stage_number);
+        let mut changed = self.expire(append, &mut effects);
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
             let stale = self.check_fence(batch);
             if let Some(outcome) = stale.or_else(|| self.check_key(batch, &mut effects.key_rows)) {
                 effects.outcomes.push(outcome);
                 continue;
             }
-            let outcome = match self.accept(batch, *bytes, entry_offset) {
+            let outcome = match self.accept(batch, *bytes, entry_offset, is_locked) {
                 Err(rejection) => Outcome::Rejected(rejection),
                 Ok(Some(first)) => Outcome::duplicate(first),
                 Ok(None) => {
@@ -293,14 +283,32 @@ impl Partition {
             // Format 2 kept the time of accepted batches only.
             (self.state.append_time_ms, self.state.active_ms) = times_before;
         }
+        self.note_sessions(append, changed, &mut effects);
+        effects
+    }
+
+    /// Forgets old sessions and idempotency keys at the start of an entry. Returns the ids of those sessions.
+    fn expire(&mut self, append: &Append, effects: &mut Effects) -> BTreeSet<Arc<str>> {
+        let clock_ms = self.state.idempotency_clock_ms;
+        self.keys
+            .expire(clock_ms, append.batches.len(), &mut effects.key_rows);
+        BTreeSet::from_iter(self.sessions.expire(self.state.active_ms))
+    }
+
+    /// Keeps the sessions within their memory at the end of an entry, and lists all that have changed.
+    fn note_sessions(
+        &mut self,
+        append: &Append,
+        mut changed: BTreeSet<Arc<str>>,
+        effects: &mut Effects,
+    ) {
         if let Some(bytes_max) = append.session_bytes_max {
-            changed.extend(self.sessions.shrink(bytes_max, active_ms));
+            changed.extend(self.sessions.shrink(bytes_max, self.state.active_ms));
         }
         effects.sessions = changed
             .into_iter()
             .map(|id| (id.to_string(), self.sessions.get(&id).cloned()))
             .collect();
-        effects
     }
 
     /// Sets the time of the batches that follow.
@@ -346,6 +354,7 @@ impl Partition {
         batch: &BatchHeader,
         bytes: u64,
         entry_offset: i64,
+        is_locked: bool,
     ) -> Result<Option<RecentAppend>, Rejection> {
         let next_offset = self
             .state
@@ -377,6 +386,10 @@ impl Partition {
         {
             let next_offset = self.next_offset();
             return Err(Rejection::UnexpectedOffset { next_offset });
+        }
+        // The gap of a forced recovery has no bytes, and must pass.
+        if is_locked && bytes > 0 {
+            return Err(Rejection::Locked);
         }
         if let Some(time_ms) = batch.append_time_ms {
             // Where the old log's time fell, this one remembers a fall, too.

@@ -1,7 +1,30 @@
-//! What becomes of a batch.
+//! What becomes of a command and its batches.
 
-use kelda_proto::internal::v1::RecentAppend;
-use kelda_types::Offset;
+use kelda_proto::internal::v1::{CarryRow, RecentAppend, SessionState};
+use kelda_types::{Offset, OffsetRow};
+
+use super::{idempotency, stages::StepOutcome};
+
+/// What a command changed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Effects {
+    /// What became of each batch of the command, in its order.
+    pub outcomes: Vec<Outcome>,
+    /// What became of each step of a transaction. A command with steps has no `outcomes`.
+    pub steps: Vec<StepOutcome>,
+    /// Where the accepted batches are, in ascending order.
+    pub rows: Vec<OffsetRow>,
+    /// Sessions that changed, by id, each at most once; `None` was forgotten.
+    pub sessions: Vec<(String, Option<SessionState>)>,
+    /// Rows of idempotency keys, to be written in this order.
+    pub key_rows: Vec<idempotency::Row>,
+    /// Rows of transactions, to be written in this order.
+    pub stage_rows: Vec<idempotency::Row>,
+    /// Where an accepted carry is.
+    pub carry_row: Option<CarryRow>,
+    /// Whether the log's start is another one than before.
+    pub log_start_moved: bool,
+}
 
 /// What became of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +108,17 @@ pub enum Rejection {
     /// Records were appended after the leader had checked the condition on the batch's key.
     #[error("the log has grown since the condition was checked: check it again")]
     StaleCondition,
+    /// An open stage locks the end of the log, or a key that this may write.
+    #[error("a transaction has locked the partition or the key: try again")]
+    Locked,
+    /// The open stages have reached a limit.
+    #[error("a partition holds at most {limit} {what}: commit sooner, or try again")]
+    StagesFull {
+        /// The things that are counted.
+        what: &'static str,
+        /// Their limit.
+        limit: usize,
+    },
     /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
     /// that do not match the batches, or more than the offsets or byte counts can number.
     #[error("the batch is malformed")]

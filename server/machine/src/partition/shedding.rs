@@ -50,7 +50,10 @@ impl Partition {
             let (keys, clock_ms) = (it.keys.iter(), it.state.idempotency_clock_ms);
             keys.map(move |(key, request)| (key, request.relative_to(clock_ms)))
         });
-        state(self) == state(other) && self.sessions == other.sessions && own.eq(others)
+        state(self) == state(other)
+            && self.sessions == other.sessions
+            && self.stages == other.stages
+            && own.eq(others)
     }
 }
 
@@ -64,6 +67,7 @@ impl Trial {
             state: full.state(),
             sessions: full.sessions.clone(),
             keys: kept.chain(last).collect(),
+            stages: full.stages.clone(),
         };
         Self {
             lean: start.clone(),
@@ -84,7 +88,7 @@ impl Trial {
         }
         let [full, lean] =
             [&mut self.full, &mut self.lean].map(|it| it.apply(index, command, part_bytes));
-        self.agrees &= full.outcomes == lean.outcomes;
+        self.agrees &= full.outcomes == lean.outcomes && full.steps == lean.steps;
     }
 
     /// Whether no later entry can depend on a key of the snapshot.

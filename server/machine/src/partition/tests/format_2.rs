@@ -10,8 +10,8 @@ fn append_upgraded(partition: &mut Partition, append_time_ms: i64, batch: BatchH
         command: Some(Command::Append(Append {
             append_time_ms,
             batches: vec![batch],
-            session_bytes_max: None,
             format_2: true,
+            ..Append::default()
         })),
     };
     partition.apply(LogIndex(1), &command, &[10]).outcomes[0]

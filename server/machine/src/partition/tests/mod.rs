@@ -10,6 +10,7 @@ mod properties;
 mod record_sequences;
 mod restore;
 mod shedding;
+mod stages;
 
 use kelda_proto::internal::v1::SessionStamp;
 use kelda_proto::internal::v1::partition_command::Trim;
@@ -320,7 +321,7 @@ fn sessions_are_forgotten_until_they_fit_but_never_the_newest() {
                 append_time_ms: time_ms,
                 batches,
                 session_bytes_max: Some(bytes_max),
-                format_2: false,
+                ..Append::default()
             })),
         };
         let effects = partition.apply(LogIndex(1), &entry, &part_bytes);
