@@ -159,6 +159,10 @@ apis! {
     DeleteTopics = 20, 1..=5, flexible from 4, DeleteTopicsRequest, DeleteTopicsResponse;
     DeleteRecords = 21, 0..=2, flexible from 2, DeleteRecordsRequest, DeleteRecordsResponse;
     InitProducerId = 22, 0..=4, flexible from 2, InitProducerIdRequest, InitProducerIdResponse;
+    AddPartitionsToTxn = 24, 0..=3, flexible from 3, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
+    AddOffsetsToTxn = 25, 0..=3, flexible from 3, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
+    EndTxn = 26, 0..=3, flexible from 3, EndTxnRequest, EndTxnResponse;
+    TxnOffsetCommit = 28, 0..=3, flexible from 3, TxnOffsetCommitRequest, TxnOffsetCommitResponse;
     DescribeAcls = 29, 1..=3, flexible from 2, DescribeAclsRequest, DescribeAclsResponse;
     DescribeConfigs = 32, 1..=4, flexible from 4, DescribeConfigsRequest, DescribeConfigsResponse;
     AlterConfigs = 33, 0..=2, flexible from 2, AlterConfigsRequest, AlterConfigsResponse;

@@ -13,6 +13,7 @@ mod members;
 mod offsets;
 mod produce;
 mod topics;
+mod transactions;
 
 pub use cluster::*;
 pub use configs::*;
@@ -23,3 +24,4 @@ pub use members::*;
 pub use offsets::*;
 pub use produce::*;
 pub use topics::*;
+pub use transactions::*;
