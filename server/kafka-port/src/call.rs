@@ -10,13 +10,23 @@ use kelda_types::lock::Locked as _;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Failure, Port, failure, fetch, produce};
+use crate::{Failure, Port, failure, fetch, produce, transactions};
 
 /// The state that handlers keep between the requests of one connection.
-#[derive(Default)]
 pub(crate) struct Connection {
     pub(crate) produce: produce::State,
     pub(crate) fetch: fetch::State,
+    pub(crate) transactions: transactions::State,
+}
+
+impl Connection {
+    pub(crate) fn new(port: &Port) -> Self {
+        Self {
+            produce: produce::State::default(),
+            fetch: fetch::State::default(),
+            transactions: transactions::State::new(port.broker.writers().now_ms()),
+        }
+    }
 }
 
 /// One admitted request. The quotas of requests have counted it, except those of its topics.

@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
     Call, Failure, configs, connection::Shared, failure, fetch, groups, list_offsets, metadata,
-    methods, produce, refused, responses, topics,
+    methods, produce, refused, responses, topics, transactions,
 };
 
 /// A decoded request, with its room and its turn.
@@ -189,6 +189,10 @@ fn route(call: &Call, request: Request) -> BoxFuture<'_, Result<Response, Failur
     handlers! {
         Produce => produce::produce,
         InitProducerId => produce::init_producer_id,
+        AddPartitionsToTxn => transactions::add_partitions_to_txn,
+        AddOffsetsToTxn => transactions::add_offsets_to_txn,
+        TxnOffsetCommit => groups::txn_offset_commit,
+        EndTxn => transactions::end_txn,
         Fetch => fetch::fetch,
         ListOffsets => list_offsets::list_offsets,
         FindCoordinator => groups::find_coordinator,

@@ -66,9 +66,9 @@ fn code_of(api: Api, reply: &Reply) -> ErrorCode {
         Reason::SessionEnded if is_of_group(api) => ErrorCode::UNKNOWN_MEMBER_ID,
         Reason::MemberFenced => ErrorCode::FENCED_INSTANCE_ID,
         Reason::StaleEpoch => ErrorCode::ILLEGAL_GENERATION,
-        Reason::LimitReached | Reason::KeyIndexFull => match api {
+        Reason::LimitReached | Reason::KeyIndexFull | Reason::TransactionTooLarge => match api {
             Api::JoinGroup | Api::SyncGroup => ErrorCode::GROUP_MAX_SIZE_REACHED,
-            Api::OffsetCommit => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
+            Api::OffsetCommit | Api::TxnOffsetCommit => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
             _ => ErrorCode::POLICY_VIOLATION,
         },
         Reason::InvalidField => match api {
@@ -81,7 +81,8 @@ fn code_of(api: Api, reply: &Reply) -> ErrorCode {
         // A rolling upgrade ends by itself, and running programs must outlast it.
         Reason::Unimplemented
             if is_of_group(api)
-                || matches!(api, Api::Produce | Api::InitProducerId | Api::Fetch) =>
+                || is_of_writer(api)
+                || matches!(api, Api::Produce | Api::Fetch) =>
         {
             retriable(api, Reason::Unimplemented)
         }
@@ -118,6 +119,7 @@ fn retriable(api: Api, reason: Reason) -> ErrorCode {
             Reason::ReplicasFull
             | Reason::BacklogFull
             | Reason::Overloaded
+            | Reason::TransactionConflict
             | Reason::QuotaExceeded => ErrorCode::NOT_ENOUGH_REPLICAS,
             _ if may_have_effect => ErrorCode::REQUEST_TIMED_OUT,
             _ => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -125,8 +127,12 @@ fn retriable(api: Api, reason: Reason) -> ErrorCode {
         Api::Fetch | Api::ListOffsets | Api::DeleteRecords => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         Api::Metadata => ErrorCode::LEADER_NOT_AVAILABLE,
         Api::FindCoordinator => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        // This node may be cut off, so a transactional producer must look for another.
+        Api::InitProducerId if matches!(reason, Reason::NoLeader | Reason::NotReady) => {
+            ErrorCode::COORDINATOR_NOT_AVAILABLE
+        }
         Api::InitProducerId | Api::ListGroups => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        _ if is_of_group(api) => ErrorCode::NOT_COORDINATOR,
+        _ if is_of_group(api) || is_of_writer(api) => ErrorCode::NOT_COORDINATOR,
         // Tools would retry the next code until their timeout, and never show the message.
         _ if reason == Reason::DiskFull => ErrorCode::KAFKA_STORAGE_ERROR,
         Api::CreateTopics | Api::DeleteTopics | Api::CreatePartitions if !may_have_effect => {
@@ -140,6 +146,9 @@ fn denied(api: Api, reply: &Reply) -> ErrorCode {
     match (reply.get::<String>("resource_kind").as_deref(), api) {
         (Some("topic"), _) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
         (Some("consumer_group"), _) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        (None, Api::AddOffsetsToTxn | Api::EndTxn) => {
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        }
         (Some(_), _)
         | (_, Api::InitProducerId | Api::ListGroups | Api::DescribeCluster | Api::DescribeAcls) => {
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED
@@ -158,10 +167,18 @@ fn is_of_group(api: Api) -> bool {
             | Api::Heartbeat
             | Api::LeaveGroup
             | Api::OffsetCommit
+            | Api::TxnOffsetCommit
             | Api::OffsetFetch
             | Api::OffsetDelete
             | Api::DescribeGroups
             | Api::DeleteGroups
+    )
+}
+
+fn is_of_writer(api: Api) -> bool {
+    matches!(
+        api,
+        Api::InitProducerId | Api::AddPartitionsToTxn | Api::AddOffsetsToTxn | Api::EndTxn
     )
 }
 
@@ -187,6 +204,7 @@ pub(crate) fn reason_of(code: ErrorCode) -> Reason {
         ErrorCode::GROUP_ID_NOT_FOUND => Reason::UnknownGroup,
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC => Reason::GroupActive,
         ErrorCode::ILLEGAL_GENERATION | ErrorCode::UNKNOWN_MEMBER_ID => Reason::StaleEpoch,
+        ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_PRODUCER_EPOCH => Reason::ProducerFenced,
         ErrorCode::REQUEST_TIMED_OUT => Reason::DeadlineExceeded,
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
         | ErrorCode::GROUP_AUTHORIZATION_FAILED

@@ -19,6 +19,7 @@ mod refused;
 mod responses;
 mod sasl;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 

@@ -38,7 +38,14 @@ pub(crate) fn path(api: Api) -> Uri {
 fn rule(api: Api) -> Rule {
     match api {
         Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate => Rule::Public,
-        Api::Produce | Api::InitProducerId | Api::OffsetCommit | Api::LeaveGroup => Rule::Write,
+        Api::Produce
+        | Api::InitProducerId
+        | Api::AddPartitionsToTxn
+        | Api::AddOffsetsToTxn
+        | Api::TxnOffsetCommit
+        | Api::EndTxn
+        | Api::OffsetCommit
+        | Api::LeaveGroup => Rule::Write,
         // Metadata is not `Filtered`: clients poll it, and a catch-up would keep the catalog awake.
         Api::Metadata
         | Api::Fetch

@@ -33,6 +33,10 @@ pub(crate) fn outline(request: &Request) -> Request {
 pub(crate) fn response(request: Request, failure: &Failure) -> Option<Response> {
     let error_code = failure.code;
     let mut messages = std::iter::repeat_n(&failure.message, MESSAGES_MAX).cloned();
+    let partition = |partition_index| OffsetCommitResponsePartition {
+        partition_index,
+        error_code,
+    };
     Some(match request {
         // A client would take empty metadata for a cluster without topics.
         Request::Metadata(_)
@@ -81,13 +85,26 @@ pub(crate) fn response(request: Request, failure: &Failure) -> Option<Response> 
         Request::OffsetCommit(it) => {
             let topics = each(it.topics, |it| OffsetCommitResponseTopic {
                 name: it.name,
-                partitions: each(it.partitions, |it| OffsetCommitResponsePartition {
-                    partition_index: it.partition_index,
-                    error_code,
-                }),
+                partitions: each(it.partitions, |it| partition(it.partition_index)),
             });
             with!(OffsetCommitResponse { topics }).into()
         }
+        Request::TxnOffsetCommit(it) => {
+            let topics = each(it.topics, |it| OffsetCommitResponseTopic {
+                name: it.name,
+                partitions: each(it.partitions, |it| partition(it.partition_index)),
+            });
+            with!(TxnOffsetCommitResponse { topics }).into()
+        }
+        Request::AddPartitionsToTxn(it) => {
+            let topics = each(it.topics, |it| OffsetCommitResponseTopic {
+                name: it.name,
+                partitions: each(it.partitions, partition),
+            });
+            with!(AddPartitionsToTxnResponse { topics }).into()
+        }
+        Request::AddOffsetsToTxn(_) => with!(AddOffsetsToTxnResponse { error_code }).into(),
+        Request::EndTxn(_) => with!(EndTxnResponse { error_code }).into(),
         Request::OffsetFetch(it) => {
             let topics = each(it.topics.unwrap_or_default(), |it| {
                 OffsetFetchResponseTopic {

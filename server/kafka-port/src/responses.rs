@@ -20,6 +20,7 @@ pub(crate) fn set_throttle_time(response: &mut Response, waited_ms: i64) {
         Produce Fetch ListOffsets Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup
         DescribeGroups ListGroups ApiVersions CreateTopics DeleteTopics DeleteRecords InitProducerId DescribeAcls DescribeConfigs
         AlterConfigs CreatePartitions DeleteGroups IncrementalAlterConfigs OffsetDelete DescribeCluster
+        AddPartitionsToTxn AddOffsetsToTxn TxnOffsetCommit EndTxn
     }
 }
 

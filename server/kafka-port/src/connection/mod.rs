@@ -80,10 +80,10 @@ pub(crate) async fn serve(port: Arc<Port>, stream: Box<dyn Stream>, link: Link) 
     );
     let lapsed = session.ended();
     let shared = Arc::new(Shared {
+        state: Arc::new(Connection::new(&port)),
         port,
         client: Mutex::new(Arc::clone(&link.client)),
         link: Arc::new(link),
-        state: Arc::default(),
         gone: CancellationToken::new(),
         closes_cleanly: AtomicBool::new(false),
     });

@@ -32,7 +32,7 @@ fn failure(call: &Call, group: &str, refusal: ClassicRefusal) -> Option<Failure>
 fn code(api: Api, refusal: ClassicRefusal) -> ErrorCode {
     use ClassicRefusal as Refusal;
 
-    let is_commit = api == Api::OffsetCommit;
+    let is_commit = matches!(api, Api::OffsetCommit | Api::TxnOffsetCommit);
     match refusal {
         Refusal::Unspecified => ErrorCode::NONE,
         Refusal::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,

@@ -1,12 +1,13 @@
-//! OffsetCommit and OffsetDelete. Each partition has its own outcome: the coordinator hears only of those that pass here.
+//! OffsetCommit, TxnOffsetCommit and OffsetDelete. Each partition has its own outcome: the coordinator hears only of those that pass here.
 
 use kelda_broker::{ConsumerGroupCaller, may};
 use kelda_kafka::{
     ErrorCode,
     messages::{
-        OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition,
-        OffsetCommitResponseTopic, OffsetDeleteRequest, OffsetDeleteResponse,
-        OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+        OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+        OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+        OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition,
+        OffsetDeleteResponseTopic, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
     },
 };
 use kelda_machine::{consumer_group::CLASSIC_METADATA_BYTES_MAX, topic_config::validate_name};
@@ -20,44 +21,76 @@ use super::{
     codes::{accepted, item_codes},
     group, prove_topic,
 };
-use crate::{Call, Failure};
+use crate::{Call, Failure, transactions::Writer};
 
 pub(crate) async fn offset_commit(
     call: &Call,
     request: OffsetCommitRequest,
 ) -> Result<OffsetCommitResponse, Failure> {
+    commit(call, request, None).await
+}
+
+pub(crate) async fn txn_offset_commit(
+    call: &Call,
+    request: TxnOffsetCommitRequest,
+) -> Result<TxnOffsetCommitResponse, Failure> {
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic
+            .partitions
+            .into_iter()
+            .map(|it| OffsetCommitRequestPartition {
+                partition_index: it.partition_index,
+                committed_offset: it.committed_offset,
+                committed_leader_epoch: it.committed_leader_epoch,
+                committed_metadata: it.committed_metadata,
+            });
+        OffsetCommitRequestTopic {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
+    });
+    let plain = OffsetCommitRequest {
+        group_id: request.group_id,
+        generation_id: request.generation_id,
+        member_id: request.member_id,
+        group_instance_id: request.group_instance_id,
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    let writer = Writer::new(
+        call,
+        &request.transactional_id,
+        request.producer_id,
+        request.producer_epoch,
+    );
+    let topics = commit(call, plain, Some(writer)).await?.topics;
+    Ok(TxnOffsetCommitResponse {
+        topics,
+        ..Default::default()
+    })
+}
+
+/// Stores the offsets, or stages them in the open transaction of a writer.
+async fn commit(
+    call: &Call,
+    request: OffsetCommitRequest,
+    writer: Option<Writer<'_>>,
+) -> Result<OffsetCommitResponse, Failure> {
     let group: ConsumerGroupCaller = group(call, &request.group_id).await?;
     check_size(call, &request)?;
-    let (mut response, mut offsets) = (OffsetCommitResponse::default(), Vec::new());
-    for topic in request.topics {
-        let (name, mut partitions) = (topic.name, Vec::new());
-        let topic_code = check_topic::<may::Consume>(call, &name).await?;
-        for partition in topic.partitions {
-            let metadata = partition.committed_metadata.unwrap_or_default();
-            let error_code = match topic_code {
-                ErrorCode::NONE => check_metadata(call, &metadata),
-                code => code,
-            };
-            let partition_index = partition.partition_index;
-            partitions.push(OffsetCommitResponsePartition {
-                partition_index,
-                error_code,
-            });
-            offsets.extend((error_code == ErrorCode::NONE).then(|| GroupOffset {
-                topic: name.clone(),
-                partition: partition_index,
-                offset: partition.committed_offset,
-                metadata,
-                ..Default::default()
-            }));
-        }
-        response
-            .topics
-            .push(OffsetCommitResponseTopic { name, partitions });
-    }
+    let (mut response, offsets) = check_offsets(call, request.topics).await?;
     if offsets.is_empty() {
         return Ok(response);
     }
+    let transaction = match writer {
+        Some(writer) => Some(
+            writer
+                .open_transaction()
+                .await?
+                .for_group(call, &request.group_id)?,
+        ),
+        None => None,
+    };
     let caller = ClassicCaller {
         member_id: request.member_id,
         instance_id: request.group_instance_id,
@@ -70,6 +103,7 @@ pub(crate) async fn offset_commit(
             Action::Commit(ClassicOffsets {
                 offsets,
                 may_rewind,
+                transaction,
             }),
         )
     };
@@ -147,6 +181,41 @@ pub(crate) async fn offset_delete(
         )
     });
     Ok(response)
+}
+
+/// The response with the codes of the refused partitions, and the offsets of the others.
+async fn check_offsets(
+    call: &Call,
+    topics: Vec<OffsetCommitRequestTopic>,
+) -> Result<(OffsetCommitResponse, Vec<GroupOffset>), Failure> {
+    let (mut response, mut offsets) = (OffsetCommitResponse::default(), Vec::new());
+    for topic in topics {
+        let (name, mut partitions) = (topic.name, Vec::new());
+        let topic_code = check_topic::<may::Consume>(call, &name).await?;
+        for partition in topic.partitions {
+            let metadata = partition.committed_metadata.unwrap_or_default();
+            let error_code = match topic_code {
+                ErrorCode::NONE => check_metadata(call, &metadata),
+                code => code,
+            };
+            let partition_index = partition.partition_index;
+            partitions.push(OffsetCommitResponsePartition {
+                partition_index,
+                error_code,
+            });
+            offsets.extend((error_code == ErrorCode::NONE).then(|| GroupOffset {
+                topic: name.clone(),
+                partition: partition_index,
+                offset: partition.committed_offset,
+                metadata,
+                ..Default::default()
+            }));
+        }
+        response
+            .topics
+            .push(OffsetCommitResponseTopic { name, partitions });
+    }
+    Ok((response, offsets))
 }
 
 fn check_size(call: &Call, request: &OffsetCommitRequest) -> Result<(), Failure> {

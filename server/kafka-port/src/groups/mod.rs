@@ -9,7 +9,7 @@ mod offsets;
 use std::sync::Arc;
 
 pub(crate) use admin::{delete_groups, describe_groups, list_groups};
-pub(crate) use commits::{offset_commit, offset_delete};
+pub(crate) use commits::{offset_commit, offset_delete, txn_offset_commit};
 use kelda_broker::{ConsumerGroupCaller, Proof, may};
 use kelda_kafka::{
     ErrorCode,
@@ -33,19 +33,20 @@ pub(crate) async fn find_coordinator(
         // Old clients that have no consumer group ask for the empty name.
         GROUP_KEY if request.key.is_empty() => group_if_valid(call, "").await?,
         GROUP_KEY => Some(group::<may::DescribeGroup>(call, &request.key).await?),
-        // Clients retry every other code until their timeout.
-        TRANSACTION_KEY => {
-            let message = "Kelda does not support transactions: remove transactional.id, or turn exactly-once processing off";
-            return Err(call.refuse(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, message));
-        }
+        TRANSACTION_KEY => None,
         other => {
-            let message =
-                format!("there are no coordinators of type {other}: use a consumer group");
+            let message = format!(
+                "there are no coordinators of type {other}: ask for a consumer group or a transactional id"
+            );
             return Err(call.refuse(ErrorCode::INVALID_REQUEST, message));
         }
     };
     let brokers = Brokers::of(call);
-    let broker = brokers.serving(group.and_then(|it| it.known_coordinator()));
+    let broker = match request.key_type {
+        // Not the leader of its home: KafkaJS asks before each request, and does not retry an EndTxn that has changed its connection.
+        TRANSACTION_KEY => brokers.steady_for(&request.key),
+        _ => brokers.serving(group.and_then(|it| it.known_coordinator())),
+    };
     Ok(FindCoordinatorResponse {
         node_id: broker.id,
         host: broker.host.clone(),
@@ -55,7 +56,7 @@ pub(crate) async fn find_coordinator(
 }
 
 /// Checks the caller's permission on a consumer group, which need not exist.
-async fn group<P: may::OnGroup>(
+pub(crate) async fn group<P: may::OnGroup>(
     call: &Call,
     name: &str,
 ) -> Result<ConsumerGroupCaller<P>, Failure> {
@@ -89,7 +90,7 @@ async fn prove<P: may::OnName>(call: &Call, name: &str) -> Result<Proof<P>, Fail
 }
 
 /// `None` if the caller lacks the permission. Any other failure concerns the whole request, where clients expect a retriable code.
-async fn prove_topic<P: may::OnName>(
+pub(crate) async fn prove_topic<P: may::OnName>(
     call: &Call,
     topic: &str,
 ) -> Result<Option<Proof<P>>, Failure> {

@@ -34,6 +34,14 @@ pub(crate) async fn offset_fetch(
         }
     }
     let named = request.topics.is_some().then_some(&proofs[..]);
+    // In this order, a transaction that commits in between shows in one of the two.
+    let staged = match &group {
+        Some(group) if request.require_stable => group
+            .staged_partitions()
+            .await
+            .map_err(|error| call.failed(error))?,
+        _ => BTreeSet::new(),
+    };
     let offsets = match group {
         Some(group) => group
             .committed_offsets(named)
@@ -41,10 +49,11 @@ pub(crate) async fn offset_fetch(
             .map_err(|error| call.failed(error))?,
         None => Vec::new(),
     };
-    let topics = match &request.topics {
+    let mut topics = match &request.topics {
         Some(topics) => asked_offsets(topics, &offsets, &denied),
         None => all_offsets(&offsets),
     };
+    withhold(&mut topics, &staged);
     let partitions = topics.iter().flat_map(|it| &it.partitions);
     let bytes = partitions
         .map(|it| PARTITION_BYTES + it.metadata.as_ref().map_or(0, String::len))
@@ -54,6 +63,20 @@ pub(crate) async fn offset_fetch(
         topics,
         ..Default::default()
     })
+}
+
+/// Lets the client ask again for the offsets that a transaction may still replace.
+fn withhold(topics: &mut [OffsetFetchResponseTopic], staged: &BTreeSet<(String, i32)>) {
+    for topic in topics {
+        let mut key = (topic.name.clone(), 0);
+        for fetched in &mut topic.partitions {
+            key.1 = fetched.partition_index;
+            if fetched.error_code == ErrorCode::NONE && staged.contains(&key) {
+                *fetched = partition(fetched.partition_index, None);
+                fetched.error_code = ErrorCode::UNSTABLE_OFFSET_COMMIT;
+            }
+        }
+    }
 }
 
 fn all_offsets(offsets: &[GroupOffset]) -> Vec<OffsetFetchResponseTopic> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use kelda_proto::partitioner::murmur2;
 use kelda_types::NodeId;
 
 use crate::Call;
@@ -75,6 +76,14 @@ impl Brokers {
                 .unwrap_or_else(|| substitute(node))
         };
         &self.all[preferred.map_or(self.default, index)]
+    }
+
+    /// A broker that all nodes choose for this name, and that changes only if it goes or a broker comes.
+    pub(crate) fn steady_for(&self, name: &str) -> &BrokerAddress {
+        let rank = |it: &&BrokerAddress| murmur2(format!("{}:{name}", it.id).as_bytes());
+        let is_ready = self.default == self.own;
+        let chosen = self.all.iter().max_by_key(rank).filter(|_| is_ready);
+        chosen.unwrap_or(&self.all[self.default])
     }
 
     pub(super) fn into_own_first(mut self) -> impl Iterator<Item = BrokerAddress> {

@@ -15,7 +15,6 @@ use kelda_proto::{
 };
 use kelda_types::{Amount, lock::Locked as _};
 
-use super::producer_id::refuse_transaction;
 use crate::{Call, Failure};
 
 const FIRST_VERSION_WITH_ZSTD: i16 = 7;
@@ -39,28 +38,29 @@ impl SentBatch {
         let refuse = |error: batch::Error| call.refuse(error.code(), error.to_string());
         let Batch { header, payload } = Batch::read_produced(bytes).map_err(refuse)?;
         let (count, limit) = (header.record_count, BATCH_RECORDS_MAX);
-        Err(if header.is_transactional {
-            refuse_transaction(call)
-        } else if header.compression == Compression::Zstd
-            && call.header.version < FIRST_VERSION_WITH_ZSTD
-        {
-            let message = "zstd needs version 7 of Produce: set the client to Kafka 2.1 or later";
-            call.refuse(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, message)
-        } else if header.is_log_append_time {
-            let message = "the batch has the timestamp type LogAppendTime: send CreateTime";
-            call.refuse(ErrorCode::INVALID_TIMESTAMP, message)
-        } else if header.base_offset != 0 {
-            refuse(batch::Error::NotProducible("a base offset other than 0"))
-        } else if header.producer.id >= 0 && header.producer.epoch < 0 {
-            refuse(batch::Error::NotProducible(
-                "a producer id with a negative epoch",
-            ))
-        } else if count > limit {
-            refuse(batch::Error::TooManyRecords { count, limit })
-        } else {
-            let payload = bytes.slice_ref(payload);
-            return Ok(Self { header, payload });
-        })
+        Err(
+            if header.compression == Compression::Zstd
+                && call.header.version < FIRST_VERSION_WITH_ZSTD
+            {
+                let message =
+                    "zstd needs version 7 of Produce: set the client to Kafka 2.1 or later";
+                call.refuse(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, message)
+            } else if header.is_log_append_time {
+                let message = "the batch has the timestamp type LogAppendTime: send CreateTime";
+                call.refuse(ErrorCode::INVALID_TIMESTAMP, message)
+            } else if header.base_offset != 0 {
+                refuse(batch::Error::NotProducible("a base offset other than 0"))
+            } else if header.producer.id >= 0 && header.producer.epoch < 0 {
+                refuse(batch::Error::NotProducible(
+                    "a producer id with a negative epoch",
+                ))
+            } else if count > limit {
+                refuse(batch::Error::TooManyRecords { count, limit })
+            } else {
+                let payload = bytes.slice_ref(payload);
+                return Ok(Self { header, payload });
+            },
+        )
     }
 
     /// Its cost in quotas.
@@ -69,6 +69,14 @@ impl SentBatch {
             records: self.record_count().into(),
             bytes: self.sent_bytes() as u64,
         }
+    }
+
+    /// The id and the epoch of its producer, if it belongs to a transaction.
+    pub(super) fn transactional_producer(&self) -> Option<(i64, i16)> {
+        let producer = self.header.producer;
+        self.header
+            .is_transactional
+            .then_some((producer.id, producer.epoch))
     }
 
     /// `None` unless its producer is idempotent.

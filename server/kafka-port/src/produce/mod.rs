@@ -6,6 +6,7 @@ mod convert;
 mod producer_id;
 mod refusal;
 mod retries;
+mod transaction;
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use self::{convert::SentBatch, refusal::Refusal, retries::Attempt};
+use self::{convert::SentBatch, refusal::Refusal, retries::Attempt, transaction::Transaction};
 pub(crate) use self::{producer_id::init_producer_id, retries::State};
 use crate::{Call, Failure};
 
@@ -37,6 +38,7 @@ const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// A request on its way into the log.
 struct Producing<'a> {
     call: &'a Call,
+    transaction: Transaction,
     response: ProduceResponse,
     queued: Vec<Queued>,
     batch_count: usize,
@@ -67,6 +69,7 @@ pub(crate) async fn produce(
     let batch_count = request.topics.iter().map(|it| it.partitions.len()).sum();
     let mut producing = Producing {
         call,
+        transaction: Transaction::new(request.transactional_id),
         response: ProduceResponse::default(),
         queued: Vec::new(),
         batch_count,
@@ -150,8 +153,12 @@ impl Producing<'_> {
         } else {
             0
         };
+        let open = self.transaction.of_batch(call, &batch).await?;
         let converted = self.convert(proof, partition, batch).await;
         let converted = converted.map_err(|error| Refusal::of_conversion(call, attempt, error))?;
+        let transaction = open
+            .map(|it| it.for_partition(call, converted.topic_id(), partition))
+            .transpose()?;
         let missing = converted.bytes().saturating_sub(self.copy_bytes + freed);
         if let Err(full) = call.received.add_copies(missing) {
             return Err(call
@@ -161,7 +168,7 @@ impl Producing<'_> {
         self.copy_bytes += missing;
         let others = self.batch_count - 1;
         let pending = producer
-            .begin_converted(proof, converted, attempt.session, others)
+            .begin_converted(proof, converted, attempt.session, others, transaction)
             .await;
         pending.map_err(|error| Refusal::of(call, attempt, error))
     }

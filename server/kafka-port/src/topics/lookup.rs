@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kelda_broker::{Error, Visibility};
 use kelda_machine::{catalog::Topic, topic_config::validate_name};
-use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio::sync::OnceCell;
 
 use crate::Call;
@@ -16,7 +16,7 @@ pub(crate) struct Lookup<'a> {
 
 /// These topics of the broker have no records, so Kafka's clients never see them.
 pub(crate) fn is_hidden(name: &str) -> bool {
-    [GROUPS_TOPIC, CLAIMS_TOPIC].contains(&name)
+    [GROUPS_TOPIC, CLAIMS_TOPIC, TRANSACTIONS_TOPIC].contains(&name)
 }
 
 impl<'a> Lookup<'a> {
