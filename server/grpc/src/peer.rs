@@ -12,14 +12,15 @@ use kelda_consensus::{
 use kelda_proto::internal::v1::{
     ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse,
     ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
-    HandOverResponse, HeartbeatRequest, HeartbeatResponse, InspectReplicasRequest,
-    InspectReplicasResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
-    LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse, RaftRequest, RaftResponse,
-    ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
-    RestoreRequest, RestoreResponse, TableRequest, TableResponse, TrimRequest, TrimResponse,
+    HandOverResponse, HeartbeatRequest, HeartbeatResponse, HomeRequest, HomeResponse,
+    InspectReplicasRequest, InspectReplicasResponse, IntroduceRequest, IntroduceResponse,
+    JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse,
+    RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse,
+    ReportRequest, ReportResponse, RestoreRequest, RestoreResponse, ShareRequest, ShareResponse,
+    TableRequest, TableResponse, TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
-    introduce_response,
+    home_response, introduce_response,
     peer_service_server::PeerServiceServer,
     raft_request,
 };
@@ -234,6 +235,19 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         })))
     }
 
+    async fn share(
+        &self,
+        request: Request<ShareRequest>,
+    ) -> Result<Response<ShareResponse>, Status> {
+        let participants = self.broker_for(&request).await?.participants();
+        let answer = participants.step_here(request.get_ref()).await;
+        let answer = answer.unwrap_or_else(|error| ShareResponse {
+            error: Some(item(&error)),
+            ..ShareResponse::default()
+        });
+        Ok(Response::new(answer))
+    }
+
     async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {
         let topics = self.broker_for(&request).await?.topics();
         let answer = topics.trim_here(request.get_ref()).await;
@@ -271,6 +285,13 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         };
         let answer = answer.unwrap_or_else(|error| Some(Answer::Error(item(&error))));
         Ok(Response::new(CoordinateResponse { answer }))
+    }
+
+    async fn home(&self, request: Request<HomeRequest>) -> Result<Response<HomeResponse>, Status> {
+        let transactions = self.broker_for(&request).await?.transactions();
+        let answer = transactions.serve_here(request.into_inner()).await;
+        let answer = answer.unwrap_or_else(|it| Some(home_response::Answer::Error(item(&it))));
+        Ok(Response::new(HomeResponse { answer }))
     }
 
     async fn left_out(

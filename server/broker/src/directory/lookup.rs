@@ -13,6 +13,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
+use kelda_machine::topic_config::Effective;
 use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
 use kelda_types::{PartitionNumber, TopicId};
 use tokio::{
@@ -22,7 +23,8 @@ use tokio::{
 
 use super::{Directory, Known};
 use crate::{
-    Error, catalog, directory::TopicHandle, schemas::SchemaCache, timing::CATCH_UP_TIMEOUT,
+    Error, TableError, catalog, directory::TopicHandle, schemas::SchemaCache,
+    timing::CATCH_UP_TIMEOUT,
 };
 
 /// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.
@@ -98,6 +100,31 @@ impl TopicLookup {
             }
             found => found.map_err(Error::needs_topic),
         }
+    }
+
+    /// As [`TopicLookup::find_topic`], for a topic that must have a key index.
+    pub(crate) async fn find_indexed(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<Arc<TopicHandle>, Error> {
+        let found = self.find_with(name, id, |it| it.key_index).await?;
+        found.ok_or_else(|| TableError::IndexDisabled { topic: name.into() }.into())
+    }
+
+    /// The topic, if it has a setting. The client may have just turned that on, or created the topic, at another node.
+    pub(crate) async fn find_with(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+        has: fn(&Effective) -> bool,
+    ) -> Result<Option<Arc<TopicHandle>>, Error> {
+        match self.find_topic(name, id).await {
+            Ok(topic) if has(&topic.config) => return Ok(Some(topic)),
+            Ok(_) | Err(Error::UnknownTopic { .. }) => self.catch_up_soon().await?,
+            Err(error) => return Err(error),
+        }
+        Ok(Some(self.find_topic(name, id).await?).filter(|it| has(&it.config)))
     }
 
     /// Another node may have told the client that the restore is finished.

@@ -16,7 +16,7 @@ const RECORD_OVERHEAD: usize = 24;
 
 /// Hashes a sequence of fields, each with its length, so that no two sequences have the same bytes.
 #[derive(Default)]
-struct Hasher(Sha256);
+pub(crate) struct Hasher(Sha256);
 
 /// The fingerprints that a cluster can store.
 pub(super) enum Fingerprints {
@@ -64,7 +64,7 @@ pub(super) async fn stamp(
 }
 
 /// Whether a pass over the records would hold up a thread of the runtime.
-pub(super) fn takes_long(content: &Content) -> bool {
+pub(crate) fn takes_long(content: &Content) -> bool {
     exceeds(content, INLINE_BYTES_MAX)
 }
 
@@ -79,6 +79,11 @@ fn exceeds(content: &Content, bytes_max: usize) -> bool {
             })
         }
     }
+}
+
+/// A fingerprint that depends neither on the order of headers nor on a schema.
+pub(crate) fn portable_fingerprint(call: &Produce) -> u64 {
+    canonical_fingerprint(call, None).unwrap_or_else(|| fingerprint(call))
 }
 
 /// ProtoJSON counts as it was sent: its binary form depends on the schema, which may change between two attempts.
@@ -140,7 +145,7 @@ impl Hasher {
         self.field(None);
     }
 
-    fn field(&mut self, bytes: Option<&[u8]>) {
+    pub(crate) fn field(&mut self, bytes: Option<&[u8]>) {
         self.number(bytes.map_or(-1, |it| it.len() as i64));
         self.0.update(bytes.unwrap_or_default());
     }
@@ -149,7 +154,7 @@ impl Hasher {
         self.0.update(number.to_be_bytes());
     }
 
-    fn finish(self) -> [u64; 2] {
+    pub(crate) fn finish(self) -> [u64; 2] {
         let hash = self.0.finalize();
         let (words, _) = hash.as_chunks::<8>();
         [words[0], words[1]].map(u64::from_be_bytes)

@@ -9,11 +9,11 @@ use kelda_admission::Client;
 use kelda_machine::protocol::THIRD;
 use kelda_proto::{
     batch::{self, Rules, Writer, value_of},
-    internal::v1::{RecordSequence, SessionStamp},
+    internal::v1::{RecordSequence, SessionStamp, TransactionId},
     limits::{BATCH_BYTES_MAX, DECOMPRESSED_BYTES_MAX},
     v1::Compression,
 };
-use kelda_types::PartitionNumber;
+use kelda_types::{PartitionNumber, TopicId};
 
 use super::{
     PendingProduce, Producer,
@@ -138,16 +138,24 @@ impl Producer {
     }
 
     /// As [`Producer::begin_produce`], for a converted batch whose request has batches for so many other partitions.
+    /// With a transaction, the batch joins its stage, and the offset in the result is a forecast.
     pub async fn begin_converted(
         &self,
         proof: &Proof<may::Produce>,
         converted: Converted,
         session: Option<RecordSession>,
         other_partitions: usize,
+        transaction: Option<TransactionId>,
     ) -> Result<PendingProduce, Error> {
         let (topic, count) = (&converted.topic, converted.record_count);
         proof.check_covers(&topic.topic.name)?;
+        if transaction.is_some() && topic.config.key_index {
+            // It would hold the locks of its keys for as long as its producer likes.
+            let rule = "has a key index, so it takes no Kafka transactions: use Transact";
+            return Err(Error::invalid("topic", rule));
+        }
         let mut conditions = Conditions {
+            transaction,
             other_partitions,
             ..Conditions::default()
         };
@@ -193,6 +201,11 @@ impl Producer {
 }
 
 impl Converted {
+    /// The topic that it was checked for.
+    pub fn topic_id(&self) -> TopicId {
+        self.topic.topic.id
+    }
+
     /// The memory of its records. The broker counts it only once they are queued.
     pub fn bytes(&self) -> usize {
         self.batch.batch.records.len()

@@ -6,7 +6,7 @@ pub(super) mod capacity;
 pub(super) mod claims;
 pub(super) mod conditional;
 mod fields;
-mod fingerprint;
+pub(super) mod fingerprint;
 pub(super) mod foreign;
 pub(super) mod forward;
 mod idempotency;
@@ -18,7 +18,9 @@ pub(super) mod pending;
 mod repeat;
 pub(super) mod restore;
 pub(super) mod sequences;
+pub(super) mod shares;
 mod spare;
+mod staging;
 mod streams;
 mod table_rules;
 mod traced;
@@ -34,12 +36,13 @@ use forward::Forwarder;
 use kelda_admission::Client;
 use kelda_consensus::Groups;
 use kelda_machine::protocol::{SECOND, THIRD};
+use kelda_proto::internal::v1::SessionStamp;
 use kelda_telemetry::{Direction, Metrics, Span, Trace};
 use kelda_types::{Amount, PartitionNumber, TopicId};
 pub use options::ProduceOptions;
 use outcome::{Conditions, PendingBatch};
 use pending::{Origin, Pending};
-use tokio::task::coop::consume_budget;
+use tokio::{sync::OwnedSemaphorePermit, task::coop::consume_budget};
 use traced::Contexts;
 use typed::Judged;
 use validate::{PartitionBatch, Spread};
@@ -191,24 +194,13 @@ impl Producer {
             Origin::Client => self.lookup.find_topic(&call.topic, call.topic_id).await?,
             Origin::Node => self.known_here(&call)?,
         };
-        if let Some(number) = call.partition {
-            topic.slot(number)?;
-        }
         let unplaced = call.partition.is_none();
         let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
         let conditions = Conditions::take(&mut call, &options, &topic.topic);
         let mut contexts = Contexts::new(&self.metrics, origin);
-        let (batches, mut refusal) = self
+        let (batches, refusal) = self
             .batches(&topic, &mut call, &options, client, &mut contexts)
             .await?;
-        // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
-        if origin == Origin::Client {
-            let now_ms = || self.raft_groups.peers().clocks().now_ms();
-            validate::check_queue_times(&batches, &topic.config, now_ms)?;
-            if refusal.is_none() && topic.config.requires_keys() {
-                refusal = self.judge_keys(&topic, &batches, client).await?;
-            }
-        }
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
         let trace = span.trace();
@@ -249,6 +241,9 @@ impl Producer {
         client: &Client,
         contexts: &mut Contexts,
     ) -> Result<Judged, Error> {
+        if let Some(number) = call.partition {
+            topic.slot(number)?;
+        }
         let content = std::mem::take(&mut call.content);
         let is_empty = matches!(&content, Content::Batch(it) if it.record_count == 0);
         let ProduceOptions {
@@ -261,7 +256,7 @@ impl Producer {
             stamp: idempotency,
             origin,
         };
-        Ok(match (origin, idempotency, call.partition) {
+        let (batches, mut refusal) = match (origin, idempotency, call.partition) {
             (Origin::Node, Some(_), Some(home)) if is_empty => {
                 (vec![PartitionBatch::claim(home)], None)
             }
@@ -276,7 +271,16 @@ impl Producer {
                 );
                 (batches.await?, None)
             }
-        })
+        };
+        // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
+        if origin == Origin::Client {
+            let now_ms = || self.raft_groups.peers().clocks().now_ms();
+            validate::check_queue_times(&batches, &topic.config, now_ms)?;
+            if refusal.is_none() && topic.config.requires_keys() {
+                refusal = self.judge_keys(topic, &batches, client).await?;
+            }
+        }
+        Ok((batches, refusal))
     }
 
     /// The topic of what another node has forwarded. If this node has not heard of it yet, it does not lead it either.
@@ -305,33 +309,12 @@ impl Producer {
             .into_iter()
             .map(|batch| Ok((self.target(topic, batch.partition, origin)?, batch)))
             .collect::<Result<Vec<_>, Error>>()?;
-        let bytes: usize = targets
-            .iter()
-            .map(|(_, it)| it.batch.records.len().max(PERMIT_BYTES_MIN))
-            .sum();
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let waiting = trace.span("wait for room");
-        if topic.config.keep_until_settled
-            && let Some(limit) = topic.config.retention_bytes
-        {
-            let filled = targets.iter().filter(|(_, batch)| !batch.is_claim());
-            let here = filled.filter_map(|(it, _)| it.here()).collect();
-            let is_held = topic.topic.is_held();
-            Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
-        }
-        if topic.config.key_index
-            && let Err(error) = self.check_index_budget(&targets).await
-        {
-            return repeat::answer(topic, &targets, session).ok_or(error);
-        }
-        let permit = self.capacity.acquire_permit(bytes, origin).await?;
+        let permit = match self.admit(topic, &targets, session, origin).await {
+            Ok(permit) => Arc::new(permit),
+            Err(error) => return repeat::answer(topic, &targets, session).ok_or(error),
+        };
         drop(waiting);
-        // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
-        let here = targets.iter().filter_map(|(target, _)| target.here());
-        if let Err(error) = self.capacity.check_free_space(here, bytes.into()) {
-            return repeat::answer(topic, &targets, session).ok_or(error);
-        }
-        let permit = Arc::new(permit);
         let pace = self.pacer.pace(targets.len() + conditions.other_partitions);
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
@@ -354,6 +337,37 @@ impl Producer {
             queued.push(queue_batch(target, traces.next().unwrap_or_default()));
         }
         Ok(queued)
+    }
+
+    /// Takes memory for batches, unless a backlog, the key indexes or a disk have no room for them.
+    async fn admit(
+        &self,
+        topic: &TopicHandle,
+        targets: &[(Target, PartitionBatch)],
+        session: Option<&SessionStamp>,
+        origin: Origin,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let bytes: usize = targets
+            .iter()
+            .map(|(_, it)| it.batch.records.len().max(PERMIT_BYTES_MIN))
+            .sum();
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        if topic.config.keep_until_settled
+            && let Some(limit) = topic.config.retention_bytes
+        {
+            let filled = targets.iter().filter(|(_, batch)| !batch.is_claim());
+            let here = filled.filter_map(|(it, _)| it.here()).collect();
+            let is_held = topic.topic.is_held();
+            Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
+        }
+        if topic.config.key_index {
+            self.check_index_budget(targets).await?;
+        }
+        let permit = self.capacity.acquire_permit(bytes, origin).await?;
+        // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
+        let here = targets.iter().filter_map(|(target, _)| target.here());
+        self.capacity.check_free_space(here, bytes.into())?;
+        Ok(permit)
     }
 
     fn target(

@@ -1,6 +1,8 @@
 //! The options of a produce: what the broker adds to the request of a client.
 
-use kelda_proto::internal::v1::{ForwardRequest, IdempotencyStamp, KeyCondition, RecordSequence};
+use kelda_proto::internal::v1::{
+    ForwardRequest, IdempotencyStamp, KeyCondition, RecordSequence, TransactionId,
+};
 
 use super::pending::Origin;
 
@@ -18,6 +20,8 @@ pub struct ProduceOptions {
     pub(super) checked_revision: Option<u64>,
     /// The condition on the key of its one record.
     pub(super) key_condition: Option<KeyCondition>,
+    /// The Kafka transaction whose stage takes the batch.
+    pub(super) transaction: Option<TransactionId>,
 }
 
 impl ProduceOptions {
@@ -29,6 +33,7 @@ impl ProduceOptions {
         idempotency: None,
         checked_revision: None,
         key_condition: None,
+        transaction: None,
     };
 
     /// The options that another node has sent for the append at this index of its request.
@@ -39,6 +44,7 @@ impl ProduceOptions {
             record_sequence: request.record_sequences.get(&index).copied(),
             idempotency: request.idempotency.get(&index).copied(),
             checked_revision: Some(request.schema_revisions.get(&index).copied().unwrap_or(0)),
+            transaction: request.transactions.get(&index).copied(),
             key_condition: request.key_conditions.get(&index).copied(),
         }
     }

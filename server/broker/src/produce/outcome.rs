@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use kelda_machine::{catalog::Topic, partition::Rejection};
-use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp};
+use kelda_machine::{
+    catalog::Topic,
+    partition::{Rejection, stages::STAGE_BATCHES_MAX},
+};
+use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp, TransactionId};
 use kelda_types::PartitionNumber;
 use tokio::sync::oneshot;
 
@@ -13,7 +16,9 @@ use super::{
     sequences,
     validate::PartitionBatch,
 };
-use crate::{Error, Produce, SchemaError, directory::TopicHandle, log::unavailable};
+use crate::{
+    Error, Produce, SchemaError, TransactionError, directory::TopicHandle, log::unavailable,
+};
 
 /// What a partition checks before it appends a batch of a produce.
 #[derive(Clone, Default)]
@@ -22,6 +27,8 @@ pub(super) struct Conditions {
     pub(super) expected_offset: Option<i64>,
     pub(super) idempotency: Option<IdempotencyStamp>,
     pub(super) key_condition: Option<KeyCondition>,
+    /// The Kafka transaction whose stage takes the batch.
+    pub(super) transaction: Option<TransactionId>,
     /// Revision of the schema that has checked the batch. 0 without a session or a key.
     pub(super) schema_revision: u64,
     /// Further partitions of the same request, which are queued by other calls. They count towards a wide produce.
@@ -56,6 +63,7 @@ impl Conditions {
             expected_offset: call.expected_offset,
             idempotency: options.idempotency,
             key_condition: options.key_condition,
+            transaction: options.transaction,
             schema_revision: if may_repeat { schema_revision } else { 0 },
             other_partitions: 0,
         }
@@ -105,7 +113,7 @@ impl PendingBatch {
     }
 }
 
-fn explain(
+pub(super) fn explain(
     place: (&str, PartitionNumber),
     failure: Failure,
     session: Option<&SessionStamp>,
@@ -151,6 +159,11 @@ fn explain(
         }
         Rejection::StaleSchema => SchemaError::Changed.into(),
         Rejection::StaleCondition => Error::NotReady,
+        Rejection::Locked => TransactionError::Conflict.into(),
+        Rejection::StagesFull { what, limit } if limit == STAGE_BATCHES_MAX => {
+            TransactionError::TooLarge { what, limit }.into()
+        }
+        Rejection::StagesFull { what, .. } => Error::Overloaded { limit: what },
         Rejection::NotOwned => Error::SessionNotOwned,
         Rejection::KeyReused => Error::IdempotencyKeyReused,
         Rejection::OtherPartitionCount { partition_count } => {

@@ -11,9 +11,10 @@ use kelda_machine::{
 };
 use kelda_proto::{
     batch,
-    internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp},
+    internal::v1::{BatchHeader, IdempotencyStamp, KeyCondition, SessionStamp, TransactionId},
     v1,
 };
+use kelda_storage::Part;
 use kelda_telemetry::Trace;
 use kelda_types::{Offset, PartitionNumber, TopicId};
 use tokio::{
@@ -51,6 +52,21 @@ pub(crate) struct Checked {
     pub(crate) summary: batch::Summary,
 }
 
+impl Checked {
+    /// The batch as a stage has it.
+    pub(super) fn staged(&self) -> (BatchHeader, Part) {
+        let header = BatchHeader {
+            compression: self.compression.into(),
+            record_count: self.summary.record_count,
+            max_timestamp_ms: self.summary.max_timestamp_ms.unwrap_or(0).max(0),
+            lacks_timestamps: self.summary.timestamp_missing,
+            ..BatchHeader::default()
+        };
+        let (bytes, crc32c) = (self.records.clone(), self.crc32c);
+        (header, Part { bytes, crc32c })
+    }
+}
+
 /// Where a batch was put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Placed {
@@ -86,6 +102,8 @@ pub(crate) struct Pending {
     pub(crate) expected_offset: Option<i64>,
     pub(crate) idempotency: Option<IdempotencyStamp>,
     pub(crate) key_condition: Option<KeyCondition>,
+    /// The Kafka transaction whose stage takes the batch.
+    pub(crate) transaction: Option<TransactionId>,
     pub(crate) schema_revision: u64,
     pub(crate) response: oneshot::Sender<Result<Placed, Failure>>,
     /// Its part of the in-flight budget, held until the response. A small batch that was joined is there twice
@@ -113,6 +131,7 @@ impl Pending {
             expected_offset: conditions.expected_offset,
             idempotency: conditions.idempotency,
             key_condition: conditions.key_condition,
+            transaction: conditions.transaction,
             schema_revision: conditions.schema_revision,
             response,
             permit: Arc::clone(permit),

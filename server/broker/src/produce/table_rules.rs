@@ -143,7 +143,7 @@ impl Producer {
     }
 
     /// What `pick` makes of the encoded records of a batch, each with its position.
-    async fn pick<T: Send + 'static>(
+    pub(super) async fn pick<T: Send + 'static>(
         &self,
         batch: &Checked,
         client: &Client,

@@ -166,16 +166,22 @@ impl Producer {
                     refusal = Error::InPart(Box::new(refusal));
                 }
             }
-            self.lookup.catch_up_soon().await?;
-            let directory = self.lookup.directory();
-            let revision = directory
-                .same_topic(&topic.topic)
-                .map(|it| it.topic.schema_revision());
-            if revision != Some(topic.topic.schema_revision()) {
-                return Err(SchemaError::Changed.into());
-            }
+            self.check_newest_schema(topic).await?;
             Err(refusal)
         })
+    }
+
+    /// Fails if the topic has another schema by now, which may take the records that this one refuses.
+    pub(super) async fn check_newest_schema(&self, topic: &TopicHandle) -> Result<(), Error> {
+        self.lookup.catch_up_soon().await?;
+        let directory = self.lookup.directory();
+        let revision = directory
+            .same_topic(&topic.topic)
+            .map(|it| it.topic.schema_revision());
+        if revision != Some(topic.topic.schema_revision()) {
+            return Err(SchemaError::Changed.into());
+        }
+        Ok(())
     }
 
     /// Finds the batches that an earlier attempt has stored. Each partition gets a probe: an empty record with the same session or
@@ -204,6 +210,7 @@ impl Producer {
         let conditions = Conditions {
             expected_offset: Some(PROBE_OFFSET),
             key_condition: None,
+            transaction: None,
             ..conditions.clone()
         };
         let queued =

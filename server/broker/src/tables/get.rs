@@ -60,6 +60,7 @@ impl Getter {
         log: &Arc<Log>,
         key: &[u8],
     ) -> Result<Option<KeyEntry>, Error> {
+        log.accumulator.key_unlocked(key).await?;
         let hash = log.index().hasher.hash(key);
         for _ in 0..ATTEMPTS_MAX {
             let Some(revision) = log.index().current(|it| it.keys.revision(hash)).await? else {

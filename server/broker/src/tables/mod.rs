@@ -25,7 +25,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use get::Getter;
 use index::Budget;
-use kelda_machine::{protocol::THIRD, topic_config::Effective};
+use kelda_machine::protocol::THIRD;
 use kelda_proto::{
     internal::v1::{TableRequest, TableResponse, table_request::Question},
     limits::RECORD_BYTES_MAX,
@@ -163,30 +163,15 @@ impl Tables {
     }
 
     async fn indexed(&self, name: &str, id: Option<u64>) -> Result<Arc<TopicHandle>, Error> {
-        let found = self.find_with(name, id, |it| it.key_index).await?;
-        found.ok_or_else(|| TableError::IndexDisabled { topic: name.into() }.into())
+        self.readiness.check()?;
+        self.lookup.find_indexed(name, id.map(TopicId)).await
     }
 
     async fn compacted(&self, name: &str, id: Option<u64>) -> Result<Arc<TopicHandle>, Error> {
-        let found = self.find_with(name, id, |it| it.compact).await?;
-        found.ok_or_else(|| TableError::CompactionDisabled { topic: name.into() }.into())
-    }
-
-    /// The topic, if it has a setting. The client may have just turned that on, or created the topic, at another node.
-    async fn find_with(
-        &self,
-        name: &str,
-        id: Option<u64>,
-        has: fn(&Effective) -> bool,
-    ) -> Result<Option<Arc<TopicHandle>>, Error> {
         self.readiness.check()?;
-        let find = || self.lookup.find_topic(name, id.map(TopicId));
-        match find().await {
-            Ok(topic) if has(&topic.config) => return Ok(Some(topic)),
-            Ok(_) | Err(Error::UnknownTopic { .. }) => self.lookup.catch_up_soon().await?,
-            Err(error) => return Err(error),
-        }
-        Ok(Some(find().await?).filter(|it| has(&it.config)))
+        let id = id.map(TopicId);
+        let found = self.lookup.find_with(name, id, |it| it.compact).await?;
+        found.ok_or_else(|| TableError::CompactionDisabled { topic: name.into() }.into())
     }
 
     fn count<T>(&self, operation: &'static str, result: &Result<T, Error>) {
@@ -201,7 +186,7 @@ impl Tables {
 }
 
 /// The key or prefix in this field of a request.
-fn checked_key(field: &'static str, key: Option<&Bytes>) -> Result<Bytes, Error> {
+pub(crate) fn checked_key(field: &'static str, key: Option<&Bytes>) -> Result<Bytes, Error> {
     match key {
         None => Err(Error::invalid(field, "must be given")),
         Some(key) if key.len() > RECORD_BYTES_MAX => {
@@ -212,6 +197,6 @@ fn checked_key(field: &'static str, key: Option<&Bytes>) -> Result<Bytes, Error>
     }
 }
 
-fn partition_of(topic: &TopicHandle, key: &[u8]) -> PartitionNumber {
+pub(crate) fn partition_of(topic: &TopicHandle, key: &[u8]) -> PartitionNumber {
     PartitionNumber(partition_for_key(key, topic.partition_count()).cast_signed())
 }

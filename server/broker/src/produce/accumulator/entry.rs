@@ -2,10 +2,13 @@
 
 use bytes::BytesMut;
 use kelda_consensus::{Group, Proposal, ProposeError, Reply};
-use kelda_machine::partition::{Outcome, Rejection};
+use kelda_machine::partition::{
+    Outcome, Rejection,
+    stages::{StepEntry, StepOutcome},
+};
 use kelda_proto::{
     batch::crc32c,
-    internal::v1::{BatchHeader, PartitionCommand, partition_command},
+    internal::v1::{BatchHeader, PartitionCommand, StageGuard, partition_command},
     limits::BATCH_RECORDS_MAX,
     v1::Compression,
 };
@@ -55,6 +58,13 @@ pub(super) enum End {
 impl Entry {
     /// Puts batches into one command, small ones joined.
     pub(super) fn build(taken: Taken, append_time_ms: i64, session_bytes_max: Option<u64>) -> Self {
+        if taken
+            .batches
+            .first()
+            .is_some_and(|it| it.transaction.is_some())
+        {
+            return Self::staging(taken, StepEntry::new(append_time_ms, session_bytes_max));
+        }
         let span = span_of(&taken.batches);
         let mut open: Vec<Open> = Vec::new();
         let mut proposed = Vec::with_capacity(taken.batches.len());
@@ -75,7 +85,8 @@ impl Entry {
             append_time_ms,
             batches,
             session_bytes_max,
-            format_2: false,
+            checked_stage_number: taken.checked_stage_number,
+            ..Default::default()
         };
         let command = PartitionCommand {
             command: Some(partition_command::Command::Append(append)),
@@ -85,6 +96,32 @@ impl Entry {
             command,
             parts,
             batches: proposed,
+            span,
+        }
+    }
+
+    /// Adds each batch to the stage of its Kafka transaction.
+    fn staging(taken: Taken, mut entry: StepEntry<Part>) -> Self {
+        let span = span_of(&taken.batches);
+        let mut batches = Vec::with_capacity(taken.batches.len());
+        for pending in taken.batches {
+            let id = pending.transaction.expect("plain batches are split off");
+            let (mut header, part) = pending.batch.staged();
+            header.session.clone_from(&pending.session);
+            header.schema_revision = pending.schema_revision;
+            entry.stage(id, StageGuard::default(), [(header, part)]);
+            batches.push(Proposed {
+                pending,
+                part: batches.len(),
+                records_before: 0,
+            });
+        }
+        let (command, parts) = entry.finish();
+        Self {
+            term: taken.term,
+            command,
+            parts,
+            batches,
             span,
         }
     }
@@ -125,6 +162,8 @@ impl Open {
                 idempotency_keys_max: None,
                 schema_revision: first.schema_revision,
                 checked_end_offset: first.key_condition.and(checked_end).map(i64::from),
+                lacks_timestamps: false,
+                source: None,
             },
             parts: Vec::new(),
             bytes: 0,
@@ -175,25 +214,53 @@ impl Open {
     }
 }
 
+/// Waits until an entry is applied.
+pub(super) async fn reply(raft_group: &Group, proposal: Proposal) -> Result<Reply, ProposeError> {
+    tokio::select! {
+        biased;
+        outcome = proposal.wait() => outcome,
+        // Whether it is carried out after all is known once the others can be reached. Nobody should wait for that.
+        () = raft_group.left_alone() => Err(ProposeError::Indefinite),
+    }
+}
+
+/// A staged batch has no offset yet, so its producer is told the one that it would get now.
+fn forecast(step: StepOutcome, batch: &Pending, append_time_ms: i64) -> Outcome {
+    match step {
+        // Its sequence was used by an earlier transaction. An ack would lose its records in silence.
+        StepOutcome::Staged { number: 0, .. } => {
+            let sequence = batch.session.as_ref().map_or(0, |it| it.sequence);
+            let expected_sequence =
+                sequence.saturating_add(batch.batch.summary.record_count.into());
+            Outcome::Rejected(Rejection::SequenceOutOfOrder { expected_sequence })
+        }
+        StepOutcome::Staged { forecast, .. } => Outcome::Appended {
+            base_offset: forecast,
+            append_time_ms,
+        },
+        StepOutcome::Rejected(rejection) => Outcome::Rejected(rejection),
+        _ => Outcome::Rejected(Rejection::Malformed),
+    }
+}
+
 /// Waits for what becomes of an entry, and answers its batches unless it is refused.
 pub(super) async fn respond(
     (raft_group, topic): (&Group, TopicId),
     proposal: Proposal,
     batches: Vec<Proposed>,
 ) -> End {
-    let outcome = tokio::select! {
-        biased;
-        outcome = proposal.wait() => outcome,
-        // Whether it is carried out after all is known once the others can be reached. Nobody should wait for that.
-        () = raft_group.left_alone() => Err(ProposeError::Indefinite),
-    };
-    let outcomes = match outcome {
+    let outcomes = match reply(raft_group, proposal).await {
         Ok(Reply::Partition(outcomes)) => outcomes,
+        Ok(Reply::Steps(steps)) => steps
+            .into_iter()
+            .zip(&batches)
+            .map(|(it, batch)| forecast(it, &batch.pending, raft_group.now_ms()))
+            .collect(),
         Ok(_) => return fail(batches, &ProposeError::Indefinite),
         Err(error) => return fail(batches, &error),
     };
     let (mut records, mut bytes) = (0, 0);
-    for batch in &batches {
+    for batch in batches.iter().filter(|it| it.pending.transaction.is_none()) {
         if let Some(Outcome::Appended { .. }) = outcomes.get(batch.part) {
             records += i64::from(batch.pending.batch.summary.record_count);
             bytes += batch.pending.bytes() as i64;

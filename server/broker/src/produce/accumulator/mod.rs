@@ -2,31 +2,38 @@
 //!
 //! While an entry is on its way to the disk the next one fills up, so a partition takes as much in a commit as there
 //! is, without waiting on purpose. A task runs only while there is something to propose. What the group refuses, since
-//! this node does not lead it any more, is forwarded in order.
+//! this node does not lead it any more, is forwarded in order. The steps of transactions take the same way, in entries of their own.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use entry::{End, Entry};
-use futures::stream::{FuturesUnordered, StreamExt};
-use kelda_consensus::{PartitionGroup, ProposeError};
+use futures::{
+    FutureExt as _,
+    stream::{FuturesUnordered, StreamExt},
+};
+use kelda_consensus::{PartitionGroup, PartitionView, ProposeError};
 use kelda_machine::times;
 use kelda_types::lock::Locked as _;
-use queue::{Queue, Queued, Taken};
+use queue::{Queue, Queued, Round, Taken};
 use refusals::Refusals;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::timeout};
 
 use super::{
     pending::{Key, Pending},
     wide::Pace,
 };
-use crate::tables::index::Index;
+use crate::{tables::index::Index, timing::POLL_INTERVAL};
 
+pub(super) use locks::lock_hash;
 pub(crate) use refusals::Fallback;
+pub(super) use steps::{Action, Stage};
 
 mod conditions;
 mod entry;
+mod locks;
 mod queue;
 mod refusals;
+mod steps;
 
 /// Entries that may be on their way at a time.
 const ENTRIES_IN_FLIGHT: usize = 16;
@@ -97,7 +104,7 @@ impl Accumulator {
         }
         Wake {
             is_idle: !std::mem::replace(&mut queue.busy, true),
-            is_eager: queue.bytes >= EAGER_BYTES,
+            is_eager: queue.bytes >= EAGER_BYTES && queue.blocked.is_none(),
         }
     }
 
@@ -135,83 +142,126 @@ impl Inner {
     async fn propose_all(self: Arc<Self>, fallback: Arc<impl Fallback>) {
         let mut in_flight = FuturesUnordered::new();
         let mut refusals = Refusals::default();
-        let partition = (self.raft_group.group(), self.key.topic_id);
         loop {
+            let mut is_blocked = false;
             // What waits behind a refused entry must not overtake it.
-            while refusals.is_empty()
-                && let Some(mut taken) = self.take(in_flight.len())
-            {
-                let number = refusals.next_number();
-                if taken.batches.iter().any(Pending::is_conditional) {
-                    if !Box::pin(self.raft_group.group().confirm_lead()).await {
-                        let error = ProposeError::NotLeader { leader: None };
-                        refusals.note(&self.queue, number, End::Refused(taken.batches, error));
+            while refusals.is_empty() && !is_blocked {
+                let (taken, steps) = match self.take(in_flight.len()) {
+                    None => break,
+                    Some(Round::Shared(taken, steps)) => (taken, steps),
+                    Some(Round::Locking(steps)) => {
+                        self.stage_with_locks(steps).boxed().await;
                         continue;
                     }
-                    Box::pin(self.check_conditions(&mut taken)).await;
-                    if taken.batches.is_empty() {
-                        continue;
+                };
+                if let Some(mut taken) = taken {
+                    let view = self.raft_group.view();
+                    if view.stages.locking > 0 {
+                        taken.checked_stage_number = view.stages.last_number;
+                        is_blocked = self.hold_back(&mut taken);
+                    }
+                    for taken in [taken.split_off_staged(), taken] {
+                        if taken.batches.is_empty() {
+                            continue;
+                        }
+                        let number = refusals.next_number();
+                        match self.propose(taken, &view).await {
+                            Ok(None) => {}
+                            Ok(Some(end)) => {
+                                in_flight.push(end.map(move |it| Some((number, it))).left_future());
+                            }
+                            Err(end) => refusals.note(&self.queue, number, end),
+                        }
                     }
                 }
-                let Entry {
-                    term,
-                    command,
-                    parts,
-                    batches,
-                    span,
-                } = self.entry(taken);
-                let span = span.with_text("messaging.destination.partition.id", &self.key.number);
-                let proposing = self.raft_group.propose_in(term, &command, parts);
-                match span.trace().within(proposing).await {
-                    Ok(proposal) => in_flight.push(async move {
-                        let _span = span;
-                        (number, entry::respond(partition, proposal, batches).await)
-                    }),
-                    Err(error) => refusals.note(&self.queue, number, entry::fail(batches, &error)),
+                // After the batches, whose conditions were checked without these publishes.
+                if !steps.is_empty() {
+                    let answering = self.propose_steps(steps).boxed().await;
+                    in_flight.push(answering.map(|()| None).right_future());
                 }
             }
             if in_flight.is_empty() {
                 refusals.take().settle(&self.queue, &self.key, &fallback);
-                let mut queue = self.queue();
-                if queue.waiting.is_empty() {
-                    queue.busy = false;
+                if self.queue().finish() {
                     return;
+                }
+                if is_blocked && !self.queue().has_steps() {
+                    // The step that ends the lock wakes it. A deadline or the loss of the lead does not.
+                    let _ = timeout(POLL_INTERVAL, self.more.notified()).await;
                 }
                 continue;
             }
             // Both are safe to cancel: a notification that is not taken stays, and so does an unfinished proposal.
             tokio::select! {
-                Some((number, end)) = in_flight.next() => refusals.note(&self.queue, number, end),
+                Some(ended) = in_flight.next() => if let Some((number, end)) = ended {
+                    refusals.note(&self.queue, number, end);
+                },
                 () = self.more.notified() => {}
             }
         }
     }
 
-    /// The batches of the next entry, unless they should wait for those on their way.
-    fn take(&self, in_flight: usize) -> Option<Taken> {
+    /// Proposes the batches whose conditions hold, if there are any. The result waits for the end of their entry.
+    async fn propose<'a>(
+        &'a self,
+        mut taken: Taken,
+        view: &PartitionView,
+    ) -> Result<Option<impl Future<Output = End> + use<'a>>, End> {
+        if taken.batches.iter().any(Pending::is_conditional) {
+            if !Box::pin(self.raft_group.group().confirm_lead()).await {
+                let error = ProposeError::NotLeader { leader: None };
+                return Err(End::Refused(taken.batches, error));
+            }
+            Box::pin(self.check_conditions(&mut taken)).await;
+            if taken.batches.is_empty() {
+                return Ok(None);
+            }
+        }
+        let session_bytes_max = self.raft_group.session_bytes_max();
+        let Entry {
+            term,
+            command,
+            parts,
+            batches,
+            span,
+        } = Entry::build(taken, self.next_time_ms(view), session_bytes_max);
+        let span = span.with_text("messaging.destination.partition.id", &self.key.number);
+        let proposing = self.raft_group.propose_in(term, &command, parts);
+        let partition = (self.raft_group.group(), self.key.topic_id);
+        match span.trace().within(proposing).await {
+            Ok(proposal) => Ok(Some(async move {
+                let _span = span;
+                entry::respond(partition, proposal, batches).await
+            })),
+            Err(error) => Err(entry::fail(batches, &error)),
+        }
+    }
+
+    /// What to propose next, unless it should wait for the entries on their way.
+    fn take(&self, in_flight: usize) -> Option<Round> {
         let mut queue = self.queue();
-        let is_eager = queue.bytes >= EAGER_BYTES && in_flight < ENTRIES_IN_FLIGHT;
+        let is_eager =
+            queue.bytes + queue.steps.bytes >= EAGER_BYTES && in_flight < ENTRIES_IN_FLIGHT;
         if in_flight > 0 && (!is_eager || queue.has_conditions()) {
             return None;
         }
-        let since = queue.waiting.front()?.since;
-        let taken = queue.take();
+        let since = queue.waiting.front().map(|it| it.since);
+        let round = queue.next_round();
         drop(queue);
-        let metrics = self.raft_group.group().metrics();
-        metrics.log().proposed(since.elapsed());
-        taken
+        if let (Some(since), Some(Round::Shared(..))) = (since, &round) {
+            let metrics = self.raft_group.group().metrics();
+            metrics.log().proposed(since.elapsed());
+        }
+        round
     }
 
-    fn entry(&self, taken: Taken) -> Entry {
-        let (applied_ms, now_ms) = (
-            self.raft_group.view().append_time_ms,
-            self.raft_group.group().now_ms(),
-        );
+    /// The append time of the next entry.
+    fn next_time_ms(&self, view: &PartitionView) -> i64 {
+        let now_ms = self.raft_group.group().now_ms();
         let mut queue = self.queue();
-        let append_time_ms = times::next(applied_ms.max(queue.last_append_time_ms), now_ms);
-        queue.last_append_time_ms = append_time_ms;
-        drop(queue);
-        Entry::build(taken, append_time_ms, self.raft_group.session_bytes_max())
+        queue.last_append_time_ms =
+            times::next(view.append_time_ms.max(queue.last_append_time_ms), now_ms);
+        queue.last_append_time_ms
     }
 }
 

@@ -1,16 +1,20 @@
-//! The batches that wait for a partition's next entries.
+//! The batches and steps that wait for a partition's next entries.
 
 use std::{collections::VecDeque, time::Instant};
 
 use kelda_telemetry::Span;
 use kelda_types::Offset;
 
+use super::{
+    locks::Needed,
+    steps::{Step, Steps},
+};
 use crate::produce::pending::Pending;
 
 /// An entry is closed when it has this many bytes; a larger batch is an entry of its own.
-const ENTRY_BYTES: usize = 1 << 20;
+pub(super) const ENTRY_BYTES: usize = 1 << 20;
 /// Most batches of an entry.
-const ENTRY_BATCHES_MAX: usize = 8192;
+pub(super) const ENTRY_BATCHES_MAX: usize = 8192;
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -19,6 +23,24 @@ pub(super) struct Queue {
     /// Whether a task proposes what waits.
     pub(super) busy: bool,
     pub(super) last_append_time_ms: i64,
+    /// Publishes, drops, and stages without locks. They pass the batches, which may be waiting for one of them.
+    pub(super) steps: Steps,
+    /// Stages with locks.
+    pub(super) locking: Steps,
+    /// Whether these had the last round.
+    was_locking: bool,
+    /// Set while the first batch waits for a lock.
+    pub(super) blocked: Option<Needed>,
+    /// Number of publishes that wait for a lock.
+    pub(super) blocked_publishes: usize,
+}
+
+/// What is proposed together. The two kinds take turns.
+pub(super) enum Round {
+    /// An entry's worth of batches and one of steps.
+    Shared(Option<Taken>, Vec<Step>),
+    /// Stages with locks, which need the log for themselves.
+    Locking(Vec<Step>),
 }
 
 /// A batch in the queue.
@@ -37,9 +59,45 @@ pub(super) struct Taken {
     pub(super) batches: Vec<Pending>,
     /// The conditions on their keys hold for the records before this offset.
     pub(super) checked_end: Option<Offset>,
+    /// No stage up to this number locks their keys.
+    pub(super) checked_stage_number: u64,
+}
+
+impl Taken {
+    /// Takes out the batches of Kafka transactions, which need an entry of steps.
+    pub(super) fn split_off_staged(&mut self) -> Self {
+        let batches = self
+            .batches
+            .extract_if(.., |it| it.transaction.is_some())
+            .collect();
+        Self { batches, ..*self }
+    }
 }
 
 impl Queue {
+    pub(super) fn next_round(&mut self) -> Option<Round> {
+        let has_shared = !self.waiting.is_empty() || !self.steps.is_empty();
+        self.was_locking = !(self.locking.is_empty() || (self.was_locking && has_shared));
+        if self.was_locking {
+            return Some(Round::Locking(self.locking.take()));
+        }
+        self.blocked = None;
+        has_shared.then(|| Round::Shared(self.take(), self.steps.take()))
+    }
+
+    pub(super) fn has_steps(&self) -> bool {
+        !self.steps.is_empty() || !self.locking.is_empty()
+    }
+
+    /// Ends the work of the task if nothing waits, and tells whether it has.
+    pub(super) fn finish(&mut self) -> bool {
+        if self.waiting.is_empty() {
+            self.blocked = None;
+            self.busy = self.has_steps();
+        }
+        !self.busy
+    }
+
     /// An entry's worth of batches, all of one term.
     pub(super) fn take(&mut self) -> Option<Taken> {
         let term = self.waiting.front()?.term;
@@ -59,6 +117,7 @@ impl Queue {
             term,
             batches: taken,
             checked_end: None,
+            checked_stage_number: 0,
         })
     }
 
@@ -70,10 +129,10 @@ impl Queue {
         }
     }
 
-    /// Whether the next entry may have a write with a condition on its key.
+    /// Whether the next entry may have a stage with locks, or a write with a condition on its key.
     pub(super) fn has_conditions(&self) -> bool {
         let mut next = self.waiting.iter().take(ENTRY_BATCHES_MAX);
-        next.any(|it| it.pending.is_conditional())
+        !self.locking.is_empty() || next.any(|it| it.pending.is_conditional())
     }
 
     /// All batches of this kind.

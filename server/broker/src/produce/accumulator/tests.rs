@@ -74,6 +74,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         expected_offset: None,
         idempotency: None,
         key_condition: None,
+        transaction: None,
         schema_revision: 0,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
@@ -84,7 +85,7 @@ fn pending() -> (Pending, ResponseReceiver) {
 }
 
 async fn responded(response: ResponseReceiver) -> Result<Placed, Failure> {
-    let responded = tokio::time::timeout(TIMEOUT, response).await;
+    let responded = timeout(TIMEOUT, response).await;
     responded.expect("answered in time").expect("answered")
 }
 

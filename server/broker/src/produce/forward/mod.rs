@@ -194,7 +194,9 @@ impl Forwarder {
         let revisions = (0..).zip(batches.iter().map(|it| it.schema_revision));
         let condition = |(at, it): (u64, &Pending)| Some((at, it.key_condition?));
         let records = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.records?));
+        let transaction = |(at, it): (u64, &Pending)| Some((at, it.transaction?));
         let request = ForwardRequest {
+            transactions: (0..).zip(batches.iter()).filter_map(transaction).collect(),
             record_sequences: (0..).zip(batches.iter()).filter_map(records).collect(),
             key_conditions: (0..).zip(batches.iter()).filter_map(condition).collect(),
             schema_revisions: revisions.filter(|(_, it)| *it != 0).collect(),

@@ -33,6 +33,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         expected_offset: None,
         idempotency: None,
         key_condition: None,
+        transaction: None,
         schema_revision: 0,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
