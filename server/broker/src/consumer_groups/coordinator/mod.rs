@@ -23,6 +23,7 @@ mod operations;
 mod polls;
 mod retry;
 mod running;
+mod stages;
 pub(super) mod stalls;
 pub(super) mod survey;
 mod takers;
@@ -32,8 +33,8 @@ mod warnings;
 
 use std::{
     collections::HashMap,
+    ops::Deref,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use context::CoordinatorContext;
@@ -42,31 +43,22 @@ use kelda_consensus::TableGroup;
 use kelda_machine::consumer_group::{Refusal, summary};
 use kelda_proto::{
     GROUPS_TOPIC,
-    internal::v1::TableWrite,
     v1::{ConsumerGroup, ListGroupsRequest, ListGroupsResponse},
 };
 use kelda_types::{NodeId, lock::Locked as _};
 use prost::Message as _;
 use running::Running;
-use tokio::{
-    runtime::Handle,
-    sync::watch,
-    time::{Instant, sleep, timeout},
+use tokio::{runtime::Handle, sync::watch, time::Instant};
+
+use crate::{
+    Error,
+    log::Stopped,
+    partition::Partition,
+    tenure::{self, ASK_AGAIN, Leadership},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{Error, log::Stopped, partition::Partition, timing::POLL_INTERVAL};
-
-/// How long a call waits for a new leader to begin its tenure.
-const TENURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// One coordinator's part of a list ends after so many bytes.
 const LIST_BYTES: usize = 32 << 10;
-
-/// The caller looks for the coordinator again.
-const ASK_AGAIN: Error = Error::NotLeader {
-    leader: None,
-    address: None,
-};
 
 /// See the module.
 pub(crate) struct Coordinator {
@@ -75,14 +67,19 @@ pub(crate) struct Coordinator {
 
 /// A time in which this node alone writes to the table.
 struct Tenure {
-    table: TableGroup,
-    term: u64,
+    leadership: Leadership,
     running: Mutex<HashMap<String, Arc<Running>>>,
     /// Since this time, no heartbeat was accepted for a consumer group that has members and does not run.
     silent_since: Mutex<Instant>,
     histories: Arc<GroupHistories>,
-    drivers: TaskTracker,
-    ended: CancellationToken,
+}
+
+impl Deref for Tenure {
+    type Target = Leadership;
+
+    fn deref(&self) -> &Leadership {
+        &self.leadership
+    }
 }
 
 impl Coordinator {
@@ -91,17 +88,11 @@ impl Coordinator {
         table: TableGroup,
         node: NodeId,
         runtime: &Handle,
-        mut stopped: watch::Receiver<Stopped>,
+        stopped: watch::Receiver<Stopped>,
     ) -> Self {
         let (tenures, tenure) = watch::channel(None);
-        runtime.spawn(async move {
-            // A tenure ends when it is dropped, and a purge is made again.
-            tokio::select! {
-                () = hold_tenures(&table, node, &tenures) => {}
-                () = purge(&table) => {}
-                _ = stopped.wait_for(|it| *it != Stopped::No) => {}
-            }
-        });
+        let begin = |leadership| Ok(Tenure::begin(leadership));
+        runtime.spawn(tenure::keep((table, node), stopped, tenures, begin));
         Self { tenure }
     }
 
@@ -113,86 +104,21 @@ impl Coordinator {
     }
 
     async fn tenure(&self) -> Result<Arc<Tenure>, Error> {
-        let mut tenures = self.tenure.clone();
-        let held = tenures.wait_for(|tenure| tenure.as_ref().is_some_and(|it| it.is_held()));
-        let held = timeout(TENURE_TIMEOUT, held).await;
-        held.ok()
-            .and_then(|held| held.ok()?.clone())
-            .ok_or(ASK_AGAIN)
-    }
-}
-
-async fn hold_tenures(
-    table: &TableGroup,
-    node: NodeId,
-    tenures: &watch::Sender<Option<Arc<Tenure>>>,
-) {
-    let raft_group = table.group();
-    loop {
-        let leader = raft_group.leader();
-        if leader != Some(node) {
-            raft_group.leader_changed(leader).await;
-            continue;
-        }
-        if !raft_group.may_lead() {
-            sleep(POLL_INTERVAL).await;
-            continue;
-        }
-        let tenure = Arc::new(Tenure {
-            table: table.clone(),
-            term: raft_group.term(),
-            running: Mutex::default(),
-            silent_since: Mutex::new(Instant::now()),
-            histories: GroupHistories::new(),
-            drivers: TaskTracker::new(),
-            ended: CancellationToken::new(),
-        });
-        let ending = tenure.ended.clone().drop_guard();
-        // All only wait.
-        tokio::select! {
-            () = tenure.hold(tenures) => {}
-            () = tenure.histories.expire(|| raft_group.now_ms()) => {}
-            () = raft_group.leader_changed(leader) => {}
-            () = raft_group.lose_leader() => {}
-        }
-        drop(ending);
-        tenures.send_replace(None);
-        // The next tenure may be in the same term: no write of this one must come after its first.
-        tenure.drivers.close();
-        tenure.drivers.wait().await;
-    }
-}
-
-async fn purge(table: &TableGroup) {
-    loop {
-        if let Err(error) = table.purge_when_due().await {
-            tracing::warn!(raft_group = %table.group().id(), %error, "cannot delete the old log of consumer groups yet");
-        }
+        tenure::held(self.tenure.clone()).await
     }
 }
 
 impl Tenure {
-    async fn hold(self: &Arc<Self>, tenures: &watch::Sender<Option<Arc<Self>>>) {
-        // After an empty write, the table has every write of earlier tenures that will ever be committed.
-        if self
-            .table
-            .write(self.term, &TableWrite::default())
-            .await
-            .is_err()
-        {
-            return sleep(POLL_INTERVAL).await;
-        }
-        *self.silent_since.locked() = Instant::now();
-        tenures.send_replace(Some(Arc::clone(self)));
-        self.ended.cancelled().await;
-    }
-
-    fn is_held(&self) -> bool {
-        // This node may have lost the lead and won it again since the last check.
-        if self.table.group().term() != self.term {
-            self.ended.cancel();
-        }
-        !self.ended.is_cancelled()
+    fn begin(leadership: Leadership) -> Arc<Self> {
+        let histories = GroupHistories::new();
+        let (expiring, table) = (Arc::clone(&histories), leadership.table.clone());
+        leadership.spawn(async move { expiring.expire(|| table.group().now_ms()).await });
+        Arc::new(Self {
+            leadership,
+            running: Mutex::default(),
+            silent_since: Mutex::new(Instant::now()),
+            histories,
+        })
     }
 
     /// The consumer group of a name; it begins to load if it does not run.

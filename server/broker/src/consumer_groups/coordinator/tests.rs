@@ -1,5 +1,7 @@
 //! Calls to a queue that are polled by hand, to stop them at a chosen point.
 
+use std::time::Duration;
+
 use futures::{FutureExt as _, poll};
 use kelda_machine::consumer_group::{Found, PartitionId};
 use kelda_proto::{
@@ -7,7 +9,7 @@ use kelda_proto::{
     v1::{self, subscribe_request::Message},
 };
 use kelda_types::RaftGroupId;
-use tokio::task::yield_now;
+use tokio::{task::yield_now, time::timeout};
 
 use super::{calls::ConsumerGroupCall as _, *};
 use crate::{

@@ -1,10 +1,11 @@
-//! The topic `__groups`. It is created when it is first needed, so a cluster without consumer groups pays nothing for them.
+//! The broker's topics of tables. Each is created when it is first needed, so a cluster without consumer groups or transactions
+//! pays nothing for them.
 
 use std::sync::Arc;
 
 use kelda_machine::catalog::{Topic, TopicRange};
 use kelda_proto::{
-    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, internal::v1::MachineKind,
+    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, TRANSACTIONS_TOPIC, internal::v1::MachineKind,
     v1::UpdateTopicRequest,
 };
 use kelda_types::access::AUDIT_TOPIC;
@@ -12,22 +13,28 @@ use tokio::time::{Duration, sleep, timeout};
 
 use crate::{Error, Proof, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT};
 
-/// The name of a consumer group decides its partition, so this never changes.
-pub(super) const PARTITIONS: u32 = 16;
+/// A name or a key decides its partition, so this never changes.
+pub(crate) const PARTITIONS: u32 = 16;
 /// Pause after a change of the topic has failed.
 const RETRY: Duration = Duration::from_secs(30);
 
 /// Creates the topic, and keeps it replicated.
-pub(super) struct GroupsTopic {
+pub(crate) struct TableTopic {
+    name: &'static str,
     lookup: Arc<TopicLookup>,
     topics: Arc<TopicAdmin>,
     /// Only one call creates the topic.
     creating: tokio::sync::Mutex<()>,
 }
 
-impl GroupsTopic {
-    pub(super) fn new(lookup: Arc<TopicLookup>, topics: Arc<TopicAdmin>) -> Self {
+impl TableTopic {
+    pub(crate) fn new(
+        name: &'static str,
+        lookup: Arc<TopicLookup>,
+        topics: Arc<TopicAdmin>,
+    ) -> Self {
         Self {
+            name,
             creating: tokio::sync::Mutex::default(),
             lookup,
             topics,
@@ -35,10 +42,10 @@ impl GroupsTopic {
     }
 
     /// Whether the topic exists; with `create` it does afterwards.
-    pub(super) async fn exists(&self, create: bool) -> Result<bool, Error> {
-        // The first release let users create a topic of this name.
+    pub(crate) async fn exists(&self, create: bool) -> Result<bool, Error> {
+        // The first release let users create a topic named `__groups`.
         let catalog = self.lookup.catalog();
-        if catalog.topic(GROUPS_TOPIC).is_some_and(Topic::has_records) {
+        if catalog.topic(self.name).is_some_and(Topic::has_records) {
             let rule = format!(
                 "cannot be used while {GROUPS_TOPIC} is a topic of records: copy them, and delete it"
             );
@@ -52,7 +59,7 @@ impl GroupsTopic {
         let is_open = || {
             self.lookup
                 .directory()
-                .topic(GROUPS_TOPIC)
+                .topic(self.name)
                 .is_ok_and(|it| !it.topic.unopened)
         };
         if is_open() {
@@ -67,7 +74,7 @@ impl GroupsTopic {
             let count = PARTITIONS.cast_signed();
             match self
                 .topics
-                .create_own(GROUPS_TOPIC, count, MachineKind::Table)
+                .create_own(self.name, count, MachineKind::Table)
                 .await
             {
                 // Another node was first, and may have had to take it back.
@@ -78,21 +85,22 @@ impl GroupsTopic {
         is_open().then_some(true).ok_or(Error::NotReady)
     }
 
-    /// Gives the topic, dead letters and the audit log more replicas when a cluster grows to three nodes: nobody has chosen to have only
+    /// Gives all such topics, dead letters and the audit log more replicas when a cluster grows to three nodes: nobody has chosen to have only
     /// one. An operator may lower the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
-    pub(super) async fn replicate(self: Arc<Self>) {
+    pub(crate) async fn replicate(self: Arc<Self>) {
         let mut directory = self.lookup.watch();
         for name in self.lacking_replicas() {
             let what = match name.as_str() {
                 AUDIT_TOPIC => "the audit log has",
                 CLAIMS_TOPIC => "the claims of idempotency keys have",
+                TRANSACTIONS_TOPIC => "transactions have",
                 _ => "consumer groups have",
             };
             tracing::warn!("{what} only one replica: raise the replication factor of {name}");
         }
         // The topics count, too: the cluster may grow while one is created.
         let wanted = || {
-            [GROUPS_TOPIC, AUDIT_TOPIC, CLAIMS_TOPIC].map(|name| {
+            [GROUPS_TOPIC, AUDIT_TOPIC, CLAIMS_TOPIC, TRANSACTIONS_TOPIC].map(|name| {
                 let exists = self.lookup.catalog().topic(name).is_some();
                 exists.then(|| self.topics.default_replication_factor())
             })
