@@ -13,7 +13,7 @@ use std::{
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-const FILES: [&str; 31] = [
+const FILES: [&str; 37] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -45,6 +45,12 @@ const FILES: [&str; 31] = [
     "kelda/v1/schema_service.proto",
     "kelda/v1/table_service.proto",
     "kelda/internal/v1/table.proto",
+    "kelda/internal/v1/share.proto",
+    "kelda/v1/transaction_service.proto",
+    "kelda/internal/v1/home.proto",
+    "kelda/v1/job_service.proto",
+    "kelda/internal/v1/schedule.proto",
+    "kelda/internal/v1/unique_job.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -76,6 +82,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         let attribute = format!("#[serde(serialize_with = \"crate::json::{function}\")]");
         config = config.field_attribute(field, attribute);
     }
+    for field in JSON_IF_SET {
+        let attribute = r#"#[serde(skip_serializing_if = "Option::is_none")]"#;
+        config = config.field_attribute(field, attribute);
+    }
+    for message in HASHABLE {
+        config = config.message_attribute(message, "#[derive(Eq, Hash)]");
+    }
     for field in JSON_RENAMED {
         let (_, name) = field.rsplit_once('.').ok_or("a field has a message")?;
         let function = format!("crate::json::renamed::{name}");
@@ -88,16 +101,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(rename = "restore_state", serialize_with = "crate::json::restore")]"#,
         )
         .field_attribute(
-            ".kelda.v1.Topic.schema",
-            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
-        )
-        .field_attribute(
             ".kelda.v1.Topic.stale_nodes",
             r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
         )
-        .field_attribute(
-            ".kelda.v1.ConsumerGroup.kafka",
-            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        .message_attribute(
+            ".kelda.internal.v1.TransactionId",
+            "#[derive(PartialOrd, Ord)]",
         )
         // Only streams have them.
         .field_attribute(".kelda.v1.Limits.requires_keys", "#[serde(skip)]")
@@ -117,8 +126,24 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Released Rust programs may rely on `Eq` and `Hash` of these, which prost does not derive for a list of messages.
+const HASHABLE: [&str; 4] = [
+    ".kelda.v1.ConsumerGroup",
+    ".kelda.v1.QueuePriorities",
+    ".kelda.v1.UpdateGroupRequest",
+    ".kelda.v1.UpdateGroupResponse",
+];
+
+/// Fields that JSON leaves out while they are absent.
+const JSON_IF_SET: [&str; 4] = [
+    ".kelda.v1.ConsumerGroup.kafka",
+    ".kelda.v1.ConsumerGroup.key_interval_ms",
+    ".kelda.v1.ConsumerGroup.priorities",
+    ".kelda.v1.Topic.schema",
+];
+
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 28] = [
+const JSON: &[&str] = &[
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -140,6 +165,8 @@ const JSON: [&str; 28] = [
     ".kelda.v1.PartitionAssignment",
     ".kelda.v1.PartitionInfo",
     ".kelda.v1.QueueConfig",
+    ".kelda.v1.QueuePriorities",
+    ".kelda.v1.TopicPriority",
     ".kelda.v1.RebalanceResponse",
     ".kelda.v1.Replica",
     ".kelda.v1.RetentionHold",
@@ -229,7 +256,7 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec/mod.rs`.
-const GUARDED: [&str; 27] = [
+const GUARDED: [&str; 30] = [
     "v1.BatchGetKeysRequest",
     "v1.PutKeyRequest",
     "v1.DecodeValuesRequest",
@@ -257,6 +284,9 @@ const GUARDED: [&str; 27] = [
     "v1.RestoreRecordsRequest",
     "v1.ImportGroupRequest",
     "v1.FinishRestoreRequest",
+    "v1.TransactRequest",
+    "v1.AddJobRequest",
+    "v1.PutScheduleRequest",
 ];
 
 /// A macro that is given the types of all requests of clients, for tests that must not forget one.

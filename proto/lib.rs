@@ -65,5 +65,8 @@ pub const GROUPS_TOPIC: &str = "__groups";
 /// No release has let a user's topic have a `~` in its name.
 pub const CLAIMS_TOPIC: &str = "__idempotency~claims";
 
+/// The topic whose partitions decide transactions, and store Kafka's transactional ids and the schedules.
+pub const TRANSACTIONS_TOPIC: &str = "__transactions~state";
+
 /// The dead-letter topic of a consumer group has its name and this.
 pub const DEAD_LETTER_SUFFIX: &str = ".dlq";

@@ -67,6 +67,12 @@ pub const BATCH_GET_KEYS_MAX: usize = 1000;
 pub const DECODE_VALUES_MAX: usize = 10_000;
 /// Most invalid records that a `ProduceAck` lists.
 pub const INVALID_RECORDS_MAX: usize = 1000;
+/// Most appends, conditions, commits and acks of a transaction, together.
+pub const TRANSACTION_ITEMS_MAX: usize = 1024;
+/// Most partitions that a transaction writes to or checks.
+pub const TRANSACTION_PARTITIONS_MAX: usize = 256;
+/// Most consumer groups of a transaction.
+pub const TRANSACTION_GROUPS_MAX: usize = 16;
 /// Longest delay of a record in a queue: 366 days.
 pub const DELAY_MS_MAX: i64 = 366 * 24 * 3600 * 1000;
 

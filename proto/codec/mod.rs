@@ -26,7 +26,7 @@ use crate::{
         GetTopicStatsRequest, ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest,
         ProduceRequest, ProduceStreamRequest, PutKeyRequest, ReceiveRequest, RemoveGrantsRequest,
         ResetOffsetsRequest, RestoreRecordsRequest, SettleRequest, SubscribeRequest,
-        UpdateGroupRequest, UpdateTopicRequest,
+        TransactRequest, UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -101,6 +101,31 @@ impl Guard for PutKeyRequest {
     }
 }
 
+impl Guard for TransactRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_records(encoded, &[1, 3, 3])?;
+        // The broker checks the exact limits.
+        let refusal = "too many items and ranges: split the transaction";
+        let check = |path| check_items(encoded, path, 2 * GROUP_REQUEST_ITEMS_MAX, refusal);
+        [&[1][..], &[2], &[3], &[4, 5]]
+            .into_iter()
+            .try_for_each(check)
+    }
+}
+
+impl Guard for crate::v1::AddJobRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_records(encoded, &[4, 3])
+    }
+}
+
+impl Guard for crate::v1::PutScheduleRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_records(encoded, &[3, 6, 3])?;
+        check_access_request(encoded, &[&[7, 2]])
+    }
+}
+
 impl Guard for BatchGetKeysRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         let refusal = "too many keys: send at most 1,000 at once";
@@ -160,14 +185,14 @@ impl Guard for ReceiveRequest {
 
 impl Guard for CreateGroupRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
-        check_group_request(encoded, &[&[2, 1]])
+        check_group_request(encoded, &[&[2, 1], &[10, 1]])
     }
 }
 
 impl Guard for UpdateGroupRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         // Topics, and names to undeclare.
-        check_group_request(encoded, &[&[2, 1], &[7]])
+        check_group_request(encoded, &[&[2, 1], &[7], &[9, 1]])
     }
 }
 
@@ -209,8 +234,8 @@ impl Guard for GetGroupStatsRequest {
 
 impl Guard for ImportGroupRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
-        // Groups and topics of consumers, and declared names.
-        check_group_request(encoded, &[&[1, 16, 2], &[1, 16, 3], &[1, 17]])?;
+        // Groups and topics of consumers, declared names and priorities.
+        check_group_request(encoded, &[&[1, 16, 2], &[1, 16, 3], &[1, 17], &[1, 22, 1]])?;
         // Topics, prefixes, endings and records of partitions, and redriven ranges.
         check_group_request(
             encoded,

@@ -258,6 +258,35 @@ async function tables({ call, refused, eventually }, name) {
   await refused("GetKey", key, "not_found", "KEY_NOT_FOUND");
 }
 
+async function jobs({ call, refused }, name) {
+  const [topic, group] = [`${name}-unique`, `${name}-unique`];
+  await call("CreateTopic", { name: topic }, {});
+  await call("CreateGroup", { group, topics: { names: [topic] }, mode: "GROUP_MODE_QUEUE" }, {});
+  const record = { value: RECORD.value };
+  const job = { topic, group, uniqueKey: "a", record };
+  await call("AddJob", job, { added: true, offset: "0" });
+  await call("AddJob", job, { added: false, offset: "0" });
+  const schedule = { topic, name: "yearly" };
+  const config = { cron: "@yearly", record };
+  await call("PutSchedule", { ...schedule, config }, { created: true });
+  await call("PauseSchedule", schedule, { schedule: { paused: true } });
+  await call("ListSchedules", { topic }, { schedules: [{ ...schedule, config }] });
+  await call("DeleteSchedule", schedule, {});
+  await refused("DeleteSchedule", schedule, "not_found", "UNKNOWN_SCHEDULE");
+}
+
+async function transactions({ call, refused }, name) {
+  const topic = `${name}-ledger`;
+  await call("CreateTopic", { name: topic }, { topic: { name: topic } });
+  const conditions = [{ topic, partition: 0, ifEndOffset: "0" }];
+  const request = { appends: [{ topic, records: [RECORD] }], conditions };
+  const appends = [{ topic, partitions: [{ baseOffset: "0" }] }];
+  const { transactionId } = await call("Transact", request, { appends });
+  await refused("Transact", request, "aborted", "EXPECTED_OFFSET_MISMATCH");
+  await call("ListTransactions", {}, {});
+  await refused("AbortTransaction", { transactionId }, "not_found", "UNKNOWN_TRANSACTION");
+}
+
 export async function tour(caller, topic) {
   const parts = [
     records,
@@ -271,6 +300,8 @@ export async function tour(caller, topic) {
     changes,
     schemas,
     tables,
+    transactions,
+    jobs,
   ];
   for (const part of parts) await part(caller, topic);
   assert.equal(caller.uncalled.size, 0, `tour.js lacks ${[...caller.uncalled]}`);

@@ -50,6 +50,7 @@ pub(super) fn messages(path: &str, next: u64, topic_id: u64) -> Vec<u8> {
         ("/kelda.v1.ClusterService", call) => about_cluster(call, next),
         ("/kelda.v1.SchemaService", call) => about_schemas(call, next),
         ("/kelda.v1.TableService", call) => about_tables(call),
+        ("/kelda.v1.JobService", call) => super::group_requests::about_jobs(call, next),
         (_, call) if is_about_groups(path) => about_groups(call, next),
         (BETWEEN_NODES, call) => between_nodes(call, next, topic_id),
         (_, call) => about_records(call),
@@ -60,6 +61,16 @@ fn about_records(call: &str) -> Vec<u8> {
     let topic = TOPIC.to_owned();
     match call {
         "Produce" => framed(&produce(None)),
+        // A lock that stayed behind would stop the next produce.
+        "Transact" => framed(&v1::TransactRequest {
+            appends: vec![v1::TransactAppend {
+                topic,
+                records: vec![record("given up")],
+                ..Default::default()
+            }],
+            ordered: true,
+            ..Default::default()
+        }),
         "ProduceStream" => {
             let message = |message| v1::ProduceStreamRequest {
                 message: Some(message),

@@ -95,6 +95,16 @@ impl Reply {
         self
     }
 
+    /// Names the item of a request that has caused the error: in the metadata, the message, and the paths of its fields.
+    #[must_use]
+    pub fn in_item(mut self, item: &str) -> Self {
+        self.message = shortened(format!("{item}: {}", self.message), MESSAGE_BYTES_MAX);
+        for (field, message) in std::mem::take(&mut self.violations) {
+            self = self.with_violation(format!("{item}.{field}"), message);
+        }
+        self.with("item", &item)
+    }
+
     /// Adds advice to the message.
     #[must_use]
     pub fn with_advice(mut self, advice: &str) -> Self {

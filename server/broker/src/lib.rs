@@ -16,6 +16,7 @@ mod consumer_groups;
 mod contract;
 mod directory;
 mod error;
+mod jobs;
 mod log;
 mod maintenance;
 mod partition;
@@ -30,6 +31,7 @@ mod schemas;
 mod space;
 mod stats;
 mod tables;
+mod tenure;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod timing;
@@ -37,6 +39,7 @@ mod to_the_end;
 #[cfg(feature = "tomorrow")]
 mod tomorrow;
 mod topics;
+mod transactions;
 mod wiring;
 
 use std::{sync::Arc, time::Duration};
@@ -64,9 +67,10 @@ pub use cluster::{
 };
 pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, EncodeLeased, LeasedRecord, Outcome, Submitted,
-    random, without_filter,
+    random, split_resume_token, without_filter,
 };
-pub use error::{Error, TableError, Violation};
+pub use error::{Error, ScheduleError, TableError, TransactionError, Violation};
+pub use jobs::{Jobs, SCHEDULES_PAGE_BYTES_MAX};
 pub use produce::{
     PendingProduce, ProduceOptions, Producer,
     foreign::{ConvertError, Converted, ForeignBatch},
@@ -85,6 +89,8 @@ pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;
 pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
 pub use topics::{Location, TopicAdmin};
+pub use transactions::participant::Participants;
+pub use transactions::{Transactions, writers::Writers};
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
 const HAND_OVER_AT_ONCE: usize = 64;
@@ -203,6 +209,11 @@ pub struct Broker {
     stats: Arc<Stats>,
     schemas: Arc<SchemaAdmin>,
     tables: Arc<Tables>,
+    transactions: Arc<Transactions>,
+    participants: Arc<Participants>,
+    jobs: Arc<Jobs>,
+    writers: Arc<Writers>,
+    host: Arc<transactions::home::Host>,
 }
 
 impl Broker {
@@ -229,6 +240,26 @@ impl Broker {
     /// Reads and writes by key.
     pub fn tables(&self) -> &Arc<Tables> {
         &self.tables
+    }
+
+    /// Adds unique jobs, and manages schedules.
+    pub fn jobs(&self) -> &Arc<Jobs> {
+        &self.jobs
+    }
+
+    /// Runs transactions.
+    pub fn transactions(&self) -> &Arc<Transactions> {
+        &self.transactions
+    }
+
+    /// Serves Kafka's transactions.
+    pub fn writers(&self) -> &Writers {
+        &self.writers
+    }
+
+    /// Carries out the steps of transactions in partitions.
+    pub fn participants(&self) -> &Arc<Participants> {
+        &self.participants
     }
 
     /// Manages topics.

@@ -18,6 +18,7 @@ use super::{
     cluster::{gauges, kafka_address, liveness::NodeHealth, placement},
     compaction::Compactor,
     directory::{Directory, lookup::TopicLookup},
+    jobs::{Jobs, Scheduler},
     maintenance::{
         self,
         deleting::Deleter,
@@ -28,6 +29,7 @@ use super::{
     route::{Leaders, Router},
     to_the_end::ChangeRunner,
     topics,
+    transactions::{Homes, Resident, Transactions, home::Host, participant::Participants, writers::{WriterKeeper, Writers}},
 };
 
 impl Broker {
@@ -83,6 +85,9 @@ impl Broker {
         let address = config.kafka_address.clone().unwrap_or_default();
         let publishing = kafka_address::publish(catalog.clone(), raft_groups.node(), address);
         tasks.spawn_on(publishing, &threads.metadata);
+        let homes = Arc::clone(&broker.transactions.homes);
+        let asking = Arc::clone(&broker.participants).keep_asking(homes, raft_groups.clone());
+        tasks.spawn_on(asking, &threads.metadata);
         broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
         (broker, tasks)
     }
@@ -108,6 +113,7 @@ impl Broker {
         let health = NodeHealth::new(resources.liveness.clone(), raft_groups(), readiness());
         let changes = ChangeRunner::new(Handle::current());
         let decompression = Decompression::default();
+        let auth = resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode());
 
         let quotas = shared(Quotas::new(config, catalog(), readiness(), metrics()));
         let access =
@@ -123,6 +129,7 @@ impl Broker {
             lookup(), Arc::new(forwarder), capacity, reader.clone(), raft_groups(), readiness(),
             metrics(), decompression,
         ));
+        let participants = shared(Participants::new(lookup(), router(), producer()));
         let placement = shared(Placement::new(
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
         ));
@@ -130,10 +137,10 @@ impl Broker {
             catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
             changes.clone(),
         ));
+        let homes = shared(Homes::new(lookup(), router(), topics()));
         let consumer_groups = Arc::new(ConsumerGroups::new(
             catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
-            readiness(), metrics(), quotas(), changes,
-            resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode()),
+            homes(), readiness(), metrics(), quotas(), changes, auth,
         ));
         let status = shared(NodeStatus::new(
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
@@ -145,6 +152,15 @@ impl Broker {
         let compactor = Compactor::new(resources, lookup(), reader.clone(), groups());
         let tables =
             Tables::new(resources, lookup(), router(), &reader, producer(), compactor, readiness());
+        let transactions = shared(Transactions {
+            lookup: lookup(), producer: producer(), consumer_groups: groups(), homes: homes(),
+            readiness: readiness(),
+        });
+        let scheduler = Scheduler {
+            lookup: lookup(), transactions: transactions(), quotas: quotas(), metrics: metrics(), auth,
+        };
+        let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(WriterKeeper), Arc::new(scheduler)];
+        let host = Host::new(resources, lookup(), participants(), groups(), residents);
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -164,6 +180,11 @@ impl Broker {
             stats: stats(),
             schemas: Arc::new(schemas),
             tables: Arc::new(tables),
+            writers: Arc::new(Writers::new(lookup(), raft_groups(), homes())),
+            transactions: transactions(),
+            participants: participants(),
+            jobs: Arc::new(Jobs::new(lookup(), homes(), transactions())),
+            host: Arc::new(host),
         }
     }
 
@@ -219,6 +240,7 @@ impl Broker {
         tasks.spawn_on(keeping, background);
         tasks.spawn_on(Arc::clone(&self.tables).keep_indexes(), metadata);
         tasks.spawn_on(Arc::clone(&self.tables.compactor).run(), background);
+        tasks.spawn_on(Arc::clone(&self.host).run(), metadata);
         self.consumer_groups.spawn_tasks(tasks, background);
         tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
         tasks.spawn_on(Arc::clone(&self.stats).expire_histories(), background);

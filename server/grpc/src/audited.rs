@@ -78,6 +78,20 @@ audited! { it;
     AddPartitionsRequest { topic: text(&it.name), partition_count: it.partition_count }
     DeleteRecordsRequest { topic: text(&it.topic), partitions: list(&it.partitions, trim) }
     CompactTopicRequest { topic: text(&it.topic) }
+    AbortTransactionRequest { transaction_id: text(&it.transaction_id) }
+    PutScheduleRequest {
+        topic: text(&it.topic),
+        name: text(&it.name),
+        interval_ms: it.config.as_ref().map(|it| it.interval_ms).filter(|it| *it != 0),
+        cron: it.config.as_ref().map(|it| text(&it.cron)),
+        time_zone: it.config.as_ref().map(|it| text(&it.time_zone)),
+        paused: it.paused.map(switch),
+        creator: it.creator.as_ref().map(|it| text(&it.principal)),
+        if_not_exists: it.if_not_exists,
+        validate_only: it.validate_only,
+    }
+    PauseScheduleRequest { topic: text(&it.topic), name: text(&it.name), resume: it.resume }
+    DeleteScheduleRequest { topic: text(&it.topic), name: text(&it.name) }
     DrainNodeRequest { node_id: it.node_id, undo: it.undo }
     RemoveNodeRequest { node_id: it.node_id, force: it.force }
     TransferLeadershipRequest { topic: text(&it.topic), partition: it.partition, node_id: it.node_id }
@@ -95,6 +109,8 @@ audited! { it;
         start: it.start.map(|it| target(Target::Position(it))),
         config: it.config,
         skip_damaged: it.skip_damaged,
+        priorities: it.priorities.as_ref().map(|it| it.topics.len()),
+        key_interval_ms: it.key_interval_ms,
         filter: it.filter.as_deref().map(filter),
         if_not_exists: it.if_not_exists,
         validate_only: it.validate_only,
@@ -106,6 +122,8 @@ audited! { it;
         config: it.config,
         paused: it.paused.map(switch),
         skip_damaged: it.skip_damaged.map(switch),
+        priorities: it.priorities.as_ref().map(|it| it.topics.len()),
+        key_interval_ms: it.key_interval_ms,
         filter: it.filter.as_deref().map(filter),
         undeclare: texts(&it.undeclare),
         validate_only: it.validate_only,

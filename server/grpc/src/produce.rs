@@ -29,7 +29,7 @@ use super::{
 /// Field of `PutKeyRequest` and of `ProduceRequest`, also in the first release.
 const TOPIC: u32 = 1;
 /// The binary form of a value has at most so many times the bytes of its JSON.
-const JSON_GROWTH_MAX: usize = 6;
+pub(super) const JSON_GROWTH_MAX: usize = 6;
 
 /// Appends records.
 ///

@@ -22,11 +22,13 @@ use kelda_proto::{
         cluster_service_server::{self, ClusterServiceServer},
         consume_service_server,
         group_service_server::{self, GroupServiceServer},
+        job_service_server,
         produce_service_server,
         schema_service_server::{self, SchemaServiceServer},
         stats_service_server::{self, StatsServiceServer},
         table_service_server,
         topic_service_server::{self, TopicServiceServer},
+        transaction_service_server,
     },
 };
 use tokio_util::sync::CancellationToken;
@@ -43,6 +45,7 @@ use super::{
     groups::ConsumerGroupService,
     health::HealthService,
     health_list::{self, HealthList},
+    jobs::JobApi,
     measured::measured,
     produce::Produce,
     reflection::{self, Boxed},
@@ -51,6 +54,7 @@ use super::{
     status::unimplemented,
     tables::TableApi,
     topics::Topics,
+    transactions::TransactionApi,
 };
 
 /// Names of reflection's services.
@@ -58,7 +62,7 @@ pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
 pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
 /// The services that health knows.
-const SERVICE_NAMES: [&str; 10] = [
+const SERVICE_NAMES: [&str; 12] = [
     produce_service_server::SERVICE_NAME,
     consume_service_server::SERVICE_NAME,
     group_service_server::SERVICE_NAME,
@@ -68,7 +72,9 @@ const SERVICE_NAMES: [&str; 10] = [
     auth_service_server::SERVICE_NAME,
     stats_service_server::SERVICE_NAME,
     schema_service_server::SERVICE_NAME,
+    job_service_server::SERVICE_NAME,
     table_service_server::SERVICE_NAME,
+    transaction_service_server::SERVICE_NAME,
 ];
 
 /// All gRPC services of a node. A clone costs one reference.
@@ -88,6 +94,8 @@ struct Services {
     stats: StatsServiceServer<StatsApi>,
     schemas: SchemaServiceServer<Schemas>,
     tables: Arc<TableApi>,
+    jobs: Arc<JobApi>,
+    transactions: Arc<TransactionApi>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -147,6 +155,7 @@ impl Routes {
         Self {
             services: Arc::new(Services {
                 tables: Arc::new(TableApi::new(broker, &consume)),
+                transactions: TransactionApi::new(broker),
                 produce,
                 consume,
                 auth: auth.max_decoding_message_size(REQUEST_BYTES_MAX),
@@ -160,6 +169,7 @@ impl Routes {
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 stats: StatsApi::server(broker.stats()),
                 schemas: Schemas::server(broker.schemas()),
+                jobs: JobApi::new(broker),
                 health,
                 health_list,
                 reflection_v1,
@@ -197,8 +207,10 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.serve(request),
             table_service_server::SERVICE_NAME => services.tables.serve(request),
+            transaction_service_server::SERVICE_NAME => services.transactions.serve(request),
             group_service_server::SERVICE_NAME => services.groups.clone().call(small(request)),
             topic_service_server::SERVICE_NAME => services.topics.clone().call(large(request)),
+            job_service_server::SERVICE_NAME => services.jobs.serve(request),
             auth_service_server::SERVICE_NAME => services.auth.clone().call(large(request)),
             backup_service_server::SERVICE_NAME => services.backup.clone().call(large(request)),
             stats_service_server::SERVICE_NAME => services.stats.clone().call(small(request)),

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use http::HeaderMap;
-use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1::ErrorReason};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC, v1::ErrorReason};
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -156,6 +156,7 @@ impl Call {
     pub(crate) fn hides(&self, topic: &str) -> bool {
         // The first release let clients create a topic of this name.
         let is_users = || self.cluster.topic(topic).is_some_and(|it| it.has_records);
-        topic == CLAIMS_TOPIC || (topic == GROUPS_TOPIC && !is_users())
+        [CLAIMS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic)
+            || (topic == GROUPS_TOPIC && !is_users())
     }
 }

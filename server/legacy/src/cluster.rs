@@ -2,7 +2,7 @@
 //! they are decoded as the old ones.
 
 use bytes::Bytes;
-use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1 as new};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC, v1 as new};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
@@ -49,7 +49,7 @@ pub fn public_id(cluster_id: &str) -> String {
 
 /// The numbers of topics and partitions that old programs do not see.
 pub(crate) fn hidden(call: &Call) -> (i32, i32) {
-    let names = [GROUPS_TOPIC, CLAIMS_TOPIC].into_iter();
+    let names = [GROUPS_TOPIC, CLAIMS_TOPIC, TRANSACTIONS_TOPIC].into_iter();
     let own = names.filter(|name| call.hides(name));
     own.filter_map(|name| call.cluster.topic(name))
         .fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.partition_count))

@@ -3,7 +3,7 @@
 //!
 //! Commands come from a committed log: `apply` never fails and never panics, whatever they hold. Their rules are
 //! part of the storage format, because a log written by one version is applied again by the next: a change of a
-//! rule or of a constant here needs a new format version. Only [`placement`], [`consumer_group`] and the passes of
+//! rule or of a constant here needs a new format version. Only [`placement`], [`consumer_group`], [`transaction`] and the passes of
 //! [`compaction`] are free to change: what they decide goes into commands before they are proposed.
 //! Start reading at [`partition`].
 
@@ -19,6 +19,7 @@ pub mod recovery;
 pub mod succession;
 pub mod table;
 pub mod topic_config;
+pub mod transaction;
 
 mod sessions;
 pub mod times;

@@ -1,4 +1,4 @@
-//! A table: the rows of consumer groups, as the newest write of each left it. It knows nothing of what they mean.
+//! A table: the rows of consumer groups or of transactions, as the newest write of each left it. It knows nothing of what they mean.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -8,7 +8,7 @@ use kelda_proto::internal::v1::{TableRow, TableSnapshot, TableWrite};
 /// Largest table. Its snapshot must fit into one message between nodes.
 pub const BYTES_MAX: usize = 28 << 20;
 /// Bytes around a row, or around the rows of a consumer group, in a snapshot: at most.
-const FRAMING_BYTES: usize = 16;
+pub(crate) const FRAMING_BYTES: usize = 16;
 
 /// The rows of one consumer group, by key.
 pub type Rows = BTreeMap<Bytes, Bytes>;

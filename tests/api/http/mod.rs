@@ -28,7 +28,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 10] = [
+const SERVICES: [&str; 12] = [
     "kelda.v1.TableService",
     "kelda.v1.SchemaService",
     "kelda.v1.StatsService",
@@ -37,8 +37,10 @@ const SERVICES: [&str; 10] = [
     "kelda.v1.ProduceService",
     "kelda.v1.ConsumeService",
     "kelda.v1.GroupService",
+    "kelda.v1.JobService",
     "kelda.v1.TopicService",
     "kelda.v1.ClusterService",
+    "kelda.v1.TransactionService",
 ];
 
 #[tokio::test]

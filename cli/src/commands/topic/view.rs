@@ -1,7 +1,7 @@
 //! How topics are shown.
 
 use kelda_proto::{
-    GROUPS_TOPIC,
+    GROUPS_TOPIC, TRANSACTIONS_TOPIC,
     limits::IDEMPOTENCY_WINDOW_MS,
     v1::{PartitionInfo, RestoreState, TablePartition, Topic, TopicConfig, ValidationStats},
 };
@@ -125,7 +125,7 @@ fn retention(topic: &Topic) -> String {
 
 fn retention_setting(topic: &Topic) -> String {
     // It holds no records, so its setting has no effect.
-    if topic.name == GROUPS_TOPIC {
+    if [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic.name.as_str()) {
         return "none".to_owned();
     }
     if config(topic).keep_until_settled() {

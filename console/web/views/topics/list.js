@@ -29,7 +29,7 @@ const MEASURING_MS_MAX = 15_000;
 
 /** It has the state of consumer groups, and no records. */
 export const GROUPS_TOPIC = "__groups";
-const isInternal = (name = "") => ["__audit", "__idempotency~claims", GROUPS_TOPIC].includes(name);
+const isInternal = (name = "") => ["__audit", GROUPS_TOPIC].includes(name) || name.includes("~");
 
 /** @param {View} view @param {string} section Where the names lead. */
 export function topicList(view, section) {

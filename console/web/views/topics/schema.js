@@ -28,7 +28,7 @@ import { operand } from "./input.js";
 import { revertDialog, uploadDialog } from "./upload.js";
 
 /** @param {string} topic */
-const takesSchema = (topic) => !/^__(audit|groups)$|^__idempotency~|\.dlq$/.test(topic);
+const takesSchema = (topic) => !/^__(audit|groups)$|~|\.dlq$/.test(topic);
 
 /** @param {View} view @param {string} topic */
 export function schemaPage(view, topic) {

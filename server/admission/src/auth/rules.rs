@@ -54,6 +54,8 @@ impl Rule {
         match (service, method) {
             ("ProduceService", "Produce")
             | ("TableService", "PutKey" | "DeleteKey")
+            | ("JobService", "AddJob")
+            | ("TransactionService", "Transact")
             | ("GroupService", "Settle" | "CommitOffsets") => Self::Write,
 
             ("ProduceService", "ProduceStream")
@@ -65,6 +67,7 @@ impl Rule {
             | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
             | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")
             | ("GroupService", "ListGroupRecords")
+            | ("TransactionService", "ListTransactions")
             // Not `Filtered`: they are polled, and a catch-up would keep the catalog awake.
             | ("StatsService", "GetClusterStats" | "GetTopicStats" | "GetGroupStats")
             | ("ClusterService", "GetStatus" | "ListNodes" | "WatchCluster")
@@ -72,6 +75,7 @@ impl Rule {
 
             ("TopicService", "ListTopics")
             | ("GroupService", "ListGroups")
+            | ("JobService", "ListSchedules")
             | ("ClusterService", "ListQuotas")
             | ("AuthService", "WhoAmI" | "CheckPermission") => Self::Filtered,
 
@@ -81,6 +85,8 @@ impl Rule {
             ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
             | ("TopicService", "AddPartitions" | "DeleteRecords")
             | ("TableService", "CompactTopic")
+            | ("JobService", "PutSchedule" | "PauseSchedule" | "DeleteSchedule")
+            | ("TransactionService", "AbortTransaction")
             | ("SchemaService", "UpdateSchema" | "DeleteSchema")
             | ("GroupService", "CreateGroup" | "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
             | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")

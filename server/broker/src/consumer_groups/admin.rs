@@ -18,8 +18,8 @@ use kelda_types::{
 use tokio::time::{Duration, Instant};
 
 use super::{
-    ConsumerGroupCaller, ConsumerGroups, dead_letters::topic_name, redact::redact_group,
-    topic::PARTITIONS, wire::Header,
+    ConsumerGroupCaller, ConsumerGroups, PARTITIONS, dead_letters::topic_name,
+    redact::redact_group, wire::Header,
 };
 use crate::{Error, Visibility, may};
 
@@ -174,7 +174,11 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         if change.skip_damaged.is_some() {
             self.gateway.check_upgraded()?;
         }
-        if change.validate_only {
+        if change.priorities.is_some() {
+            // They replace those of topics that the caller was not shown.
+            self.require_on_all_topics(Operation::Describe).await?;
+        }
+        if change.validate_only || change.priorities.is_some() || change.key_interval_ms.is_some() {
             self.check_declaring().await?;
         }
         let chooses = (change.topics.is_some() || change.filter.is_some()) && !change.validate_only;

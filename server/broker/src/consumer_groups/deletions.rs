@@ -11,7 +11,7 @@ use kelda_proto::{
 use kelda_types::{PartitionNumber, TopicId};
 use tokio::time::timeout;
 
-use super::{ConsumerGroups, topic::PARTITIONS, wire::Header};
+use super::{ConsumerGroups, PARTITIONS, wire::Header};
 use crate::{Error, Proof, may, proof::HIDDEN_NAME};
 
 /// Most consumer groups in a preview.

@@ -11,7 +11,7 @@ use kelda_proto::{
     },
 };
 
-use super::{ConsumerGroups, redact::redact_group, topic::PARTITIONS, wire::Header};
+use super::{ConsumerGroups, PARTITIONS, redact::redact_group, wire::Header};
 use crate::{Error, Visibility};
 
 /// A coordinator ends a page sooner if its consumer groups are large.

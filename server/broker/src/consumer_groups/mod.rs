@@ -19,8 +19,9 @@ mod redact;
 mod release;
 mod reset_partition;
 mod routed;
+mod shares;
 mod stalls;
-mod topic;
+mod transactions;
 mod wire;
 
 use std::{sync::Arc, time::Duration};
@@ -42,12 +43,17 @@ use kelda_telemetry::Metrics;
 use kelda_types::PartitionNumber;
 use routed::Routed;
 use tokio::{runtime::Handle, sync::Semaphore, task::JoinSet};
-use topic::GroupsTopic;
 use wire::Header;
 
 use crate::{
-    Error, Producer, Proof, Quotas, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup,
-    may, readiness::Readiness, route::Router, to_the_end::ChangeRunner,
+    Error, Producer, Proof, Quotas, Reader, Throttle, TopicAdmin,
+    directory::lookup::TopicLookup,
+    may,
+    readiness::Readiness,
+    route::Router,
+    to_the_end::ChangeRunner,
+    topics::own::{PARTITIONS, TableTopic},
+    transactions::Homes,
 };
 
 pub(super) use coordinator::history::{GroupPast, coordinated_histories};
@@ -55,6 +61,7 @@ pub(super) use coordinator::survey::coordinated_tables;
 pub use deliver::{Delivery, EncodeLeased, LeasedRecord};
 pub use member::{Outcome, Submitted};
 pub use redact::without_filter;
+pub use shares::split_resume_token;
 pub(super) use stalls::redact_stalls;
 
 /// The consumer groups of the cluster, as this node serves them.
@@ -63,12 +70,14 @@ pub struct ConsumerGroups {
     raft_groups: Groups,
     lookup: Arc<TopicLookup>,
     router: Arc<Router>,
+    reader: Reader,
     topics: Arc<TopicAdmin>,
+    homes: Arc<Homes>,
     readiness: Arc<Readiness>,
     metrics: Arc<Metrics>,
     changes: ChangeRunner,
     runtime: Handle,
-    topic: Arc<GroupsTopic>,
+    topic: Arc<TableTopic>,
     dead_letters: Arc<DeadLetterWriter>,
     coordinators: Arc<CoordinatorContext>,
     exports: Arc<Semaphore>,
@@ -99,6 +108,7 @@ impl ConsumerGroups {
         reader: Reader,
         producer: Arc<Producer>,
         topics: Arc<TopicAdmin>,
+        homes: Arc<Homes>,
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
         quotas: Arc<Quotas>,
@@ -106,17 +116,18 @@ impl ConsumerGroups {
         auth: Mode,
     ) -> Self {
         let runtime = Handle::current();
-        let topic = GroupsTopic::new(Arc::clone(&lookup), Arc::clone(&topics));
+        let topic = TableTopic::new(GROUPS_TOPIC, Arc::clone(&lookup), Arc::clone(&topics));
         let dead_letters = Arc::new(DeadLetterWriter::new(
             Arc::clone(&lookup),
             Arc::clone(&topics),
             producer,
+            Arc::clone(&homes),
         ));
         let coordinators = CoordinatorContext::new(
             catalog.clone(),
             raft_groups.clone(),
             Arc::clone(&router),
-            reader,
+            reader.clone(),
             Arc::clone(&dead_letters),
             Arc::clone(&metrics),
             quotas,
@@ -127,7 +138,9 @@ impl ConsumerGroups {
             raft_groups,
             lookup,
             router,
+            reader,
             topics,
+            homes,
             readiness,
             metrics,
             changes,
@@ -139,10 +152,11 @@ impl ConsumerGroups {
         }
     }
 
-    /// Starts the tasks that measure the consumer groups and replicate their topics.
-    pub(super) fn spawn_tasks(&self, tasks: &mut JoinSet<()>, thread: &Handle) {
+    /// Starts the tasks that measure the consumer groups, end their stages and replicate their topics.
+    pub(super) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, thread: &Handle) {
         let survey = survey::run(Arc::clone(&self.coordinators), Arc::clone(&self.lookup));
         tasks.spawn_on(survey, thread);
+        tasks.spawn_on(Arc::clone(self).drop_abandoned_stages(), thread);
         tasks.spawn_on(Arc::clone(&self.topic).replicate(), thread);
     }
 
@@ -153,14 +167,8 @@ impl ConsumerGroups {
         reader: Reader,
         throttle: Throttle,
     ) -> Result<ConsumerGroupCaller<P>, Error> {
-        let name = proof.name();
         self.readiness.check()?;
-        if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
-            return Err(Error::invalid(
-                "group",
-                "must match [a-zA-Z0-9._-]{1,200} and not be . or ..",
-            ));
-        }
+        check_name(proof.name())?;
         Ok(ConsumerGroupCaller {
             gateway: Arc::clone(self),
             reader,
@@ -192,6 +200,28 @@ impl ConsumerGroups {
         Ok(())
     }
 
+    /// Calls one consumer group, with at least this node's version of the catalog.
+    async fn call_group<C: Serve>(
+        &self,
+        mut header: Header<'_>,
+        call: &C,
+    ) -> Result<C::Response, Error> {
+        // Boxed, as idle members wait here all the time.
+        if !self
+            .topic
+            .exists(call.creates_consumer_group())
+            .boxed()
+            .await?
+        {
+            return Err(Error::Group {
+                group: header.consumer_group.to_owned(),
+                refusal: Refusal::Unknown,
+            });
+        }
+        header.catalog_version = header.catalog_version.max(self.catalog.view().version());
+        self.call(header, call).await
+    }
+
     async fn call<C: Serve>(&self, header: Header<'_>, call: &C) -> Result<C::Response, Error> {
         let routed = Routed { header, call };
         let error = match self.router.call_leader(&self.coordinators, &routed).await {
@@ -210,7 +240,7 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
 
     /// The partition of `__groups` that stores the consumer group.
     fn partition(&self) -> i32 {
-        partition_for_key(self.group().as_bytes(), topic::PARTITIONS).cast_signed()
+        partition_of(self.group())
     }
 
     /// The quotas of the client that it calls for.
@@ -251,26 +281,29 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         wait: Duration,
         consumer: Option<&GroupConsumer>,
     ) -> Result<C::Response, Error> {
-        let gateway = &self.gateway;
-        // Boxed, as idle members wait here all the time.
-        if !gateway
-            .topic
-            .exists(call.creates_consumer_group())
-            .boxed()
-            .await?
-        {
-            return Err(self.refused(Refusal::Unknown));
-        }
         let header = Header {
-            partition: self.partition(),
-            consumer_group: self.group(),
-            catalog_version: gateway.catalog.view().version(),
             member: self.member.as_ref(),
             consumer,
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            ..Header::of(self.group())
         };
-        gateway.call(header, call).await
+        self.gateway.call_group(header, call).await
     }
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
+        return Err(Error::invalid(
+            "group",
+            "must match [a-zA-Z0-9._-]{1,200} and not be . or ..",
+        ));
+    }
+    Ok(())
+}
+
+/// The partition of `__groups` that stores a consumer group.
+fn partition_of(group: &str) -> i32 {
+    partition_for_key(group.as_bytes(), PARTITIONS).cast_signed()
 }
 
 /// Whether a call has failed because it did not reach the coordinator.

@@ -11,7 +11,7 @@ use kelda_proto::{
 use kelda_types::PartitionNumber;
 use tokio::time::{sleep, timeout};
 
-use super::{ConsumerGroups, is_unreached, topic::PARTITIONS};
+use super::{ConsumerGroups, PARTITIONS, is_unreached};
 use crate::{Error, Proof, Visibility, may, timing::POLL_INTERVAL};
 
 /// How long a reset waits for the new coordinator. The reset holds even if there is none by then.

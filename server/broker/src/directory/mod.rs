@@ -205,7 +205,9 @@ impl TopicHandle {
     pub(crate) fn partition(&self, number: PartitionNumber) -> Result<&Arc<Partition>, Error> {
         let topic = &self.topic.name;
         self.slot(number)?.as_ref().map_err(|reason| match reason {
-            NotOpen::Corrupt(_) if !self.topic.has_records() => {
+            NotOpen::Corrupt(_)
+                if !self.topic.has_records() && topic == kelda_proto::GROUPS_TOPIC =>
+            {
                 Error::GroupsDamaged { partition: number }
             }
             NotOpen::Corrupt(damage) => Error::CorruptData {

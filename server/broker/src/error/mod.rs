@@ -2,7 +2,9 @@
 
 mod reason;
 mod reply;
+mod schedule;
 mod table;
+mod transaction;
 mod violation;
 
 use std::ops::Range;
@@ -13,7 +15,9 @@ use kelda_machine::consumer_group::Refusal;
 use kelda_proto::{rpc, v1::ErrorReason};
 use kelda_storage::Damage;
 use kelda_types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId};
+pub use schedule::ScheduleError;
 pub use table::TableError;
+pub use transaction::TransactionError;
 pub use violation::Violation;
 
 use super::{
@@ -146,6 +150,13 @@ pub enum Error {
     ClaimsDiverted,
     #[error(transparent)]
     Table(#[from] TableError),
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    /// One item of a transaction is refused.
+    #[error("{item}: {cause}")]
+    InItem { item: String, cause: Box<Error> },
     #[error("{}", out_of_order(session, *sequence, *expected_sequence))]
     SequenceOutOfOrder {
         session: String,

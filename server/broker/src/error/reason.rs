@@ -75,7 +75,10 @@ impl Error {
             Self::ReplicaBehind { .. } => ErrorReason::ReplicaBehind,
             Self::Group { refusal, .. } => of_refusal(refusal),
             Self::Schema(error) => of_schema(error),
+            Self::Schedule(error) => error.reason(),
             Self::Table(error) => error.reason(),
+            Self::Transaction(error) => error.reason(),
+            Self::InItem { cause, .. } => cause.reason(),
             Self::InvalidRecords(_) => ErrorReason::InvalidRecord,
             Self::InvalidFilter { .. } => ErrorReason::InvalidFilter,
             Self::FilterFailed { .. } => ErrorReason::FilterFailed,
@@ -104,6 +107,7 @@ fn of_refusal(refusal: &Refusal) -> ErrorReason {
         Refusal::OtherMode(_)
         | Refusal::NoQueue
         | Refusal::NoOffsets
+        | Refusal::NotByKey
         | Refusal::NoMode
         | Refusal::OtherTopics
         | Refusal::OtherFilter
@@ -119,6 +123,9 @@ fn of_refusal(refusal: &Refusal) -> ErrorReason {
         Refusal::Fenced => ErrorReason::MemberFenced,
         Refusal::StaleEpoch => ErrorReason::StaleEpoch,
         Refusal::LeaseLost => ErrorReason::LeaseLost,
+        Refusal::AlreadySettled => ErrorReason::AlreadySettled,
+        Refusal::Pinned => ErrorReason::TransactionConflict,
+        Refusal::DuplicateJob { .. } => ErrorReason::DuplicateJob,
         Refusal::NotScheduled => ErrorReason::NotScheduled,
         Refusal::Limit { .. } | Refusal::BudgetFull { .. } => ErrorReason::LimitReached,
     }

@@ -28,7 +28,10 @@ impl Error {
             Self::InvalidFields(violations) => violations.iter().fold(say(), |reply, violation| {
                 reply.with_violation(&*violation.field, &*violation.message)
             }),
+            Self::Schedule(error) => error.reply(),
             Self::Table(error) => error.reply(),
+            Self::Transaction(error) => error.reply(),
+            Self::InItem { item, cause } => cause.reply().in_item(item),
             Self::InvalidTopicName { topic } => say().with("topic", topic),
             Self::UnknownTopic { topic, .. } => say().with("topic", topic),
             Self::TopicReplaced {
@@ -254,6 +257,13 @@ impl Error {
             } => say()
                 .with("limit", limit)
                 .with_quota("bytes for unsettled records"),
+            Self::Group {
+                group,
+                refusal: Refusal::DuplicateJob { partition, offset },
+            } => say()
+                .with("group", group)
+                .with("partition", partition)
+                .with("offset", offset),
             Self::Group { group, .. } => say().with("group", group),
             Self::Schema(error) => of_schema(say(), error),
             Self::InvalidRecords(invalid) => of_records(say(), invalid),

@@ -30,6 +30,11 @@ impl Visibility {
         Self(Authorizer::unrestricted())
     }
 
+    /// That of a request that was not authenticated, which sees nothing.
+    pub(crate) fn none() -> Self {
+        Self(Authorizer::of(&Default::default()))
+    }
+
     /// Whether it sees figures of the whole cluster.
     pub fn has_cluster(&self) -> bool {
         self.has(Resource::Cluster)
@@ -84,7 +89,9 @@ impl Visibility {
             Error::BacklogFull { group, .. } => _ = group.take_if(|it| !self.has_group(it)),
             Error::InPart(failure) => **failure = self.redact(Error::clone(failure)),
             _ if reason == ErrorReason::BacklogFull => {
-                return self.without_hidden_group(&error.reply()).unwrap_or(error);
+                if let Some(redacted) = self.without_hidden_group(&error.reply()) {
+                    return error.item().into_iter().fold(redacted, Error::in_item);
+                }
             }
             _ => {}
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kelda_cel::SchemaChange;
 use kelda_machine::catalog::Topic;
 use kelda_proto::{
-    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
+    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, TRANSACTIONS_TOPIC,
     internal::v1::{CatalogSchema, CatalogSchemaVersion},
     v1::{self, SchemaIncompatibility, ValidationMode},
 };
@@ -347,7 +347,8 @@ fn configure(next: &mut CatalogSchema, config: v1::SchemaConfig, field: &str) ->
 
 /// The broker writes these topics itself, and a refusal would stop a queue or the audit log.
 fn check_takes_schema(topic: &str) -> Result<(), Error> {
-    let is_internal = [GROUPS_TOPIC, AUDIT_TOPIC, CLAIMS_TOPIC].contains(&topic);
+    let is_internal =
+        [GROUPS_TOPIC, AUDIT_TOPIC, CLAIMS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic);
     if is_internal || topic.ends_with(DEAD_LETTER_SUFFIX) {
         let rule = "must not be given to a dead-letter topic or a topic of the broker";
         return Err(Error::invalid("schema", rule));

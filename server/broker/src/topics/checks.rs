@@ -4,7 +4,9 @@ use kelda_machine::{
     catalog::Rejection,
     topic_config::{self, Effective},
 };
-use kelda_proto::{CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, limits::PARTITIONS_MAX, v1};
+use kelda_proto::{
+    CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, TRANSACTIONS_TOPIC, limits::PARTITIONS_MAX, v1,
+};
 use kelda_types::access::AUDIT_TOPIC;
 
 use crate::{Error, SchemaError, TableError, Violation, contract::count};
@@ -12,7 +14,7 @@ use crate::{Error, SchemaError, TableError, Violation, contract::count};
 /// The broker writes to these topics itself, and their records lack keys or share them.
 pub(super) fn check_table(name: &str, config: &v1::TopicConfig) -> Result<(), Violation> {
     let is_brokers = name.ends_with(DEAD_LETTER_SUFFIX)
-        || [GROUPS_TOPIC, CLAIMS_TOPIC, AUDIT_TOPIC].contains(&name);
+        || [GROUPS_TOPIC, CLAIMS_TOPIC, AUDIT_TOPIC, TRANSACTIONS_TOPIC].contains(&name);
     if is_brokers && Effective::of(config).requires_keys() {
         let rule = "must not have compact or key_index on a topic that the broker writes to";
         return Err(Violation::new("config", rule));
@@ -21,7 +23,7 @@ pub(super) fn check_table(name: &str, config: &v1::TopicConfig) -> Result<(), Vi
 }
 
 pub(super) fn check_not_own(name: &str) -> Result<(), Error> {
-    if [GROUPS_TOPIC, CLAIMS_TOPIC].contains(&name) {
+    if [GROUPS_TOPIC, CLAIMS_TOPIC, TRANSACTIONS_TOPIC].contains(&name) {
         Err(Error::own_topic("name"))
     } else {
         Ok(())

@@ -5,6 +5,7 @@ mod conditional;
 pub(super) mod creating;
 pub(super) mod describe;
 mod locate;
+pub(crate) mod own;
 mod restore;
 mod stale;
 mod trim;
@@ -21,7 +22,7 @@ use kelda_machine::{
     topic_config,
 };
 use kelda_proto::{
-    CLAIMS_TOPIC,
+    CLAIMS_TOPIC, TRANSACTIONS_TOPIC,
     internal::v1::{CatalogSchema, MachineKind, ReplicaSet, catalog_command as command},
     v1,
 };
@@ -229,10 +230,13 @@ impl TopicAdmin {
         limit: usize,
     ) -> (Vec<v1::Topic>, Option<String>) {
         let catalog = self.catalog.view();
-        // Programs that go through all topics, as a backup does, could not read the topic of claims.
+        // Programs that go through all topics, as a backup does, could not read those of claims and transactions.
         let mut found = catalog
             .topics_from(TopicRange { prefix, after })
-            .filter(|it| it.name != CLAIMS_TOPIC || !prefix.is_empty())
+            .filter(|it| {
+                ![CLAIMS_TOPIC, TRANSACTIONS_TOPIC].contains(&it.name.as_str())
+                    || !prefix.is_empty()
+            })
             .filter(|it| visible.has_topic(&it.name));
         let topics: Vec<_> = found
             .by_ref()

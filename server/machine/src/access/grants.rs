@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Bound, sync::Arc};
 
-use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, limits::TOPIC_NAME_BYTES_MAX};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC, limits::TOPIC_NAME_BYTES_MAX};
 use kelda_types::access::{
     AUDIT_TOPIC, Grant, Identity, Operation, Permission, Principal, Resource, Scope,
     is_internal_topic,
@@ -216,7 +216,9 @@ fn including_on_cluster(operation: Operation, resource: Resource<'_>) -> Operati
     let other = match (operation, resource) {
         (Describe | Consume, Resource::Topic(AUDIT_TOPIC)) => bit(Audit),
         // The health of the cluster includes its partitions.
-        (Describe, Resource::Topic(GROUPS_TOPIC | CLAIMS_TOPIC)) => including(Describe),
+        (Describe, Resource::Topic(GROUPS_TOPIC | CLAIMS_TOPIC | TRANSACTIONS_TOPIC)) => {
+            including(Describe)
+        }
         (_, Resource::Topic(name)) if is_internal_topic(name) => 0,
         (Describe, _) | (Consume, Resource::Topic(_) | Resource::TopicPrefix(_)) => bit(Backup),
         _ => 0,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kelda_proto::{
-    CLAIMS_TOPIC,
+    CLAIMS_TOPIC, TRANSACTIONS_TOPIC,
     internal::v1::{
         ReplicaSet,
         catalog_command::{AddPartitions, CreateTopic, DeleteTopic, OpenTopic, UpdateTopic},
@@ -232,10 +232,10 @@ impl Catalog {
     }
 }
 
-/// The catalog also takes the name of the topic of claims, which no client may give.
+/// The catalog also takes the names of the topics of claims and transactions, which no client may give.
 pub(super) fn validate_name(name: &str) -> Result<(), &'static str> {
     match name {
-        CLAIMS_TOPIC => Ok(()),
+        CLAIMS_TOPIC | TRANSACTIONS_TOPIC => Ok(()),
         _ => topic_config::validate_name(name),
     }
 }

@@ -13,6 +13,8 @@ use prost::Message;
 
 use schema::Schema;
 
+use crate::transaction::{ROW_MESSAGES, ROWS};
+
 /// The version that every node knows.
 pub const FIRST: u32 = 1;
 
@@ -44,6 +46,11 @@ const FIELDS: &str = include_str!("fields.txt");
 pub trait Command: Message + Sized {
     /// Its name in `fields.txt`.
     const NAME: &str;
+
+    /// The version that it needs. `since` tells that of an encoded message with a name in `fields.txt`.
+    fn needs(&self, since: impl Fn(&str, &[u8]) -> u32) -> u32 {
+        since(Self::NAME, &self.encode_to_vec())
+    }
 }
 
 impl Command for CatalogCommand {
@@ -56,6 +63,19 @@ impl Command for PartitionCommand {
 
 impl Command for TableWrite {
     const NAME: &str = "TableWrite";
+
+    fn needs(&self, since: impl Fn(&str, &[u8]) -> u32) -> u32 {
+        if self.group != ROWS {
+            return since(Self::NAME, &self.encode_to_vec());
+        }
+        // The rows of a home are no `GroupRow`: their keys tell their messages.
+        let needed = self.rows.iter().filter_map(|row| {
+            let value = row.value.as_ref()?;
+            let kind = ROW_MESSAGES.iter().find(|it| row.key.starts_with(&[it.0]));
+            Some(kind.map_or(PROTOCOL, |(_, message)| since(message, value)))
+        });
+        needed.max().unwrap_or(FIRST)
+    }
 }
 
 /// Checks that a cluster that speaks version `spoken` understands every field that is set in a command, at any depth.
@@ -68,7 +88,7 @@ pub fn check<C: Command>(command: &C, spoken: u32) -> Result<(), u32> {
     if spoken >= PROTOCOL {
         return Ok(());
     }
-    match SCHEMA.since(C::NAME, &command.encode_to_vec()) {
+    match command.needs(|message, encoded| SCHEMA.since(message, encoded)) {
         needed if needed > spoken => Err(needed),
         _ => Ok(()),
     }

@@ -60,6 +60,9 @@ impl<'a> Reached<'a> {
                 reached.follow(message.name());
             }
         }
+        for (_, message) in ROW_MESSAGES {
+            reached.follow(message);
+        }
         reached.lines
     }
 
@@ -121,6 +124,23 @@ fn every_field_that_is_stored_has_its_version() {
         new.join("\n"),
         gone.join("\n"),
     );
+}
+
+#[test]
+fn the_rows_of_a_home_can_be_written_during_the_next_upgrade() {
+    let outcome = kelda_proto::internal::v1::StoredOutcome {
+        end_time_ms: 1,
+        ..Default::default()
+    };
+    let write = TableWrite {
+        group: ROWS.to_owned(),
+        rows: vec![TableRow {
+            key: crate::transaction::outcome_key(b"hash"),
+            value: Some(outcome.encode_to_vec().into()),
+        }],
+    };
+    let next = Schema::parse(FIELDS, PROTOCOL + 1);
+    assert_eq!(write.needs(|name, encoded| next.since(name, encoded)), 3);
 }
 
 #[test]

@@ -10,7 +10,7 @@ mod token;
 
 use std::fmt;
 
-use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, v1};
+use kelda_proto::{CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC, v1};
 
 pub use permission::{Operation, Permission, Resource, Scope};
 pub use principal::{Identity, PRINCIPAL_BYTES_MAX, Principal, find_issuer, is_same_issuer};
@@ -21,7 +21,7 @@ pub use token::{
 /// The topic of the audit log.
 pub const AUDIT_TOPIC: &str = "__audit";
 /// The topics that no prefix covers.
-const INTERNAL_TOPICS: [&str; 3] = [AUDIT_TOPIC, CLAIMS_TOPIC, GROUPS_TOPIC];
+const INTERNAL_TOPICS: [&str; 4] = [AUDIT_TOPIC, CLAIMS_TOPIC, GROUPS_TOPIC, TRANSACTIONS_TOPIC];
 
 /// Gives a permission to a principal, or to a group of principals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

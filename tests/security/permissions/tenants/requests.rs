@@ -92,6 +92,20 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Table/CompactTopic", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
     request("Table/DescribeTable", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
 
+    request("Job/AddJob", 2, r#"{"topic": "<topic>", "group": "<group>", "uniqueKey": "x", "record": {"key": "eA==", "value": "e30="}, "jsonValue": <flag>}"#),
+    request("Job/PutSchedule", 1, r#"{"topic": "<topic>", "name": "x", "config": {"cron": "@yearly", "record": {"value": "e30="}}, "ifNotExists": <flag>}"#),
+    request("Job/ListSchedules", 1, r#"{"pageSize": <small>}"#),
+    request("Job/ListSchedules", 1, r#"{"topic": "<topic>"}"#),
+    request("Job/PauseSchedule", 1, r#"{"topic": "<topic>", "name": "x", "resume": <flag>}"#),
+    request("Job/DeleteSchedule", 1, r#"{"topic": "<topic>", "name": "x"}"#),
+
+    request("Transaction/Transact", 2, r#"{"appends": [{"topic": "<topic>", "topicId": <id>, "records": [{"key": "eA==", "value": "e30="}], "jsonValues": <flag>}]}"#),
+    request("Transaction/Transact", 1, r#"{"conditions": [{"topic": "<topic>", "topicId": <id>, "partition": 0, "ifEndOffset": <offset>}]}"#),
+    request("Transaction/Transact", 1, r#"{"commits": [{"group": "<group>", "topic": "<topic>", "topicId": <id>, "offset": <offset>}]}"#),
+    request("Transaction/Transact", 1, r#"{"acks": [{"group": "<group>", "topic": "<topic>", "leaseId": <small>, "ranges": [{"endOffset": 1}]}]}"#),
+    request("Transaction/ListTransactions", 1, "{}"),
+    request("Transaction/AbortTransaction", 1, r#"{"transactionId": "0-1-1"}"#),
+
     request("Group/Receive", 12, r#"{"group": "<group>", "topics": <topics>, "filter": "<filter>", "recordsMax": 2, "waitMsMax": 10}"#),
     request("Group/Receive", 8, r#"{"group": "<shop>.failing", "topics": {"names": ["<topic>", "<shop>.own"]}, "filter": "int(key) > 0", "waitMsMax": 10}"#),
     request("Group/Receive", 4, r#"{"group": "<shop>.failing", "topics": {"names": ["<shop>.own"]}, "filter": "int(key) > 0", "waitMsMax": 10}"#),

@@ -4,7 +4,7 @@ use std::{any::Any, sync::Arc};
 
 use kelda_consensus::{Group, Groups, OpenError};
 use kelda_machine::catalog::Topic;
-use kelda_proto::internal::v1::MachineKind;
+use kelda_proto::{TRANSACTIONS_TOPIC, internal::v1::MachineKind};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId};
 use tokio::{runtime::Handle, sync::watch};
 
@@ -13,6 +13,7 @@ use crate::{
     log::Log,
     partition::{AnyMachine, Partition},
     produce::pending::Key,
+    transactions::home::Replica,
 };
 
 /// Opens the Raft group `id`. If it is new, `founders` bootstrap it.
@@ -33,10 +34,13 @@ pub(super) async fn open(
         Ok(MachineKind::Table) => {
             let table = raft_groups.open_table(id, founders).await?;
             let raft_group = table.group().clone();
-            any((
-                raft_group,
-                Coordinator::start(table, raft_groups.node(), &runtime, stopped.subscribe()),
-            ))
+            let stopped = stopped.subscribe();
+            if topic.name == TRANSACTIONS_TOPIC {
+                any((raft_group, Replica::new(number, table, stopped)))
+            } else {
+                let coordinator = Coordinator::start(table, raft_groups.node(), &runtime, stopped);
+                any((raft_group, coordinator))
+            }
         }
         #[cfg(test)]
         _ if topic.machine == crate::partition::COUNTER => {

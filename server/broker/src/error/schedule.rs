@@ -1,0 +1,38 @@
+//! The errors of schedules.
+
+use kelda_admission::reply::Reply;
+use kelda_proto::v1::ErrorReason;
+use kelda_types::access::Principal;
+
+/// A refusal about a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum ScheduleError {
+    #[error("topic {topic} has no schedule {name}: see kelda schedule list")]
+    Unknown { topic: String, name: String },
+    #[error("the limit of {limit} {what} is reached: delete some schedules first")]
+    Limit { what: &'static str, limit: usize },
+    #[error(
+        "its creator {0} lacks produce on the topic, or has no valid token: grant that, or set the schedule again as another principal"
+    )]
+    CreatorDenied(Principal),
+}
+
+impl ScheduleError {
+    pub(super) fn reason(&self) -> ErrorReason {
+        match self {
+            Self::Unknown { .. } => ErrorReason::UnknownSchedule,
+            Self::Limit { .. } => ErrorReason::LimitReached,
+            Self::CreatorDenied(_) => ErrorReason::PermissionDenied,
+        }
+    }
+
+    pub(super) fn reply(&self) -> Reply {
+        let reply = Reply::new(self.reason(), self.to_string());
+        match self {
+            Self::Unknown { topic, name } => reply.with("topic", topic).with("schedule", name),
+            Self::Limit { what, limit } => reply.with("limit", limit).with_quota(*what),
+            Self::CreatorDenied(principal) => reply.with("principal", principal),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! A home: the leader of one partition of `__transactions~state`.
+//!
+//! While its node leads, it holds a [`Tenure`]. `stage.rs` takes a transaction up to its decision, and `commit.rs` from there to
+//! its end. `rows.rs` commits the rows of all of them, and `keys.rs` answers repeats.
+
+mod commit;
+mod keys;
+mod metrics;
+mod open;
+mod results;
+mod rows;
+mod stage;
+mod tenure;
+
+use std::sync::{Arc, OnceLock};
+
+use futures::future::BoxFuture;
+use kelda_consensus::TableGroup;
+use kelda_proto::{
+    TRANSACTIONS_TOPIC,
+    internal::v1::{home_request::Call, home_response::Answer},
+};
+use kelda_types::{NodeId, PartitionNumber};
+use metrics::HomeMetrics;
+use tokio::sync::{Semaphore, watch};
+
+use super::participant::Participants;
+use crate::{
+    ConsumerGroups, Error, Resources,
+    directory::{Directory, lookup::TopicLookup},
+    log::Stopped,
+};
+
+pub(super) use open::LISTED_MAX;
+pub(crate) use open::Open;
+pub(super) use stage::STAGE_TIMEOUT;
+pub(crate) use tenure::Tenure;
+
+/// A part of the broker that keeps rows of its own at the homes.
+pub(crate) trait Resident: Send + Sync {
+    /// A tenure begins. It has resumed the decided transactions, and serves no call before this returns.
+    fn start(self: Arc<Self>, tenure: &Arc<Tenure>);
+
+    /// Serves a call, if it is one of this resident. The future may be dropped at any `await`.
+    fn serve<'a>(
+        &'a self,
+        tenure: &'a Arc<Tenure>,
+        call: &'a Call,
+    ) -> Option<BoxFuture<'a, Result<Option<Answer>, Error>>>;
+}
+
+/// The machine of a replica of a home. It is opened before the parts of the broker exist, so the [`Host`] starts it.
+pub(crate) struct Replica {
+    number: PartitionNumber,
+    table: TableGroup,
+    stopped: watch::Receiver<Stopped>,
+    tenures: OnceLock<watch::Receiver<Option<Arc<Tenure>>>>,
+}
+
+/// Runs the homes of this node, and has the parts that they use.
+pub(crate) struct Host {
+    node: NodeId,
+    lookup: Arc<TopicLookup>,
+    participants: Arc<Participants>,
+    consumer_groups: Arc<ConsumerGroups>,
+    residents: Vec<Arc<dyn Resident>>,
+    /// A permit for each byte of the plans that are being staged. They may outlive their calls, and so the budgets of those.
+    room: Arc<Semaphore>,
+    room_bytes: usize,
+    metrics: HomeMetrics,
+}
+
+impl Replica {
+    pub(crate) fn new(
+        number: PartitionNumber,
+        table: TableGroup,
+        stopped: watch::Receiver<Stopped>,
+    ) -> Self {
+        Self {
+            number,
+            table,
+            stopped,
+            tenures: OnceLock::new(),
+        }
+    }
+
+    fn start(&self, host: Arc<Host>) -> watch::Receiver<Option<Arc<Tenure>>> {
+        let (tenures, tenure) = watch::channel(None);
+        let (number, replica) = (self.number, (self.table.clone(), host.node));
+        let begin = move |leadership| Tenure::load(Arc::clone(&host), number, leadership);
+        let keeping = crate::tenure::keep(replica, self.stopped.clone(), tenures, begin);
+        self.table.group().runtime().spawn(keeping);
+        tenure
+    }
+}
+
+impl Host {
+    pub(crate) fn new(
+        resources: &Resources,
+        lookup: Arc<TopicLookup>,
+        participants: Arc<Participants>,
+        consumer_groups: Arc<ConsumerGroups>,
+        residents: Vec<Arc<dyn Resident>>,
+    ) -> Self {
+        let room_bytes = resources.config.in_flight_bytes_max;
+        Self {
+            node: resources.raft_groups.node(),
+            metrics: HomeMetrics::new(&lookup, resources.metrics.instruments()),
+            room: Arc::new(Semaphore::new(room_bytes)),
+            room_bytes,
+            lookup,
+            participants,
+            consumer_groups,
+            residents,
+        }
+    }
+
+    /// Starts each replica of a home that this node opens.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut directory = self.lookup.watch();
+        directory.mark_changed();
+        while directory.changed().await.is_ok() {
+            for replica in replicas(&self.lookup.directory()) {
+                replica
+                    .tenures
+                    .get_or_init(|| replica.start(Arc::clone(&self)));
+            }
+        }
+    }
+}
+
+fn replicas(directory: &Directory) -> impl Iterator<Item = &Replica> {
+    let topic = directory.topics.get(TRANSACTIONS_TOPIC);
+    let slots = topic.into_iter().flat_map(|it| it.slots());
+    slots.filter_map(|slot| slot.as_ref().ok()?.machine())
+}
+
+/// The homes that this node leads.
+pub(super) fn held_tenures(directory: &Directory) -> impl Iterator<Item = Arc<Tenure>> {
+    replicas(directory).filter_map(|it| it.tenures.get()?.borrow().clone())
+}

@@ -1,0 +1,204 @@
+//! Takes a transaction up to its decision: stages all shares at once, and starts over after a conflict.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures::future::{join, join_all};
+use kelda_machine::{table, transaction::RowChange};
+use kelda_proto::{
+    internal::v1::{
+        GroupReceipt, PartitionReceipt, TransactionId, TransactionPlan, TransactionStages,
+        TransactionSummary,
+    },
+    v1::{ErrorReason, TransactResponse},
+};
+use prost::Message as _;
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use super::{Open, Tenure, commit::Commit, results, rows::FULL};
+use crate::{Error, TransactionError, random, tenure::ASK_AGAIN};
+
+/// A transaction that is not staged by then is aborted.
+pub(crate) const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Conflicts are retried for so long: a client with the usual deadline of 10 seconds still hears that nothing has happened.
+const CONFLICT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The pause after a conflict is random, below a bound that doubles from the first of these to the second.
+const BACKOFF_MS: (u64, u64) = (4, 256);
+/// A participant that does not take an abort in this time asks for it later.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+/// A transaction counts for so much memory beside its plan.
+const TASK_BYTES: usize = 16 << 10;
+/// No transaction begins unless so much of the table is free for the decisions of those that have begun.
+const SPARE_BYTES: usize = 2 << 20;
+
+impl Tenure {
+    /// Runs a transaction, whose decision also makes the changes `with`. Any error but an unknown outcome means that nothing has
+    /// happened. If the caller leaves, the transaction still ends: aborted before its decision, and published after it.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        mut plan: TransactionPlan,
+        with: Vec<RowChange>,
+    ) -> Result<TransactResponse, Error> {
+        let (began, appends) = (Instant::now(), results::relative(&plan.partitions));
+        let mut claim = None;
+        if let Some(key) = plan.key.take() {
+            let claim = claim.insert(self.claim(key).await?);
+            if let Some(response) = self.recall(claim)? {
+                return Ok(response);
+            }
+            claim.reserve(&appends)?;
+        }
+        let room = timeout_at(began + STAGE_TIMEOUT, self.take_room(&plan)).await;
+        let room = room.map_err(|_| TransactionError::TimedOut)??;
+        let (tenure, (caller, staged)) = (Arc::clone(self), oneshot::channel());
+        self.spawn(async move {
+            let _room = room;
+            let staged = tenure.stage(&plan, began, || caller.is_closed()).await;
+            let commit = |(open, stages)| {
+                Commit {
+                    open,
+                    stages,
+                    appends,
+                    claim,
+                }
+                .start(&tenure, with)
+            };
+            let _ = caller.send(staged.map(commit));
+        });
+        // Without a message, the tenure has ended before the decision, and the next one may try.
+        staged.await.map_err(|_| ASK_AGAIN)??.wait().await
+    }
+
+    async fn take_room(&self, plan: &TransactionPlan) -> Result<OwnedSemaphorePermit, Error> {
+        if self.table.table().bytes() + SPARE_BYTES > table::BYTES_MAX {
+            return Err(FULL);
+        }
+        let bytes = (plan.encoded_len() + TASK_BYTES).min(self.host.room_bytes);
+        let room = Arc::clone(&self.host.room)
+            .acquire_many_owned(bytes as u32)
+            .await;
+        room.map_err(|_| Error::NotReady)
+    }
+
+    async fn stage(
+        self: &Arc<Self>,
+        plan: &TransactionPlan,
+        began: Instant,
+        is_abandoned: impl Fn() -> bool,
+    ) -> Result<(Open, TransactionStages), Error> {
+        let (begin_time_ms, mut backoff_ms) = (self.now_ms(), BACKOFF_MS.0);
+        let mut stages = unnumbered(plan);
+        loop {
+            // Each attempt has its own id, so the late abort of one cannot hit the next.
+            let open = self.begin(summary(plan, begin_time_ms));
+            let id = open.id();
+            let error = match timeout_at(
+                began + STAGE_TIMEOUT,
+                self.stage_once(id, plan, &mut stages),
+            )
+            .await
+            {
+                Ok(Ok(())) if !is_abandoned() => return Ok((open, stages)),
+                Ok(Err(error)) => error,
+                Ok(Ok(())) | Err(_) => TransactionError::TimedOut.into(),
+            };
+            drop(open);
+            self.discard(id, &stages).await;
+            if !is_conflict(&error) || is_abandoned() || began.elapsed() >= CONFLICT_TIMEOUT {
+                return Err(error);
+            }
+            self.host.metrics.conflicts.fetch_add(1, Relaxed);
+            sleep(Duration::from_millis(random()? % backoff_ms)).await;
+            backoff_ms = BACKOFF_MS.1.min(2 * backoff_ms);
+        }
+    }
+
+    /// Waits for all participants even after a refusal, or an abort could overtake its stage.
+    async fn stage_once(
+        &self,
+        id: TransactionId,
+        plan: &TransactionPlan,
+        stages: &mut TransactionStages,
+    ) -> Result<(), Error> {
+        let host = &self.host;
+        let groups = join_all(
+            plan.groups
+                .iter()
+                .map(|it| host.consumer_groups.stage(id, it)),
+        );
+        let partitions = join_all(
+            plan.partitions
+                .iter()
+                .map(|it| host.participants.stage(id, it)),
+        );
+        let (groups, partitions) = join(groups, partitions).await;
+        // The input first: the repeat of a committed transaction must hear that it is settled, though its conditions fail too.
+        for (receipt, number) in stages.groups.iter_mut().zip(numbers(groups)?) {
+            receipt.stage = number;
+        }
+        for (receipt, number) in stages.partitions.iter_mut().zip(numbers(partitions)?) {
+            receipt.stage = number;
+        }
+        Ok(())
+    }
+
+    /// Tells the participants of an aborted transaction to drop their stages.
+    pub(crate) async fn discard(&self, id: TransactionId, stages: &TransactionStages) {
+        let host = &self.host;
+        let places = stages.partitions.iter().filter_map(|it| it.place.as_ref());
+        let partitions = join_all(places.map(|it| host.participants.discard(id, it)));
+        let groups = join_all(
+            stages
+                .groups
+                .iter()
+                .map(|it| host.consumer_groups.discard(id, &it.group)),
+        );
+        let _ = timeout(DISCARD_TIMEOUT, join(partitions, groups)).await;
+    }
+}
+
+fn is_conflict(error: &Error) -> bool {
+    error.reason() == ErrorReason::TransactionConflict
+}
+
+/// The numbers of all stages, or the refusal that another attempt is least likely to overcome.
+fn numbers(staged: Vec<Result<u64, Error>>) -> Result<Vec<u64>, Error> {
+    let errors = staged.iter().filter_map(|it| it.as_ref().err());
+    match errors.min_by_key(|it| (it.retryable(), is_conflict(it))) {
+        Some(error) => Err(error.clone()),
+        None => staged.into_iter().collect(),
+    }
+}
+
+fn unnumbered(plan: &TransactionPlan) -> TransactionStages {
+    let partitions = plan.partitions.iter().map(|it| PartitionReceipt {
+        place: it.place.clone(),
+        stage: 0,
+    });
+    let groups = plan.groups.iter().map(|it| GroupReceipt {
+        group: it.group.clone(),
+        stage: 0,
+    });
+    TransactionStages {
+        partitions: partitions.collect(),
+        groups: groups.collect(),
+    }
+}
+
+fn summary(plan: &TransactionPlan, begin_time_ms: i64) -> TransactionSummary {
+    let places = plan.partitions.iter().filter_map(|it| it.place.as_ref());
+    TransactionSummary {
+        begin_time_ms,
+        timeout_ms: STAGE_TIMEOUT.as_millis() as i64,
+        principal: plan.principal.clone(),
+        transactional_id: String::new(),
+        topics: places.map(|it| it.topic.clone()).collect(),
+        groups: plan.groups.iter().map(|it| it.group.clone()).collect(),
+        partition_count: plan.partitions.len() as i32,
+    }
+}

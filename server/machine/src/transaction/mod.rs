@@ -1,0 +1,19 @@
+//! The rules of a *home*, which decides transactions (ADR 0060). As with consumer groups, only its rows are replicated.
+//!
+//! [`Home`] has the order of the steps, [`Write`] joins changes of rows into one commit, and [`Keys`] limits the idempotency keys.
+
+mod home;
+mod keys;
+#[cfg(test)]
+mod model;
+mod rows;
+#[cfg(test)]
+mod tests;
+pub mod writers;
+
+pub use home::{Home, Step, Verdict, format_id, parse_id};
+pub use keys::Keys;
+pub(crate) use rows::ROW_MESSAGES;
+pub use rows::{
+    DECISIONS, OUTCOMES, ROWS, RowChange, SCHEDULES, Unwritten, Write, decision_key, outcome_key,
+};

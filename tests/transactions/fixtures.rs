@@ -1,0 +1,30 @@
+//! Calls that the tests of transactions share.
+
+use kelda_proto::v1::{self, transaction_service_client::TransactionServiceClient};
+use tonic::{Status, transport::Channel};
+
+pub(crate) async fn transact(
+    channel: &Channel,
+    request: v1::TransactRequest,
+) -> Result<v1::TransactResponse, Status> {
+    let mut service = TransactionServiceClient::new(channel.clone());
+    Ok(service.transact(request).await?.into_inner())
+}
+
+pub(crate) fn append(topic: &str, partition: i32, values: &[&str]) -> v1::TransactAppend {
+    v1::TransactAppend {
+        topic: topic.to_owned(),
+        partition: Some(partition),
+        records: values.iter().copied().map(support::record).collect(),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn appending(
+    appends: impl IntoIterator<Item = v1::TransactAppend>,
+) -> v1::TransactRequest {
+    v1::TransactRequest {
+        appends: appends.into_iter().collect(),
+        ..Default::default()
+    }
+}

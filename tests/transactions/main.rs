@@ -1,0 +1,12 @@
+//! Transactions, and the jobs that stand on them.
+
+#![cfg(test)]
+
+mod api;
+mod commands;
+mod faults;
+mod fixtures;
+mod jobs;
+mod kafka;
+mod shares;
+mod stored;
