@@ -174,7 +174,9 @@ impl ConsumerGroup {
         rack_of: RackOf<'_>,
     ) {
         shares.retain(|share| share.kept.len() < share.size);
-        let is_free = |id: &PartitionId| self.partitions[id].stored.owner.is_empty();
+        let is_free = |id: &PartitionId| {
+            self.partitions[id].stored.owner.is_empty() && !self.transactions.pins_partition(*id)
+        };
         let free: Vec<_> = pool.iter().copied().filter(is_free).collect();
         if shares.is_empty() || free.is_empty() {
             return;

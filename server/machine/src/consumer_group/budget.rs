@@ -47,7 +47,7 @@ impl ConsumerGroup {
     }
 
     fn budget(&self) -> usize {
-        self.budget_for(self.usage.bytes)
+        self.budget_for(self.usage.bytes + self.queue.cooldowns.size_bytes())
     }
 
     pub(super) fn budget_for(&self, own_bytes: usize) -> usize {
@@ -57,10 +57,10 @@ impl ConsumerGroup {
 
     pub(super) fn is_budget_full(&self) -> bool {
         let unwritten = self.queue.len().saturating_sub(self.usage.records);
-        let budget = self.budget();
+        let (budget, cooling) = (self.budget(), self.queue.cooldowns.size_bytes());
         // Cancelled and unread records go only when the queue reads on, so they always leave it an eighth.
-        self.usage.bytes + unwritten * RECORD_BYTES >= budget
-            && self.queue.read_count() * RECORD_BYTES >= budget / 8
+        self.usage.bytes + unwritten * RECORD_BYTES + cooling >= budget
+            && self.queue.read_count() * RECORD_BYTES + cooling >= budget / 8
     }
 
     /// Whether the rows of unsettled records with these sizes would fill the budget of an outline.
@@ -82,6 +82,13 @@ impl ConsumerGroup {
     /// Says so if the budget keeps the queue from reading.
     pub fn budget_throttle(&self) -> Option<String> {
         self.is_budget_full().then(|| {
+            if self.queue.cooldowns.size_bytes() > self.usage.bytes {
+                return format!(
+                    "{} keys within their interval fill the queue's budget of {} bytes, so it reads no further: shorten the key interval",
+                    self.queue.cooldowns.len(),
+                    self.budget()
+                );
+            }
             format!(
                 "{} unsettled records fill the queue's budget of {} bytes, so it reads no further: settle or cancel some, or give scheduled records a topic and a queue of their own",
                 self.queue.len(),

@@ -100,39 +100,47 @@ impl ConsumerGroup {
     pub fn dead(&self, last: PartitionId) -> impl Iterator<Item = Dead> {
         let later = self.queue.dead().skip_while(move |at| at.0 <= last);
         let turns = later.chain(self.queue.dead().take_while(move |at| at.0 <= last));
-        turns.filter_map(|at| {
-            let record = self.queue.record(at);
-            let State::Dead(death) = &record.state else {
-                return None;
-            };
-            Some(Dead {
-                topic: self.partitions[&at.0].topic.clone(),
-                partition: at.0,
-                offset: at.1,
-                size_bytes: record.size_bytes,
-                attempts: record.attempts,
-                due_ms: record.due_ms,
-                death: Death::clone(death),
-                letter: record.past().letter.map(|it| (self.letter_partition(), it)),
+        turns
+            .filter(|at| !self.transactions.pins_dead(*at))
+            .filter_map(|at| {
+                let record = self.queue.record(at);
+                let State::Dead(death) = &record.state else {
+                    return None;
+                };
+                Some(Dead {
+                    topic: self.partitions[&at.0].topic.clone(),
+                    partition: at.0,
+                    offset: at.1,
+                    size_bytes: record.size_bytes,
+                    attempts: record.attempts,
+                    due_ms: record.due_ms,
+                    death: Death::clone(death),
+                    letter: record.past().letter.map(|it| (self.letter_partition(), it)),
+                })
             })
-        })
     }
 
     /// The dead letters of these records are committed, or why not.
     pub fn dead_letters_written(&mut self, written: Result<&[Dead], String>) {
         for dead in written.iter().copied().flatten() {
-            let at = (dead.partition, dead.offset);
-            // A reset may have come in between, or a retry and another death.
-            if matches!(self.queue.state(at), Some(State::Dead(_)))
-                && self.queue.record(at).past().letter == dead.letter.map(|it| it.1)
-            {
-                self.end(at, RecordState::DeadLetter);
-                self.counts_mut().dead_letters += 1;
-            }
+            self.end_dead((dead.partition, dead.offset), dead.letter.map(|it| it.1));
         }
         self.dead_letter_failure = written.err();
         self.are_dead_letters_refused = false;
         self.revisions.progress += 1;
+    }
+
+    /// False if a reset has come since this death, or a retry and another death.
+    pub(super) fn awaits_letter(&self, at: At, earlier_letter: Option<i64>) -> bool {
+        matches!(self.queue.state(at), Some(State::Dead(_)))
+            && self.queue.record(at).past().letter == earlier_letter
+    }
+
+    pub(super) fn end_dead(&mut self, at: At, earlier_letter: Option<i64>) {
+        if self.awaits_letter(at, earlier_letter) {
+            self.end(at, RecordState::DeadLetter);
+            self.counts_mut().dead_letters += 1;
+        }
     }
 
     /// Dead letters cannot be written until somebody acts, for this reason.

@@ -5,7 +5,7 @@ use kelda_proto::{
     v1::{CreateGroupRequest, GroupMode, QueueConfig, SettingOverride},
 };
 
-use super::{ConsumerGroup, Defaults, Key, PartitionId, Refusal};
+use super::{ConsumerGroup, Defaults, Key, PartitionId, Refusal, settings::check_pacing};
 use crate::{catalog::Catalog, protocol};
 
 /// The name of the filter among the declared settings.
@@ -71,6 +71,8 @@ impl ConsumerGroup {
         if let Some(is_own) = self.find_created(request, id)? {
             return Ok(is_own);
         }
+        let priorities = request.priorities.as_ref();
+        check_pacing(request.mode(), priorities, request.key_interval_ms())?;
         let terms = GroupTerms {
             topics: request.topics.clone(),
             mode: request.mode,
@@ -81,6 +83,7 @@ impl ConsumerGroup {
         let mode = GroupMode::Log;
         self.open(&terms, Defaults { mode, starts }, catalog)?;
         (self.settings.create_id, self.settings.skip_damaged) = (id, request.skip_damaged);
+        self.pace(priorities, request.key_interval_ms);
         let named = named_settings(request.config, request.filter.is_some());
         self.declare(&named, &[], catalog);
         Ok(true)

@@ -84,7 +84,13 @@ impl Export {
                     }
                 }
                 Row::Generation(it) => header.kafka_protocol_type = Some(it.protocol_type),
-                Row::Settings(_) | Row::Member(_) | Row::Chunk(_) | Row::ClassicMember(_) => {}
+                Row::Settings(_)
+                | Row::Member(_)
+                | Row::Chunk(_)
+                | Row::Cooldown(_)
+                | Row::ClassicMember(_)
+                | Row::Stage(_)
+                | Row::UniqueJob(_) => {}
             }
         }
         let letters = catalog.topic(&format!("{name}{DEAD_LETTER_SUFFIX}"));
@@ -156,6 +162,8 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
         config: settings.config,
         paused: settings.paused,
         skip_damaged: settings.skip_damaged,
+        priorities: settings.priorities.clone(),
+        key_interval_ms: settings.key_interval_ms,
         filter: settings.filter.clone(),
         consumers: settings.consumers.clone(),
         declared: settings.declared.clone(),

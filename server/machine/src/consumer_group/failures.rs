@@ -9,6 +9,7 @@ use kelda_proto::v1::{DeadLetterReason, RedeliveryCause};
 use super::{
     ConsumerGroup, Death, Member,
     queue::{At, Record, State},
+    transactions::PIN_RENEWAL_MS,
 };
 
 /// Scheduled records that become due in one step. Very many may have the same time.
@@ -39,6 +40,10 @@ impl ConsumerGroup {
             .collect::<Vec<_>>()
         {
             match self.queue.record(at).state {
+                State::Leased { lease, .. } if self.transactions.pins_leased(at) => {
+                    let until_ms = self.now.steady_ms + PIN_RENEWAL_MS;
+                    self.queue.set_state(at, State::Leased { lease, until_ms });
+                }
                 State::Leased { lease, .. } => {
                     // Callers of Receive share a holder, but the leases of one call end together.
                     let call = (lease.holder == 0).then_some(until_ms);
@@ -104,6 +109,8 @@ impl ConsumerGroup {
         let doubled =
             i64::from(config.retry_delay_ms()) << record.attempts.saturating_sub(1).min(31);
         let delay_ms = delay_ms.unwrap_or(doubled.min(config.retry_delay_ms_max().into()));
+        let interval_ms = record.key.map_or(0, |_| self.settings.key_interval_ms);
+        let delay_ms = delay_ms.max(interval_ms.into());
         self.note_failure(death);
         let mut record = self.queue.take(at);
         if let State::Leased { lease, .. } = record.state {
@@ -141,16 +148,21 @@ impl ConsumerGroup {
 
     /// It counts as an attempt, since a record may be what killed the member.
     pub(super) fn fail_leases(&mut self, holder: u64) {
-        let held: Vec<_> = self.queue.held_by(holder, 0).collect();
         let blame = self.blame_of(holder);
-        for at in held {
+        for at in self.unpinned_of(holder) {
             self.fail(at, None, &DeadLetterReason::MemberLost.into(), blame);
         }
     }
 
     pub(super) fn release_leases(&mut self, holder: u64) {
-        for at in self.queue.held_by(holder, 0).collect::<Vec<_>>() {
+        for at in self.unpinned_of(holder) {
             self.release(at, 0);
         }
+    }
+
+    fn unpinned_of(&self, holder: u64) -> Vec<At> {
+        let held = self.queue.held_by(holder, 0);
+        held.filter(|at| !self.transactions.pins_leased(*at))
+            .collect()
     }
 }

@@ -194,6 +194,18 @@ impl ConsumerGroup {
                 }
                 self.put_consumer(consumer);
             }
+            let mut priorities = page.priorities.clone();
+            for it in priorities.iter_mut().flat_map(|it| &mut it.topics) {
+                it.topic = renamed(request, &it.topic).to_owned();
+            }
+            // As with declared settings, the values of an operator stay.
+            self.pace(
+                priorities
+                    .as_ref()
+                    .filter(|_| self.settings.priorities.is_none()),
+                Some(page.key_interval_ms)
+                    .filter(|it| *it > 0 && self.settings.key_interval_ms == 0),
+            );
             if let Some(protocol_type) = &page.kafka_protocol_type {
                 self.import_classic(protocol_type);
             }

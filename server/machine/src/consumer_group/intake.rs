@@ -64,6 +64,9 @@ impl ConsumerGroup {
             partition.end = log.end;
             self.revisions.progress += 1;
         }
+        if !self.queue.unread.contains(&id) {
+            self.await_read(id);
+        }
         self.note_unread(id);
     }
 

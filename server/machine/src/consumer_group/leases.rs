@@ -79,7 +79,8 @@ impl ConsumerGroup {
         let until_ms = self.now.steady_ms + i64::from(self.config().lease_ms());
         let mut left = credit;
         while left.records > 0 && left.bytes > 0 {
-            let selection = match self.offer(&self.taker(member, take)?) {
+            let taker = self.taker(member, take)?;
+            let selection = match self.offer(&taker) {
                 Some(Offer::Records(selection)) => selection,
                 Some(Offer::Drain) => {
                     self.draining = Some(holder);
@@ -87,6 +88,7 @@ impl ConsumerGroup {
                 }
                 None => break,
             };
+            let mut quantum = self.quantum(taker.topics, selection.id, credit.records);
             if !selection.suspects {
                 self.draining.take_if(|it| *it == holder);
             }
@@ -96,7 +98,7 @@ impl ConsumerGroup {
             };
             // A gateway reads a lease from one topic: that of its records, or that of the dead letters.
             let mut has_letters = None;
-            while left.records > 0
+            while left.records.min(quantum) > 0
                 && let Some(at) = self.next_of(selection)
             {
                 let record = self.queue.record(at);
@@ -111,15 +113,13 @@ impl ConsumerGroup {
                 if *has_letters.get_or_insert(is_letter) != is_letter {
                     break;
                 }
-                left = Credit {
-                    records: if selection.is_single() {
-                        0
-                    } else {
-                        left.records - 1
-                    },
-                    bytes: left.bytes - size_bytes,
-                };
-                self.deliver(at, lease, until_ms, &mut left);
+                if selection.is_single() {
+                    left.records = 1;
+                }
+                left.bytes -= size_bytes;
+                let records_max = left.records.min(quantum);
+                let count = self.deliver(at, (lease, until_ms), records_max, &mut left.bytes);
+                (left.records, quantum) = (left.records - count, quantum - count);
                 if self.lease_id != lease.id {
                     self.lease_id = lease.id;
                     self.note_turn(choice, at.0);
@@ -135,22 +135,26 @@ impl ConsumerGroup {
     }
 
     /// Leases a record. Its neighbours that were never delivered need no routing, and join it as far as the credit goes.
-    fn deliver(&mut self, at: At, lease: Lease, until_ms: i64, credit: &mut Credit) {
+    /// Returns the number of records.
+    fn deliver(
+        &mut self,
+        at: At,
+        (lease, until_ms): (Lease, i64),
+        records_max: i64,
+        bytes_left: &mut i64,
+    ) -> i64 {
         let first = self.queue.record(at);
         let (is_repeat, cause, needs_log) =
             (first.attempts > 0, first.past().cause, first.needs_log());
-        let (mut window, wall_ms) = (self.leases_left(at.0) - 1, self.now.wall_ms);
+        let records_max = records_max.min(self.leases_left(at.0));
+        let (mut count, wall_ms) = (1, self.now.wall_ms);
         self.queue.lease(at, lease, until_ms, |next| {
             let size_bytes = i64::from(next.size_bytes);
             let is_fresh = next.attempts == 0 && next.past.is_none() && !next.has_expired(wall_ms);
-            let joins = needs_log
-                && is_fresh
-                && window.min(credit.records) > 0
-                && size_bytes <= credit.bytes;
+            let joins = needs_log && is_fresh && count < records_max && size_bytes <= *bytes_left;
             if joins {
-                window -= 1;
-                credit.records -= 1;
-                credit.bytes -= size_bytes;
+                count += 1;
+                *bytes_left -= size_bytes;
             }
             joins
         });
@@ -164,6 +168,8 @@ impl ConsumerGroup {
             RedeliveryCause::Released => counts.redeliveries_released += 1,
             RedeliveryCause::Redriven => counts.redeliveries_redriven += 1,
         }
+        self.note_served(at.0, count);
+        count
     }
 
     /// The leases of a holder after the lease `after`: whole ones, until the credit is used.

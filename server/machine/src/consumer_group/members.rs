@@ -32,6 +32,8 @@ pub(super) struct Member {
     /// Whether it has said that it processes nothing any more.
     pub(super) has_left: bool,
     pub(super) health: Health,
+    /// As in `GroupNews`.
+    pub(super) last_stage: u64,
 }
 
 impl Member {
@@ -59,7 +61,7 @@ impl Member {
         includes(self.topics(), topic)
     }
 
-    fn is_session_of(&self, stream: &MemberStream) -> bool {
+    pub(super) fn is_session_of(&self, stream: &MemberStream) -> bool {
         self.stored
             .stream
             .as_ref()
@@ -143,7 +145,11 @@ impl ConsumerGroup {
         self.finish_revokes(id);
         let epoch = self.next_epoch();
         for partition in self.members[id].partitions.clone() {
-            self.position_mut(partition).epoch = epoch;
+            if self.transactions.pins_partition(partition) {
+                self.disown(partition);
+            } else {
+                self.position_mut(partition).epoch = epoch;
+            }
         }
         epoch
     }

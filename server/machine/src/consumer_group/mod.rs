@@ -5,7 +5,7 @@
 //! up to then are committed. Times, connections and the ends of logs are not stored.
 //!
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
-//! Members that speak Kafka's protocol are in `classic/`.
+//! Members that speak Kafka's protocol are in `classic/`, and the shares of transactions in `transactions/`.
 
 mod activity;
 mod assign;
@@ -16,6 +16,7 @@ mod charges;
 mod chunks;
 mod classic;
 mod consumers;
+mod cooldowns;
 mod damage;
 mod dead;
 mod declared;
@@ -32,9 +33,11 @@ mod members;
 mod offset_set;
 mod offsets;
 mod outline;
+mod priorities;
 mod queue;
 mod record;
 mod redrive;
+mod refusal;
 mod reset;
 mod retention;
 mod routing;
@@ -48,6 +51,8 @@ mod submit;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod transactions;
+mod unique;
 mod unreported;
 mod views;
 
@@ -75,9 +80,11 @@ use kelda_proto::{
 use kelda_types::{PartitionNumber, TopicId};
 pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use members::Member;
+pub use offsets::METADATA_BYTES_MAX;
 pub use outline::Outline;
 use queue::Queue;
 pub use redrive::{REDRIVEN_RANGES_MAX, Rival, join_ranges};
+pub use refusal::Refusal;
 pub use retention::Eviction;
 use rows::Key;
 pub use rows::{are_counters, summary};
@@ -85,10 +92,9 @@ pub use settings::Defaults;
 pub use stalls::{STALL_PATIENCE_MS, Surroundings};
 pub use submit::DETAIL_BYTES_MAX;
 pub use topics::{includes, selected};
+pub use transactions::staged_transactions;
 pub use unreported::Unreported;
 pub use views::most_lagging;
-
-use super::table;
 
 /// After a change of the coordinator, sessions and leases last at least this long, as nobody could renew them meanwhile.
 const GRACE_MS: i64 = 5000;
@@ -124,9 +130,11 @@ pub struct ConsumerGroup {
     /// Why partitions of its topics are left out, if some are.
     left_out: Option<Refusal>,
     queue: Queue,
+    unique: unique::UniqueKeys,
     /// The partition of the last lease, by a hash of its caller's topics. With one turn for all, a caller with other topics
     /// would send the rest back to their first partition again and again.
     last_leased: BTreeMap<u64, PartitionId>,
+    fair_queue: priorities::FairQueue,
     /// Those that no member has heard of.
     gaps: Vec<GroupGap>,
     unpaid: charges::Unpaid,
@@ -145,6 +153,7 @@ pub struct ConsumerGroup {
     redriven: Redriven,
     history: GroupHistory,
     staged: staged::Staged,
+    transactions: transactions::Stages,
     /// These two as in their row.
     wake_ms: Option<i64>,
     letter_offset: Option<i64>,
@@ -185,83 +194,6 @@ pub struct Revisions {
     pub progress: u64,
 }
 
-/// Why a consumer group does not do what it is asked. The message follows its name.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages say it")]
-pub enum Refusal {
-    #[error("does not exist: list the consumer groups, or create it by consuming a topic")]
-    Unknown,
-    #[error("exists already: use it, change it, or choose another name")]
-    Exists,
-    #[error("has the mode {0}, which cannot change: use that mode, or another name")]
-    OtherMode(GroupMode),
-    #[error(
-        "has the mode log, but dead letters, retries, leases, pauses and their settings need a queue: name a queue, or create one under another name"
-    )]
-    NoQueue,
-    #[error(
-        "is a queue, which has no committed offsets: describe it to see its position, or reset it to move it"
-    )]
-    NoOffsets,
-    #[error("does not exist, and has a configuration only as a queue: name a queue mode")]
-    NoMode,
-    #[error(
-        "reads other topics: leave the topics out, change those of the consumer group, or use another name"
-    )]
-    OtherTopics,
-    #[error(
-        "does not have this filter: leave the filter out, change that of the consumer group, or use another name"
-    )]
-    OtherFilter,
-    /// [`Refusal::OtherFilter`] with both filters. The gateway words it, since it knows what its caller may see.
-    #[error("{0}")]
-    FilterMismatch(String),
-    #[error("has no topics yet: name them")]
-    NoTopics,
-    #[error("does not read this topic and partition: describe it to see which it reads")]
-    NotRead,
-    #[error(
-        "has members or leases: stop its members, and wait until their sessions and leases end"
-    )]
-    Active,
-    #[error(
-        "has members that use Kafka's protocol, so it takes no other members and no filter: stop them first, or use another name"
-    )]
-    KafkaMembers,
-    #[error(
-        "has dead letters that are not written yet: describe it to see why, or force a reset to drop them"
-    )]
-    DeadLettersUnwritten,
-    #[error("has ended the session of this stream, because {0}: subscribe again")]
-    SessionEnded(&'static str),
-    #[error(
-        "has another member with this instance id: stop this one, and give each process its own id"
-    )]
-    Fenced,
-    #[error(
-        "does not let this member own the partition in this epoch: stop processing its records"
-    )]
-    StaleEpoch,
-    #[error("has not leased the record to this caller, or the lease has ended: stop processing it")]
-    LeaseLost,
-    #[error("cannot cancel the record: it has no deliver_at_ms, or that time has come")]
-    NotScheduled,
-    #[error(
-        "no longer reads the topic of a dead letter, or that topic was replaced: redrive it to a topic, or purge it"
-    )]
-    SourceGone,
-    #[error(
-        "has another record at the offset of a dead letter: retry it when the workers have finished that one, or redrive it to a topic"
-    )]
-    OffsetTaken,
-    #[error(
-        "would exceed its budget of {limit} bytes for unsettled records: let its members settle some, then try again"
-    )]
-    BudgetFull { limit: usize },
-    #[error("would exceed the limit of {limit} {what}: use fewer, or delete some first")]
-    Limit { what: &'static str, limit: usize },
-}
-
 #[derive(Clone, Debug, Default)]
 struct Partition {
     topic: String,
@@ -277,6 +209,8 @@ struct Partition {
     stall: StallReason,
     /// Whether its leader does not respond. Then its records are not leased, as no gateway could read them.
     is_unreachable: bool,
+    /// Lower ranks wait for its unread records until then. `None`: nothing is known of its log.
+    awaited_until_ms: Option<i64>,
 }
 
 /// Why partitions may have to move.
@@ -288,19 +222,6 @@ enum Balance {
     Freed,
     /// Members or partitions have changed.
     Changed,
-}
-
-impl Refusal {
-    /// The table is full.
-    pub const TABLE_FULL: Self = Self::Limit {
-        what: "bytes for the consumer groups of its coordinator",
-        limit: table::BYTES_MAX,
-    };
-    /// The node is full.
-    pub const NODE_FULL: Self = Self::Limit {
-        what: "partitions for the active consumer groups of a node",
-        limit: NODE_PARTITIONS_MAX,
-    };
 }
 
 impl Partition {
@@ -324,6 +245,8 @@ impl ConsumerGroup {
     /// Sets the time and the table's size for the calls that follow. Ends the leases and delays that are over.
     pub fn advance(&mut self, now: Now, table_bytes: usize) {
         (self.now, self.table_bytes) = (now, table_bytes);
+        let interval_ms = self.settings.key_interval_ms;
+        self.queue.cooldowns.advance(now, interval_ms);
         self.end_timers();
     }
 
@@ -337,6 +260,7 @@ impl ConsumerGroup {
     pub fn tick(&mut self, rack_of: impl Fn(&str, PartitionNumber) -> String) {
         self.expire_members();
         self.tick_classic();
+        self.tick_transactions();
         self.rebalance(&rack_of);
     }
 
@@ -346,6 +270,9 @@ impl ConsumerGroup {
         let timer = self.queue.first_timer().map(|(until_ms, _)| until_ms);
         let steady = sessions.chain(self.revoking.values().copied()).chain(timer);
         let steady = steady.chain(self.classic.next_deadline_ms());
+        let steady = steady.chain(self.transactions.next_deadline_ms());
+        let cooldown = self.queue.cooldowns.first_end_ms();
+        let steady = steady.chain(cooldown.filter(|_| self.is_budget_full()));
         let scheduled = self.queue.first_scheduled();
         let scheduled = scheduled.map(|(due_ms, _)| due_ms.saturating_sub(self.now.wall_ms));
         let left = steady.map(|until_ms| until_ms - self.now.steady_ms);
@@ -431,7 +358,8 @@ impl ConsumerGroup {
         self.now.wall_ms.clamp(1, 1 << 42).cast_unsigned() * 1000
     }
 
-    fn check_exists(&self) -> Result<(), Refusal> {
+    /// Fails unless it exists.
+    pub fn check_exists(&self) -> Result<(), Refusal> {
         if self.exists() {
             Ok(())
         } else {

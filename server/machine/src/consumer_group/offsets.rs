@@ -5,6 +5,8 @@ use kelda_proto::v1::{GroupMode, GroupOffset};
 use super::{ConsumerGroup, PartitionId, Refusal, rows::is_counter, selected};
 use crate::catalog::Catalog;
 
+/// Most bytes of metadata that a client may store with an offset.
+pub const METADATA_BYTES_MAX: usize = 1024;
 /// Bytes of metadata that an offset may have when the table is full.
 const METADATA_BYTES_MIN: usize = 32;
 
@@ -31,17 +33,37 @@ impl ConsumerGroup {
         }) else {
             return false;
         };
-        let moves = self.partitions[&id].stored.offset < Some(offset.offset);
-        self.activity.commits += i64::from(moves);
-        // A call that was given up may still come after a later one.
-        if self.partitions[&id].stored.offset <= Some(offset.offset) {
-            self.store_offset(id, offset.offset, &offset.metadata);
-        }
+        self.advance_offset(id, offset.offset, &offset.metadata);
         true
+    }
+
+    /// Commits an offset unless the stored one is higher: a call that was given up may still come after a later one.
+    pub(super) fn advance_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {
+        let stored = self.partitions[&id].stored.offset;
+        self.activity.commits += i64::from(stored < Some(offset));
+        if stored <= Some(offset) {
+            self.store_offset(id, offset, metadata);
+        }
     }
 
     /// Stores all offsets or none, without a member. Creates the consumer group if it does not exist.
     pub fn commit_offsets(
+        &mut self,
+        offsets: &[GroupOffset],
+        catalog: &Catalog,
+    ) -> Result<(), Refusal> {
+        self.admit_offsets(offsets, catalog)?;
+        let ids = self
+            .find_all(offsets)
+            .ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
+        for (id, offset) in ids.into_iter().zip(offsets) {
+            self.set_offset(id, offset.offset, &offset.metadata);
+        }
+        Ok(())
+    }
+
+    /// Checks offsets of a caller that is no member, and gains their topics if it may.
+    pub(super) fn admit_offsets(
         &mut self,
         offsets: &[GroupOffset],
         catalog: &Catalog,
@@ -55,19 +77,17 @@ impl ConsumerGroup {
             return Err(Refusal::NotRead);
         }
         self.check_metadata(offsets)?;
-        let find_all = |group: &Self| {
-            let found = offsets.iter().map(|it| group.find(&it.topic, it.partition));
-            found.collect::<Option<Vec<_>>>()
-        };
-        if !self.has_topics() && find_all(self).is_none() {
+        if !self.has_topics() && self.find_all(offsets).is_none() {
             self.track_topics(offsets.iter().map(|it| it.topic.clone()).collect(), catalog)?;
         }
-        let ids =
-            find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
-        for (id, offset) in ids.into_iter().zip(offsets) {
-            self.set_offset(id, offset);
-        }
         Ok(())
+    }
+
+    fn find_all(&self, offsets: &[GroupOffset]) -> Option<Vec<PartitionId>> {
+        offsets
+            .iter()
+            .map(|it| self.find(&it.topic, it.partition))
+            .collect()
     }
 
     /// Gains topics while it names none itself. Creates the consumer group if it does not exist.
@@ -86,11 +106,11 @@ impl ConsumerGroup {
     }
 
     /// Commits an offset, which may be lower than the stored one.
-    pub(super) fn set_offset(&mut self, id: PartitionId, offset: &GroupOffset) {
-        let moves = self.partitions[&id].stored.offset != Some(offset.offset);
+    pub(super) fn set_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {
+        let moves = self.partitions[&id].stored.offset != Some(offset);
         self.activity.commits += i64::from(moves);
         let before = self.partitions[&id].next();
-        self.store_offset(id, offset.offset, &offset.metadata);
+        self.store_offset(id, offset, metadata);
         if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
             self.forget_from(id, next);
             let position = self.position_mut(id);

@@ -19,6 +19,7 @@ use kelda_proto::internal::v1::QueueSummary;
 pub(super) use super::record::{Class, Lease, Past, Record, State};
 use super::{
     PartitionId,
+    cooldowns::Cooldowns,
     offset_set::{OffsetSet, Offsets},
     runs::{Run, Runs},
 };
@@ -57,6 +58,7 @@ pub(super) struct Queue {
     timers: OffsetSet<(i64, PartitionId)>,
     dead: BTreeSet<At>,
     tallies: BTreeMap<PartitionId, Tally>,
+    pub(super) cooldowns: Cooldowns,
     /// Partitions whose log has records that the queue has not read.
     pub(super) unread: BTreeSet<PartitionId>,
     /// The first offsets of the rows that have changed.
@@ -230,12 +232,8 @@ impl Queue {
         if let Some(later) = holder.filter(|offset| *offset > at.1) {
             self.changed.insert(chunk_of((at.0, later)));
         }
-        let is_held = holder.is_some();
-        record.state = if is_held {
-            State::Blocked
-        } else {
-            State::Ready
-        };
+        record.state = holder.map_or(State::Ready, |_| State::Blocked);
+        let is_held = holder.is_some() || self.cooldowns.delay(at.0, &mut record);
         added.add(at, &record);
         self.index_record(at, &record, true);
         let old = self.records.insert(at, record);
@@ -260,6 +258,7 @@ impl Queue {
     }
 
     fn unblock_next(&mut self, at: At, finished: &Record) {
+        self.cooldowns.begin(at.0, finished);
         if let Some(key) = finished.key
             && let Some(&(next_key, next)) = self.blocked.range((key, (at.0, 0))..).next()
             && (next_key, next.0) == (key, at.0)
@@ -288,8 +287,12 @@ impl Queue {
         }
         let mut run = Run::of(at, record);
         record.state = State::Ready;
+        if self.cooldowns.delay(at.0, record) {
+            self.changed.insert(chunk_of(at));
+        }
+        let state = record.state.clone();
         self.index_run(&run, false);
-        run.state = State::Ready;
+        run.state = state;
         self.index_run(&run, true);
         self.blocked.remove(&(key, at));
         self.unblocked.insert(run.chunk());
@@ -300,6 +303,7 @@ impl Queue {
             self.take(at);
         }
         self.tallies.remove(&id);
+        self.cooldowns.clear(id);
         self.unread.remove(&id);
     }
 

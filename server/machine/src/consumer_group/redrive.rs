@@ -40,6 +40,16 @@ impl ConsumerGroup {
     /// Adds to the dead letters that are redriven, and returns all of that dead-letter topic. Those of an older one are forgotten.
     pub fn add_redriven(&mut self, added: &Redriven) -> Result<Redriven, Refusal> {
         self.check_mode(self.is_queue())?;
+        let mut all = self.with_redriven(added);
+        self.check_range_count(&all)?;
+        self.store_redriven(&all);
+        if all.topic_id == self.redriven.topic_id {
+            all.needed_offset = self.needed_letter_offset();
+        }
+        Ok(all)
+    }
+
+    pub(super) fn with_redriven(&self, added: &Redriven) -> Redriven {
         let mut all = Redriven {
             needed_offset: None,
             ..added.clone()
@@ -48,10 +58,19 @@ impl ConsumerGroup {
             all.ranges.extend(&self.redriven.ranges);
         }
         join_ranges(&mut all.ranges);
-        if all.ranges.len() > REDRIVEN_RANGES_MAX {
+        all
+    }
+
+    /// Transactions that were staged side by side may have passed the limit together.
+    pub(super) fn check_range_count(&self, all: &Redriven) -> Result<(), Refusal> {
+        if all.ranges.len() > REDRIVEN_RANGES_MAX.max(self.redriven.ranges.len()) {
             return Err(Refusal::TOO_MANY_RANGES);
         }
-        if !all.ranges.is_empty() && all.topic_id >= self.redriven.topic_id && all != self.redriven
+        Ok(())
+    }
+
+    pub(super) fn store_redriven(&mut self, all: &Redriven) {
+        if !all.ranges.is_empty() && all.topic_id >= self.redriven.topic_id && *all != self.redriven
         {
             if all.topic_id != self.redriven.topic_id {
                 self.switch_dead_letters(all.topic_id);
@@ -59,10 +78,6 @@ impl ConsumerGroup {
             self.redriven = all.clone();
             self.changed.insert(Key::Redriven);
         }
-        if all.topic_id == self.redriven.topic_id {
-            all.needed_offset = self.needed_letter_offset();
-        }
-        Ok(all)
     }
 
     /// Gives up all that refers to the old dead-letter topic.
@@ -96,6 +111,10 @@ impl ConsumerGroup {
         };
         if retry.topic_id < self.redriven.topic_id || !retry.letters.iter().all(is_read) {
             return Err(Refusal::SourceGone);
+        }
+        let mut ranges = retry.letters.iter().filter_map(|it| it.range);
+        if ranges.any(|it| self.transactions.pins_letters(retry.topic_id, it)) {
+            return Err(Refusal::Pinned);
         }
         self.check_budget()?;
         let new = retry.letters.iter().filter(|it| self.is_new(retry, it));

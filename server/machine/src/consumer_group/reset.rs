@@ -71,6 +71,9 @@ impl ConsumerGroup {
                 resets.push(planned);
             }
         }
+        if !reset.dry_run {
+            self.unpin(&targets.iter().map(|it| it.0).collect());
+        }
         Ok(resets)
     }
 

@@ -57,7 +57,7 @@ pub(super) enum Offer {
 /// The ready records of one partition that a caller may get.
 #[derive(Clone, Copy)]
 pub(super) struct Selection {
-    id: PartitionId,
+    pub(super) id: PartitionId,
     /// Only suspects, or none.
     pub(super) suspects: bool,
     /// Not those that this holder has failed.
@@ -147,7 +147,8 @@ impl ConsumerGroup {
         };
         self.has_offer()
             && (self.members.values().any(|it| it.health.is_failing())
-                || self.leasable().any(has_retry))
+                || self.leasable().any(has_retry)
+                || self.awaited_rank(None).is_some())
     }
 
     pub(super) fn taker<'a>(
@@ -174,8 +175,11 @@ impl ConsumerGroup {
             return None;
         }
         let first = |suspects| {
-            self.turns(taker)
-                .find_map(|id| self.select(taker, id, suspects))
+            let select = |id| self.select(taker, id, suspects);
+            match self.turns_by_priority(taker.topics) {
+                Some(turns) => turns.filter(|id| self.can_lease(*id)).find_map(select),
+                None => self.turns(taker).find_map(select),
+            }
         };
         if self.queue.has_ready_suspects()
             && let Some(suspects) = first(true)

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{BufMut as _, Bytes};
 use kelda_proto::{
     internal::v1::{
-        GroupCounters, GroupRow, StoredMember, StoredPosition, TableRow, group_row::Row,
+        GroupCounters, GroupRow, StoredMember, StoredPosition, TableRow, TransactionId,
+        group_row::Row,
     },
     v1,
 };
@@ -14,7 +15,7 @@ use prost::{Message as _, encoding};
 
 use super::{
     Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, classic,
-    queue::At, views,
+    cooldowns::KeyId, queue::At, transactions::stage_key, views,
 };
 use crate::{Invalid, ensure, protocol, table::Rows};
 
@@ -30,6 +31,9 @@ pub(super) enum Key {
     History,
     Generation,
     ClassicMember(String),
+    Stage(TransactionId),
+    UniqueJob(Bytes),
+    Cooldown(KeyId),
 }
 
 impl Key {
@@ -50,6 +54,9 @@ impl Key {
             Self::History => vec![7],
             Self::Generation => vec![8],
             Self::ClassicMember(id) => [&[9], id.as_bytes()].concat(),
+            Self::Stage(id) => stage_key(*id),
+            Self::UniqueJob(hash) => [&[13], &hash[..]].concat(),
+            Self::Cooldown((id, key)) => [&of_partition(14, id)[..], &key.to_be_bytes()].concat(),
         })
     }
 }
@@ -185,7 +192,11 @@ fn as_version_1(mut row: Row) -> Option<Row> {
                 (it.cause, it.failed_by, it.is_suspect, it.waited_ms) = Default::default();
             }
         }
-        Row::History(_) | Row::Generation(_) | Row::ClassicMember(_) => return None,
+        Row::History(_)
+        | Row::Cooldown(_)
+        | Row::Generation(_)
+        | Row::ClassicMember(_)
+        | Row::Stage(_) | Row::UniqueJob(_) => return None,
     }
     Some(row)
 }
@@ -193,12 +204,15 @@ fn as_version_1(mut row: Row) -> Option<Row> {
 impl ConsumerGroup {
     /// Whether rows have changed since [`ConsumerGroup::changes`].
     pub fn has_changes(&self) -> bool {
-        !self.changed.is_empty() || !self.queue.changed.is_empty()
+        !self.changed.is_empty()
+            || !self.queue.changed.is_empty()
+            || !self.queue.cooldowns.changed.is_empty()
     }
 
     /// The rows that have changed since the last call, each once. They must be written together.
     pub fn changes(&mut self) -> Vec<TableRow> {
         self.revisions.progress += u64::from(self.has_changes());
+        self.free_unique_keys();
         let unblocked = std::mem::take(&mut self.queue.unblocked);
         if !self.settings.is_version_2 {
             self.queue.changed.extend(unblocked);
@@ -207,6 +221,9 @@ impl ConsumerGroup {
         touched.dedup();
         self.summarize(&touched);
         self.note_progress();
+        let cooldowns = std::mem::take(&mut self.queue.cooldowns.changed);
+        self.changed
+            .extend(cooldowns.into_iter().map(Key::Cooldown));
         let chunks = std::mem::take(&mut self.queue.changed)
             .into_iter()
             .map(Key::Chunk);
@@ -268,12 +285,15 @@ impl ConsumerGroup {
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
             Key::Chunk(first) => Row::Chunk(self.chunk(*first)?),
+            Key::UniqueJob(hash) => Row::UniqueJob(self.unique.row(hash)?),
+            Key::Cooldown(key) => Row::Cooldown(self.queue.cooldowns.row(*key)?),
             Key::Redriven => Row::Redriven(self.redriven.clone()),
             Key::History if self.history.ranges.is_empty() => return None,
             Key::History => Row::History(self.history.clone()),
             Key::Generation if !self.classic.is_used() => return None,
             Key::Generation => Row::Generation(self.classic.generation.clone()),
             Key::ClassicMember(id) => Row::ClassicMember(self.classic.stored_member(id)?),
+            Key::Stage(id) => Row::Stage(self.transactions.get(*id)?.clone()),
         })
     }
 
@@ -310,8 +330,11 @@ impl ConsumerGroup {
                 }
                 Row::Counters(counters) => group.restore_counters(counters)?,
                 Row::Member(member) => group.restore_member(member)?,
+                Row::UniqueJob(it) => group.unique.restore(it)?,
+                Row::Cooldown(it) => group.queue.cooldowns.restore(it, now),
                 Row::Generation(it) => group.classic.restore_generation(it, now),
                 Row::ClassicMember(it) => group.classic.restore_member(it, now),
+                Row::Stage(it) => group.restore_stage(it)?,
                 Row::Position(it) if restoring.contains(&it.topic_id) => {
                     group.staged.put_position(it)
                 }

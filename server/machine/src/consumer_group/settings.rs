@@ -2,7 +2,10 @@
 
 use kelda_proto::{
     internal::v1::GroupTerms,
-    v1::{self, GroupMode, QueueConfig, RecordState, ThrottleReason, UpdateGroupRequest},
+    v1::{
+        self, GroupMode, QueueConfig, QueuePriorities, RecordState, ThrottleReason,
+        UpdateGroupRequest,
+    },
 };
 
 use super::{
@@ -27,6 +30,22 @@ pub struct Defaults<'a> {
     pub mode: GroupMode,
     /// Where it starts in the topics that it gains; in other partitions at the oldest record.
     pub starts: &'a [(PartitionId, i64)],
+}
+
+/// Fails unless a consumer group of this mode can have these settings.
+pub(super) fn check_pacing(
+    mode: GroupMode,
+    priorities: Option<&QueuePriorities>,
+    key_interval_ms: i32,
+) -> Result<(), Refusal> {
+    let is_queue = matches!(mode, GroupMode::Queue | GroupMode::QueueByKey);
+    if key_interval_ms > 0 && mode != GroupMode::QueueByKey {
+        Err(Refusal::NotByKey)
+    } else if !is_queue && priorities.is_some_and(|it| !it.topics.is_empty()) {
+        Err(Refusal::NoQueue)
+    } else {
+        Ok(())
+    }
 }
 
 impl ConsumerGroup {
@@ -162,6 +181,11 @@ impl ConsumerGroup {
         self.check_mode(
             self.is_queue() || (config == QueueConfig::default() && change.paused.is_none()),
         )?;
+        check_pacing(
+            self.settings.mode(),
+            change.priorities.as_ref(),
+            change.key_interval_ms(),
+        )?;
         if !change.filter().is_empty() {
             self.check_no_classic_members()?;
         }
@@ -206,6 +230,7 @@ impl ConsumerGroup {
         }
         let named = named_settings(change.config, change.filter.is_some());
         self.declare(&named, &change.undeclare, catalog);
+        self.pace(change.priorities.as_ref(), change.key_interval_ms);
         if let Some(skips) = change.skip_damaged {
             self.settings.skip_damaged = skips;
             self.changed.insert(Key::Settings);
@@ -214,6 +239,20 @@ impl ConsumerGroup {
             Some(true) => self.set_paused(ThrottleReason::Paused),
             Some(false) => self.set_paused(ThrottleReason::Unspecified),
             None => {}
+        }
+    }
+
+    /// Changes those that are given.
+    pub(super) fn pace(
+        &mut self,
+        priorities: Option<&QueuePriorities>,
+        key_interval_ms: Option<i32>,
+    ) {
+        if let Some(priorities) = priorities {
+            self.set_priorities(priorities);
+        }
+        if let Some(interval_ms) = key_interval_ms {
+            self.set_key_interval(interval_ms);
         }
     }
 
@@ -233,8 +272,11 @@ impl ConsumerGroup {
         self.check_exists()?;
         self.check_inactive()?;
         self.keep_topics(&[]);
+        self.free_unique_keys();
         self.forget_classic();
         self.changed.extend(self.staged.keys());
+        self.changed
+            .extend(self.transactions.ids().into_iter().map(Key::Stage));
         self.changed
             .extend([Key::Settings, Key::Counters, Key::Redriven, Key::History]);
         *self = Self {

@@ -144,9 +144,12 @@ impl ConsumerGroup {
             if is_extension && settling.repeats == 0 {
                 return (taken, false);
             }
-            let held = self
+            let mut held = self
                 .queue
                 .held_in(lease, id, range.clone().unwrap_or(0..i64::MAX));
+            if !is_extension && self.has_stages() {
+                held.retain(|at| !self.transactions.pins_leased(*at));
+            }
             is_all &= range.map_or(!held.is_empty(), |range| {
                 self.is_settled_but(id, range, held.len())
             });
@@ -188,6 +191,16 @@ impl ConsumerGroup {
             && self.queue.range(id, range).nth(unsettled).is_none()
     }
 
+    /// The caller MUST take `acked` out of the indexes of the queue.
+    pub(super) fn ack(&mut self, at: At, acked: &mut Runs) {
+        if !self.queue.finish_with(acked, at).needs_log() {
+            // The history has it as a dead letter.
+            self.remember(at.0, at.1..at.1 + 1, RecordState::Done);
+        }
+        self.counts_mut().acked += 1;
+        self.count_for_breaker(false);
+    }
+
     fn act(
         &mut self,
         at: At,
@@ -199,14 +212,7 @@ impl ConsumerGroup {
         let duration_ms = settlement.duration_ms.map(|it| it.clamp(0, DELAY_MS_MAX));
         let death = |group: &Self, reason| group.death(at.0, reason, &settlement.detail);
         match settlement.action() {
-            SettleAction::Ack => {
-                if !self.queue.finish_with(acked, at).needs_log() {
-                    // The history has it as a dead letter.
-                    self.remember(at.0, at.1..at.1 + 1, RecordState::Done);
-                }
-                self.counts_mut().acked += 1;
-                self.count_for_breaker(false);
-            }
+            SettleAction::Ack => self.ack(at, acked),
             SettleAction::Nack => self.fail(
                 at,
                 duration_ms,

@@ -237,7 +237,8 @@ impl ConsumerGroup {
         let gone = self
             .partitions()
             .filter(|(id, name)| names.get(*name) != Some(&id.topic.0));
-        for id in gone.map(|(id, _)| id).collect::<Vec<_>>() {
+        let gone: BTreeSet<_> = gone.map(|(id, _)| id).collect();
+        for id in gone.iter().copied() {
             self.disown(id);
             self.queue.clear(id);
             self.forget_from(id, 0);
@@ -245,6 +246,7 @@ impl ConsumerGroup {
             self.schedule_cleanup();
             self.partitions_changed();
         }
+        self.unpin(&gone);
         self.settings.topic_ids = names;
         true
     }

@@ -50,6 +50,8 @@ pub(super) fn summary(
         member_count: (members + generation.member_count as usize) as i32,
         kafka: classic::summary(settings, generation),
         skip_damaged: settings.skip_damaged,
+        priorities: settings.priorities.clone(),
+        key_interval_ms: Some(settings.key_interval_ms).filter(|it| *it > 0),
         filter: settings.filter.clone(),
         declared: settings.declared.clone(),
         paused: settings.paused() != ThrottleReason::Unspecified,
@@ -78,7 +80,7 @@ impl ConsumerGroup {
             State::Leased { until_ms, .. } => Some(until_ms - self.now.steady_ms),
             _ => None,
         });
-        let lease_left_ms = left.min();
+        let (lease_left_ms, last_stage) = (left.min(), member.last_stage);
         let (topics, failing) = (member.topics().cloned(), self.failing_throttle(member));
         self.progress.retain(|it| self.now.steady_ms < it.until_ms);
         let recent = self.progress.iter().position(|it| it.topics == topics);
@@ -88,6 +90,7 @@ impl ConsumerGroup {
         });
         let mut news = self.progress[index].news.clone();
         news.throttles.extend(failing);
+        news.last_stage = last_stage;
         news.heartbeat.get_or_insert_default().lease_left_ms = lease_left_ms;
         Ok(news)
     }
@@ -125,6 +128,7 @@ impl ConsumerGroup {
                 timeout_ms: (until_ms - self.now.steady_ms).max(0),
             }),
             heartbeat: None,
+            last_stage: member.last_stage,
             throttles,
         }
     }

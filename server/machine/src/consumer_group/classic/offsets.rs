@@ -14,7 +14,7 @@ use kelda_proto::{
 use super::{CONSUMER, ConsumerGroup, Key, Outcome, Refusal, itemized};
 use crate::{
     catalog::Catalog,
-    consumer_group::{includes, rows::is_counter},
+    consumer_group::{PartitionId, includes, rows::is_counter},
 };
 
 impl ConsumerGroup {
@@ -25,13 +25,16 @@ impl ConsumerGroup {
         commit: &ClassicOffsets,
         catalog: &Catalog,
     ) -> Outcome {
-        self.check_committer(caller)?;
+        match commit.transaction {
+            Some(_) => self.check_stager(caller)?,
+            None => self.check_committer(caller)?,
+        }
         let offsets = &commit.offsets;
         let rewinds = |it: &GroupOffset| {
             let id = self.find(&it.topic, it.partition);
             id.is_some_and(|id| self.partitions[&id].stored.offset > Some(it.offset))
         };
-        if !commit.may_rewind && offsets.iter().any(rewinds) {
+        if !commit.may_rewind && commit.transaction.is_none() && offsets.iter().any(rewinds) {
             return Err(ClassicRefusal::Rewinds);
         }
         self.check_metadata(offsets).map_err(|it| limit(&it))?;
@@ -52,18 +55,54 @@ impl ConsumerGroup {
         if self.exists() && !self.classic.is_used() {
             self.generation_mut().set_state(ClassicState::Empty);
         }
-        Ok(Some(itemized(offsets.iter().map(|offset| {
+        let mut taken = Vec::new();
+        let response = itemized(offsets.iter().map(|offset| {
             check(offset)?;
-            if offset.offset < 0 {
-                self.delete_offset(offset);
-            } else if let Some(id) = self.find(&offset.topic, offset.partition) {
-                self.set_offset(id, offset);
-            } else {
+            if let Some(id) = self.find(&offset.topic, offset.partition) {
+                taken.push((id, offset));
+            } else if offset.offset >= 0 {
                 gained?;
                 return Err(self.left_out.as_ref().map_or(ClassicRefusal::Full, limit));
             }
             Ok(())
-        }))))
+        }));
+        if let Some(id) = commit.transaction.filter(|_| !taken.is_empty()) {
+            self.stage_classic(id, &taken)
+                .map_err(|_| ClassicRefusal::Full)?;
+        } else {
+            for (id, offset) in taken {
+                self.store_classic_offset(id, offset.offset, &offset.metadata);
+            }
+        }
+        Ok(Some(response))
+    }
+
+    /// A negative offset deletes the stored one.
+    pub(in crate::consumer_group) fn store_classic_offset(
+        &mut self,
+        id: PartitionId,
+        offset: i64,
+        metadata: &str,
+    ) {
+        if offset < 0 {
+            self.delete_offset(id);
+        } else {
+            self.set_offset(id, offset, metadata);
+        }
+    }
+
+    /// A producer stages offsets for its consumer. Before KIP-447 it names none, and only its own epoch fences it.
+    fn check_stager(&mut self, caller: &ClassicCaller) -> Result<(), ClassicRefusal> {
+        if !self.members.is_empty() {
+            return Err(ClassicRefusal::NotEmpty);
+        }
+        if caller.generation < 0 && caller.member_id.is_empty() {
+            // A static member that has lost its partitions names only its instance.
+            if caller.instance_id.is_none() || self.member_count() == 0 {
+                return Ok(());
+            }
+        }
+        self.classic.hear(caller, self.now).map(drop)
     }
 
     fn check_committer(&mut self, caller: &ClassicCaller) -> Result<(), ClassicRefusal> {
@@ -97,18 +136,19 @@ impl ConsumerGroup {
             if subscribed.contains(&offset.topic) {
                 return Err(ClassicRefusal::Subscribed);
             }
-            self.delete_offset(offset);
+            if let Some(id) = self.find(&offset.topic, offset.partition) {
+                self.delete_offset(id);
+            }
             Ok(())
         }));
         self.drop_unused_topics();
         Ok(Some(response))
     }
 
-    fn delete_offset(&mut self, offset: &GroupOffset) {
-        let id = self.find(&offset.topic, offset.partition);
-        let Some(id) = id.filter(|id| self.partitions[id].stored.offset.is_some()) else {
+    fn delete_offset(&mut self, id: PartitionId) {
+        if self.partitions[&id].stored.offset.is_none() {
             return;
-        };
+        }
         self.forget_from(id, 0);
         let position = self.position_mut(id);
         // Without a position, the records that the log has deleted already do not count as lost.
@@ -157,7 +197,8 @@ impl ConsumerGroup {
             .partitions
             .values()
             .filter(|it| it.stored.offset.is_some());
-        let committed = BTreeSet::from_iter(committed.map(|it| it.stored.topic_id));
+        let mut committed = BTreeSet::from_iter(committed.map(|it| it.stored.topic_id));
+        committed.extend(self.transactions.partitions().map(|id| id.topic.0));
         let (subscribed, mut kept) = (self.subscribed_topics(), self.settings.topic_ids.clone());
         kept.retain(|name, id| committed.contains(id) || subscribed.contains(name));
         self.settings
@@ -193,8 +234,14 @@ impl ConsumerGroup {
 
     /// Tools make up a name for each run, so a consumer group goes if it has nothing to remember.
     pub(super) fn clean_up(&mut self) {
+        self.delete_if_unused();
+        if self.exists() {
+            self.generation_mut().needs_cleanup = false;
+        }
+    }
+
+    pub(in crate::consumer_group) fn delete_if_unused(&mut self) {
         self.drop_unused_topics();
-        self.generation_mut().needs_cleanup = false;
         let has_offsets = !self.partitions.is_empty() || self.staged.partition_count() > 0;
         if !has_offsets && !self.has_topics() && self.settings.declared.is_empty() {
             // It has no members that could prevent this.

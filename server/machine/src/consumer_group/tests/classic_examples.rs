@@ -19,7 +19,7 @@ fn replace(old_id: &str, id: &str, topics: &str) -> Action {
 }
 
 /// All subscribe to the same topics, and the first leads.
-fn stable(ids: &[&str], topics: &str) -> Rig {
+pub(super) fn stable(ids: &[&str], topics: &str) -> Rig {
     let mut rig = Rig::classic();
     for id in ids.iter().chain(&ids[..1]) {
         rig.serve("", -1, join(id, topics));
@@ -180,6 +180,7 @@ fn a_commit_moves_back_only_when_its_gateway_confirms_it() {
         let commit = ClassicOffsets {
             offsets: vec![offset("t", 0, at)],
             may_rewind: false,
+            transaction: None,
         };
         assert_eq!(rig.attempt("a", Action::Commit(commit)), result);
         assert_eq!(rig.stored_offset("t"), Some(5));

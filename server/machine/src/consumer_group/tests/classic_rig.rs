@@ -77,6 +77,7 @@ pub(super) fn committing(topic: &str, at: i64) -> Action {
     Action::Commit(ClassicOffsets {
         offsets: vec![offset(topic, 0, at)],
         may_rewind: true,
+        transaction: None,
     })
 }
 

@@ -21,6 +21,7 @@ mod log_examples;
 mod log_model;
 mod log_properties;
 mod member_topics;
+mod pacing;
 mod queue_examples;
 mod queue_model;
 mod queue_properties;
@@ -32,6 +33,8 @@ mod routing_model;
 mod stalls;
 mod stored;
 mod suspects;
+mod transactions;
+mod unique;
 mod workers;
 
 use kelda_proto::{

@@ -283,6 +283,7 @@ fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
     }
     (
         (&group.settings, &group.redriven),
+        Vec::from_iter(group.transactions.iter()),
         (
             group.exists().then_some((group.epoch, group.lease_id)),
             first_counts(group.counts),
