@@ -25,3 +25,4 @@ mod scheduled;
 mod sessions;
 mod storage;
 mod topics;
+mod transactions;

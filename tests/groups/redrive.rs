@@ -180,6 +180,23 @@ async fn the_rate_holds_across_steps_and_a_record_that_dies_again_is_not_redrive
 }
 
 #[tokio::test]
+async fn redrives_side_by_side_produce_each_dead_letter_once_and_in_order() {
+    let (node, group) = queue().await;
+    node.create_topic(TARGET, 1).await;
+    kill(&group, 0, numbered(50)).await;
+    let (small_rounds, one_round) = tokio::try_join!(
+        redrive(&group, |it| {
+            (it.topic, it.records_per_second) = (TARGET.to_owned(), 100);
+        }),
+        redrive(&group, to_target),
+    )
+    .expect("both end");
+    assert_eq!(small_rounds.0 + one_round.0, 50);
+    let values = |records: Vec<v1::LogRecord>| records.into_iter().map(|it| it.value);
+    assert!(values(raw(&node, TARGET).await).eq(values(numbered(50))));
+}
+
+#[tokio::test]
 async fn what_a_cancelled_redrive_has_produced_is_marked() {
     let (node, group) = queue().await;
     node.create_topic(TARGET, 1).await;

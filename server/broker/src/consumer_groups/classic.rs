@@ -93,6 +93,7 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         let offsets = ClassicOffsets {
             offsets,
             may_rewind: true,
+            transaction: None,
         };
         self.call_classic(None, Action::DeleteOffsets(offsets))
             .await

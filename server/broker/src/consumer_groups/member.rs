@@ -17,7 +17,7 @@ use kelda_proto::{
 use kelda_types::TopicId;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, coordinator::context::rack_of_node};
+use super::{ConsumerGroupCaller, ConsumerGroups, coordinator::context::rack_of_node};
 use crate::{
     Error, PartitionReader, Start, may,
     read::remote::{LEADERS_AT_ONCE, position},
@@ -216,8 +216,11 @@ impl ConsumerGroupCaller {
         started: Instant,
     ) -> Vec<(usize, Error)> {
         let checks = stream::iter(indexes).map(|index| async move {
-            let checked =
-                timeout_at(started + CHECK_TIMEOUT, self.check_offset(&offsets[index])).await;
+            let checked = timeout_at(
+                started + CHECK_TIMEOUT,
+                self.gateway.check_offset(&offsets[index]),
+            )
+            .await;
             Some((
                 index,
                 checked.unwrap_or(Err(Error::DeadlineExceeded)).err()?,
@@ -229,10 +232,12 @@ impl ConsumerGroupCaller {
             .collect()
             .await
     }
+}
 
-    async fn check_offset(&self, offset: &GroupOffset) -> Result<(), Error> {
+impl ConsumerGroups {
+    /// Fails unless the offset is within its log.
+    pub(super) async fn check_offset(&self, offset: &GroupOffset) -> Result<(), Error> {
         let topic = self
-            .gateway
             .lookup
             .find_topic(&offset.topic, offset.topic_id.map(TopicId))
             .await?

@@ -155,6 +155,9 @@ pub(super) fn redact_group(visible: &Visibility, group: &mut ConsumerGroup, sees
     if let Some(kafka) = &mut group.kafka {
         kafka.topics.retain(|it| visible.has_topic(it));
     }
+    if let Some(priorities) = &mut group.priorities {
+        priorities.topics.retain(|it| visible.has_topic(&it.topic));
+    }
     let prefixes = group.added_prefixes.len();
     group
         .added_prefixes

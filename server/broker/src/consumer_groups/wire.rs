@@ -7,7 +7,8 @@ use std::time::Duration;
 use kelda_proto::{
     internal::v1::{
         ClassicRequest, ClassicResponse, CoordinateRequest, Deletions, GroupConsumer, GroupCreate,
-        GroupImport, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupRecordsPage, GroupRetry,
+        GroupFindStaged, GroupFoundStaged, GroupImport, GroupJoin, GroupLeases, GroupLeave,
+        GroupNews, GroupRecordsPage, GroupResolve, GroupRetry, GroupStage, GroupStaged,
         GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream,
         Redriven, TableWrite, classic_request::Action, coordinate_request::Call,
         coordinate_response::Answer,
@@ -15,7 +16,7 @@ use kelda_proto::{
     v1,
 };
 
-use super::release::Release;
+use super::{partition_of, release::Release};
 
 /// A call to a coordinator. It may be carried out twice.
 pub(super) trait CoordinatorCall: Sync {
@@ -119,6 +120,9 @@ coordinator_call!(Deletions: Deletions => Holds);
 coordinator_call!(ExportRows: v1::ExportGroupRequest => TableWrite);
 coordinator_call!(ImportPage: GroupImport => v1::ImportGroupResponse, creates: |_| true);
 coordinator_call!(Classic: ClassicRequest => ClassicResponse, creates: |it| matches!(it.action, Some(Action::Join(_) | Action::Commit(_))));
+coordinator_call!(Stage: GroupStage => GroupStaged, creates: |it| it.share.iter().any(|it| it.member.is_none() && !it.commits.is_empty()));
+coordinator_call!(Resolve: GroupResolve);
+coordinator_call!(FindStaged: GroupFindStaged => GroupFoundStaged);
 
 fn names_topics(terms: Option<&GroupTerms>) -> bool {
     terms.is_some_and(|terms| terms.topics.is_some())
@@ -142,6 +146,14 @@ impl From<Release> for GroupSubmit {
 }
 
 impl<'a> Header<'a> {
+    pub(super) fn of(consumer_group: &'a str) -> Self {
+        Self {
+            partition: partition_of(consumer_group),
+            consumer_group,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn from_wire(request: &'a CoordinateRequest) -> Self {
         Self {
             partition: request.partition,

@@ -2,19 +2,21 @@
 
 use std::ops::RangeInclusive;
 
-use kelda_machine::topic_config::validate_name;
+use kelda_machine::{consumer_group::METADATA_BYTES_MAX, topic_config::validate_name};
 use kelda_proto::{
     DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
     internal::v1::GroupTerms,
     limits::{DELAY_MS_MAX, GROUP_TOPIC_NAMES_MAX},
-    v1::{GroupMode, GroupOffset, GroupTopics, QueueConfig, SettleAction, Settlement},
+    v1::{
+        GroupMode, GroupOffset, GroupTopics, QueueConfig, QueuePriorities, SettleAction, Settlement,
+    },
 };
 
 use crate::convert::{self, Checks};
 
-pub(super) const METADATA_BYTES_MAX: usize = 1024;
 /// Up to 12 hours, as in Amazon SQS.
 const LEASE_MS: RangeInclusive<i64> = 100..=43_200_000;
+const PRIORITIES_MAX: usize = 256;
 
 impl Checks {
     /// A number that must be in a range if it is given.
@@ -94,6 +96,33 @@ impl Checks {
             ("breaker_percent", config.breaker_percent, 0..=100),
         ] {
             self.within(format_args!("config.{field}"), value, range);
+        }
+    }
+
+    pub(super) fn pacing(
+        &mut self,
+        priorities: Option<&QueuePriorities>,
+        key_interval_ms: Option<i32>,
+    ) {
+        self.within("key_interval_ms", key_interval_ms, 0..=86_400_000);
+        let topics = priorities.map_or(&[][..], |it| &it.topics);
+        if topics.len() > PRIORITIES_MAX {
+            return self.fail(
+                "priorities.topics",
+                format!("must be at most {PRIORITIES_MAX}"),
+            );
+        }
+        for (index, it) in topics.iter().enumerate() {
+            let at = format!("priorities.topics[{index}]");
+            let is_repeated = topics[..index].iter().any(|other| other.topic == it.topic);
+            if is_repeated || validate_name(&it.topic).is_err() {
+                self.fail(
+                    format!("{at}.topic"),
+                    "must name a topic, and each only once",
+                );
+            }
+            self.within(format_args!("{at}.rank"), Some(it.rank), -1000..=1000);
+            self.within(format_args!("{at}.weight"), it.weight, 1..=1000);
         }
     }
 

@@ -2,7 +2,10 @@
 
 use kelda_broker::Error;
 use kelda_machine::{
-    consumer_group::{CLASSIC_METADATA_BYTES_MAX, DETAIL_BYTES_MAX, are_counters, is_classic_name},
+    consumer_group::{
+        CLASSIC_METADATA_BYTES_MAX, DETAIL_BYTES_MAX, METADATA_BYTES_MAX, are_counters,
+        is_classic_name,
+    },
     topic_config::validate_name,
 };
 use kelda_proto::{
@@ -15,7 +18,6 @@ use kelda_proto::{
     },
 };
 
-use super::checks::METADATA_BYTES_MAX;
 use crate::convert::Checks;
 
 /// Epochs and ids of leases count on from the imported ones, and must stay below 2^53.
@@ -100,6 +102,7 @@ pub(crate) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
         "must have at most 249 bytes and no control characters, and needs the mode LOG",
     );
     check_partitions(page, &mut checks);
+    checks.pacing(page.priorities.as_ref(), Some(page.key_interval_ms));
     checks.done()
 }
 

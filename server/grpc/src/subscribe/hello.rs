@@ -2,7 +2,9 @@
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use kelda_broker::{ConsumerGroupCaller, ConsumerGroups, Cost, Error, Proof, Violation, random};
+use kelda_broker::{
+    ConsumerGroupCaller, ConsumerGroups, Cost, Error, Proof, Violation, random, split_resume_token,
+};
 use kelda_machine::topic_config::validate_name;
 use kelda_proto::{
     internal::v1::{GroupJoin, GroupLeave, GroupTerms, MemberStream, StoredMember},
@@ -240,8 +242,7 @@ fn write_token(token: &Token) -> String {
 }
 
 fn parse_token(text: &str) -> Option<Token> {
-    let (member_id, rest) = text.split_once(':')?;
-    let (session, rest) = rest.split_once(':')?;
+    let (member, rest) = split_resume_token(text)?;
     let (epoch, topics) = rest.split_once(':').unwrap_or((rest, ""));
     let topics = topics.split_once(':').map(|(names, prefix)| GroupTopics {
         names: names
@@ -251,10 +252,9 @@ fn parse_token(text: &str) -> Option<Token> {
             .collect(),
         prefix: prefix.to_owned(),
     });
-    validate_name(member_id).ok()?;
     Some(Token {
-        member_id: member_id.to_owned(),
-        session: u64::from_str_radix(session, 16).ok()?,
+        member_id: member.member_id,
+        session: member.session,
         epoch: epoch.parse().ok()?,
         topics,
     })

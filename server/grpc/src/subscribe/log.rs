@@ -168,6 +168,9 @@ impl LogFeed {
             if is_new {
                 has_changed = true;
                 self.wait(key);
+            } else if let Some(offset) = assigned.offset {
+                // A transaction may have committed it.
+                self.note_committed(key, offset);
             }
         }
         for key in old.keys() {
@@ -455,15 +458,18 @@ impl LogFeed {
             .and_then(|ids| ids.get(&offset.topic))
             .filter(|id| offset.topic_id.is_none_or(|it| it == **id));
         let key = topic_id.map(|id| (PartitionId::new(*id, offset.partition), offset.epoch));
-        if let Some(key) = key {
-            self.filtering.unreported.committing(key, offset.offset);
-        }
         let offsets = key.and_then(|key| {
-            let partition = self.partitions.get_mut(&key)?;
-            partition.headway.committed(offset.offset);
-            partition.offsets()
+            self.note_committed(key, offset.offset);
+            self.partitions.get(&key)?.offsets()
         });
         offsets.is_some_and(|[start, _, end]| (start..=end).contains(&offset.offset))
+    }
+
+    fn note_committed(&mut self, key: Key, offset: i64) {
+        self.filtering.unreported.committing(key, offset);
+        if let Some(partition) = self.partitions.get_mut(&key) {
+            partition.headway.committed(offset);
+        }
     }
 
     pub(super) fn has_lag(&self) -> bool {

@@ -40,7 +40,7 @@ impl Headway {
     }
 
     pub(super) fn committed(&mut self, offset: i64) {
-        self.has_committed |= offset > self.next;
+        self.has_committed |= self.is_owed() && offset > self.next;
         self.next = self.next.max(offset);
     }
 

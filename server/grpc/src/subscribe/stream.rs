@@ -53,6 +53,8 @@ pub(super) struct Stream {
     news: Option<GroupNews>,
     /// Those of the coordinator.
     throttles: Vec<GroupThrottle>,
+    /// As in the last news.
+    last_stage: u64,
     liveness: Liveness,
     beat: Instant,
     /// Whether the connection has taken a message since the last beat.
@@ -122,6 +124,7 @@ impl Stream {
             watching: Slot::default(),
             news: None,
             throttles: Vec::new(),
+            last_stage: 0,
             liveness: Liveness::new(joined.times),
             has_sent: false,
             heartbeat: Slot::default(),
@@ -249,6 +252,11 @@ impl Stream {
     }
 
     fn tell(&mut self, news: GroupNews) -> Result<(), Error> {
+        // The member's transactions do not pass this stream.
+        if news.last_stage != 0 && news.last_stage != self.last_stage {
+            self.last_stage = news.last_stage;
+            self.see_work();
+        }
         match &mut self.feed {
             Feed::Log(log) => log.reassign(
                 news.assign.unwrap_or_default(),

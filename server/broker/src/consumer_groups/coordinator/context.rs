@@ -6,7 +6,7 @@ use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
 use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
-use tokio::time::timeout;
+use tokio::{sync::Notify, time::timeout};
 
 use super::misfits::Misfits;
 use crate::{
@@ -27,6 +27,8 @@ pub(crate) struct CoordinatorContext {
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
     pub(super) misfits: Misfits,
+    /// Notified when a table has a stage after a write.
+    pub(super) staged: Notify,
 }
 
 impl CoordinatorContext {
@@ -47,6 +49,7 @@ impl CoordinatorContext {
         Self {
             partitions: AtomicUsize::new(0),
             misfits: Misfits::default(),
+            staged: Notify::new(),
             catalog,
             raft_groups,
             router,

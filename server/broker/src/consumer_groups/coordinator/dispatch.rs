@@ -61,6 +61,7 @@ fn needs_space(call: &Call) -> bool {
             | Call::Create(_)
             | Call::Update(_)
             | Call::Retry(_)
+            | Call::Stage(_)
             | Call::ImportPage(_)
     )
 }
@@ -107,6 +108,9 @@ impl Coordinator {
             Some(Call::ExportRows(call)) => self.serve_boxed(context, header, call),
             Some(Call::ImportPage(call)) => self.serve_boxed(context, header, call),
             Some(Call::Classic(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Stage(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Resolve(call)) => self.serve_boxed(context, header, call),
+            Some(Call::FindStaged(call)) => self.serve_boxed(context, header, call),
             None => {
                 self.tenure().await?;
                 return Err(Error::invalid("call", "must be given"));

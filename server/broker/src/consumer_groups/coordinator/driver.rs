@@ -223,7 +223,7 @@ impl Driver<'_> {
         let counts = [self.counts, state.group.counts()];
         self.counts = state.group.counts();
         let (activity, exists) = (state.group.take_activity(), state.group.exists());
-        let now_ms = state.group.wall_ms();
+        let (now_ms, has_stages) = (state.group.wall_ms(), state.group.has_stages());
         let writing = async move {
             let Ok(written) = tenure.table.write(tenure.term, &write).await else {
                 tenure.ended.cancel();
@@ -233,6 +233,9 @@ impl Driver<'_> {
             written.map_err(|_| Error::Overloaded {
                 limit: "bytes of the coordinator",
             })?;
+            if has_stages {
+                running.context.staged.notify_one();
+            }
             let metrics = running.context.metrics.consumer_groups();
             metrics.count(&running.name, &counts);
             let histories = &tenure.histories;

@@ -391,6 +391,8 @@ async fn write_dead_letters(running: &Running, id: PartitionId, mut dead: Vec<De
                 sleep(RETRY).await;
             }
         }
+        // A reset or an earlier transaction has ended one of them, so the next write has others.
+        Err(error) if error.reason() == ErrorReason::AlreadySettled => {}
         Err(error) if error.is_hole() => {
             let (offsets, mut holes) =
                 (Vec::from_iter(dead.iter().map(|it| it.offset)), Vec::new());

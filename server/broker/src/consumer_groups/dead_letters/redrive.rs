@@ -11,9 +11,9 @@ use kelda_machine::{
     consumer_group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
 };
 use kelda_proto::{
-    internal::v1::Redriven,
+    internal::v1::{GroupShare, Redriven},
     v1::{
-        DeadLetterReason, LogRecord, OffsetRange, RedriveDeadLettersRequest,
+        DeadLetterReason, ErrorReason, LogRecord, OffsetRange, RedriveDeadLettersRequest,
         RedriveDeadLettersResponse,
     },
 };
@@ -33,7 +33,7 @@ const RATE_DEFAULT: usize = 1000;
 const RATE_MAX: usize = 1_000_000;
 /// After so long a step begins no further round.
 const STEP: Duration = Duration::from_secs(1);
-/// More rounds make the rate more even, and each costs two commits.
+/// More rounds make the rate more even, and each costs several commits.
 const ROUNDS_PER_SECOND: usize = 5;
 
 /// Who gets redriven records.
@@ -157,11 +157,11 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         Ok((proof, handle))
     }
 
-    /// Produces a round, and marks the records of the produces that have succeeded.
+    /// Produces a round, and marks the records of the produces that have succeeded, unless their transactions have.
     async fn send_round(self, round: Round, from: TopicId, log_start: i64) -> Result<Sent, Error> {
         let sending = round
             .into_iter()
-            .map(|((_, partition), batch)| batch.send(&self, partition));
+            .map(|((_, partition), batch)| batch.send(&self, from, partition));
         let (mut sent, mut ranges) = (Sent::default(), Vec::new());
         for (produced, failure) in join_all(sending).await {
             ranges.extend(produced);
@@ -185,7 +185,11 @@ impl Step<'_> {
     async fn run(mut self, rate: usize) -> Result<RedriveDeadLettersResponse, Error> {
         let (started, mut outcome) = (Instant::now(), Ok(()));
         while outcome.is_ok() && !self.rest.is_empty() && started.elapsed() < STEP {
-            outcome = self.round().await;
+            outcome = match self.round().await {
+                // Another call has redriven some of them, which the next round leaves out.
+                Err(error) if error.reason() == ErrorReason::AlreadySettled => Ok(()),
+                outcome => outcome,
+            };
             // Also after the last round, since the next step may follow at once.
             sleep_until(
                 started + Duration::from_secs_f64(self.redriven_count as f64 / rate as f64),
@@ -301,11 +305,13 @@ impl Step<'_> {
         let sent = self.caller.gateway.changes.to_the_end(sending).await?;
         self.store.redriven = sent.redriven;
         self.redriven_count += sent.count;
-        // A quota only ends the step, so it must not hide another failure.
-        let worst = sent
-            .failures
-            .into_iter()
-            .min_by_key(|it| matches!(it, Error::QuotaExceeded(_)));
+        // A quota only ends the step, and another redrive not even that. So they must not hide another failure.
+        let worst = sent.failures.into_iter().min_by_key(|it| {
+            (
+                it.reason() == ErrorReason::AlreadySettled,
+                matches!(it, Error::QuotaExceeded(_)),
+            )
+        });
         worst.map_or(Ok(()), Err)
     }
 
@@ -327,6 +333,7 @@ impl Batch {
     async fn send(
         mut self,
         caller: &ConsumerGroupCaller<may::ManageGroup>,
+        from: TopicId,
         partition: Option<PartitionNumber>,
     ) -> (Vec<OffsetRange>, Option<Error>) {
         let content = Content::Records(self.records.clone());
@@ -341,8 +348,17 @@ impl Batch {
         while !rest.is_empty() {
             let count = rest.len().min(records_max);
             let content = Content::Records(self.records[rest.start..][..count].to_vec());
+            let marks = GroupShare {
+                group: caller.group().to_owned(),
+                redriven: Some(Redriven {
+                    topic_id: from.0,
+                    ranges: self.ranges[rest.start..][..count].to_vec(),
+                    needed_offset: None,
+                }),
+                ..GroupShare::default()
+            };
             match writer
-                .append(&self.proof, &self.topic, partition, content)
+                .append(&self.proof, &self.topic, partition, content, marks)
                 .await
             {
                 Ok(()) => rest.start += count,

@@ -1,11 +1,17 @@
 //! Writes dead letters for the coordinator, and redriven records for the gateway.
+//!
+//! One transaction appends the records and marks them in their queue. Until all nodes have transactions, the caller marks them
+//! afterwards, and a crash in between makes duplicates.
 
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use kelda_admission::Client;
-use kelda_machine::{catalog::Topic, consumer_group::Dead};
-use kelda_proto::v1::{LogRecord, TopicConfig};
+use kelda_machine::{catalog::Topic, consumer_group::Dead, protocol};
+use kelda_proto::{
+    internal::v1::{GroupShare, StagedDead, TransactionPlan},
+    v1::{LogRecord, TopicConfig},
+};
 use kelda_types::PartitionNumber;
 
 use super::{PARTITION, format, read_letter, topic_name};
@@ -13,6 +19,8 @@ use crate::{
     Acks, Content, Error, Produce, Producer, Proof, Reader, TopicAdmin,
     directory::{TopicHandle, lookup::TopicLookup},
     may,
+    produce::shares::Shares,
+    transactions::Homes,
 };
 
 /// Produces dead letters, and their records when they are redriven.
@@ -20,6 +28,7 @@ pub(crate) struct DeadLetterWriter {
     lookup: Arc<TopicLookup>,
     topics: Arc<TopicAdmin>,
     producer: Arc<Producer>,
+    homes: Arc<Homes>,
     /// Plain records are never decompressed, so they need no turn of a real client.
     client: Arc<Client>,
 }
@@ -29,12 +38,14 @@ impl DeadLetterWriter {
         lookup: Arc<TopicLookup>,
         topics: Arc<TopicAdmin>,
         producer: Arc<Producer>,
+        homes: Arc<Homes>,
     ) -> Self {
         Self {
             client: Arc::default(),
             lookup,
             topics,
             producer,
+            homes,
         }
     }
 
@@ -42,7 +53,7 @@ impl DeadLetterWriter {
     /// All of them were dead letters before, or none was.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] if one of the records is deleted, and those of a produce.
+    /// [`Error::OffsetOutOfRange`] if one of the records is deleted, and those of a transaction.
     pub(in crate::consumer_groups) async fn write(
         &self,
         reader: &Reader,
@@ -70,11 +81,17 @@ impl DeadLetterWriter {
         let own = Proof::own(&handle.topic.name);
         // All are checked first: otherwise each retry would write those before a refused one again.
         for batch in batches(&handle, records, dead, now_ms())? {
+            let marks = GroupShare {
+                group: group.to_owned(),
+                dead: batch.dead,
+                ..GroupShare::default()
+            };
             self.append(
                 &own,
                 &handle.topic,
                 Some(PARTITION),
-                Content::Records(batch),
+                Content::Records(batch.records),
+                marks,
             )
             .await?;
         }
@@ -107,13 +124,14 @@ impl DeadLetterWriter {
         self.lookup.find_topic(name, None).await
     }
 
-    /// Produces, and waits for the commit.
+    /// Produces, and waits for the commit. See the module for `marks`.
     pub(super) async fn append(
         &self,
         proof: &Proof<may::Produce>,
         topic: &Topic,
         partition: Option<PartitionNumber>,
         content: Content,
+        marks: GroupShare,
     ) -> Result<(), Error> {
         let call = Produce {
             topic: topic.name.clone(),
@@ -125,6 +143,14 @@ impl DeadLetterWriter {
             expected_offset: None,
             json_values: false,
         };
+        if self.lookup.catalog().protocol() >= protocol::THIRD {
+            proof.check_covers(&call.topic)?;
+            return match self.transact(call, marks).boxed().await {
+                // No client has sent these items.
+                Err(Error::InItem { cause, .. }) => Err(*cause),
+                committed => committed,
+            };
+        }
         self.producer
             .begin_produce(proof, call, &self.client)
             .boxed()
@@ -133,6 +159,26 @@ impl DeadLetterWriter {
             .await
             .map(drop)
     }
+
+    async fn transact(&self, call: Produce, marks: GroupShare) -> Result<(), Error> {
+        let mut shares = Shares::default();
+        self.producer
+            .share_append(&mut shares, 0, call, &self.client)
+            .await?;
+        let plan = TransactionPlan {
+            partitions: shares.finish(false),
+            groups: vec![marks],
+            ..TransactionPlan::default()
+        };
+        self.homes.run(plan).await.map(drop)
+    }
+}
+
+/// Dead letters that fit into one batch, and the records that they stand for.
+#[derive(Default)]
+struct Batch {
+    records: Vec<LogRecord>,
+    dead: Vec<StagedDead>,
 }
 
 fn batches(
@@ -140,19 +186,24 @@ fn batches(
     records: Vec<LogRecord>,
     dead: &[Dead],
     now_ms: i64,
-) -> Result<Vec<Vec<LogRecord>>, Error> {
-    let (mut batches, mut bytes_left) = (Vec::<Vec<_>>::new(), 0);
+) -> Result<Vec<Batch>, Error> {
+    let (mut batches, mut bytes_left) = (Vec::new(), 0);
     for (record, dead) in records.into_iter().zip(dead) {
         let letter = format::encode(record, dead, now_ms, &handle.config)
             .ok_or_else(|| too_small(&handle.topic))?;
         let bytes: usize = letter.iter().map(format::batch_bytes).sum();
-        match batches.last_mut() {
-            Some(batch) if bytes <= bytes_left => batch.extend(letter),
-            _ => {
-                batches.push(letter);
-                bytes_left = handle.config.batch_bytes_max;
-            }
+        if batches.is_empty() || bytes > bytes_left {
+            batches.push(Batch::default());
+            bytes_left = handle.config.batch_bytes_max;
         }
+        let batch = batches.last_mut().expect("one was added above");
+        batch.records.extend(letter);
+        batch.dead.push(StagedDead {
+            topic_id: dead.partition.topic.0,
+            partition: dead.partition.number.0,
+            offset: dead.offset,
+            letter_offset: dead.letter.map(|it| it.1),
+        });
         bytes_left -= bytes;
     }
     Ok(batches)

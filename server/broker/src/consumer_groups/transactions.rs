@@ -1,0 +1,142 @@
+//! Consumer groups as participants of transactions: the calls of a home. The rules are in `machine/consumer_group/transactions`.
+
+use std::collections::BTreeSet;
+
+use kelda_machine::{consumer_group::Refusal, protocol};
+use kelda_proto::{
+    internal::v1::{
+        GroupFindStaged, GroupResolve, GroupShare, GroupStage, InputRefusal, JobPlace,
+        TransactionId,
+    },
+    v1::ErrorReason,
+};
+
+use super::{ConsumerGroupCaller, ConsumerGroups, coordinator::dispatch::Serve, wire::Header};
+use crate::{Error, may};
+
+impl ConsumerGroups {
+    /// Pins the input of a share, and returns the number of its stage. After an error, a stage may exist.
+    pub(crate) async fn stage(&self, id: TransactionId, share: &GroupShare) -> Result<u64, Error> {
+        let header = Header {
+            catalog_version: share.catalog_version,
+            ..Header::of(&share.group)
+        };
+        let call = GroupStage {
+            transaction: Some(id),
+            share: Some(share.clone()),
+        };
+        let (refusal, item) = match self.call_group(header, &call).await {
+            Ok(staged) => match staged.refusal() {
+                InputRefusal::Unspecified => return Ok(staged.number),
+                InputRefusal::Settled => (Refusal::AlreadySettled, staged.item),
+                InputRefusal::Pinned => (Refusal::Pinned, staged.item),
+                InputRefusal::LeaseLost => (Refusal::LeaseLost, staged.item),
+                InputRefusal::StaleEpoch => (Refusal::StaleEpoch, staged.item),
+                InputRefusal::NotRead => (Refusal::NotRead, staged.item),
+            },
+            // For a member, that is one more way to lose its session.
+            Err(error) if share.member.is_some() && error.reason() == ErrorReason::UnknownGroup => {
+                let refusal = if share.acks.is_empty() {
+                    Refusal::StaleEpoch
+                } else {
+                    Refusal::LeaseLost
+                };
+                (refusal, None)
+            }
+            Err(error) => return Err(name_item(error, share, None)),
+        };
+        let group = share.group.clone();
+        Err(name_item(Error::Group { group, refusal }, share, item))
+    }
+
+    /// Applies the stage with this number; with 0, the one that the transaction has now. `job`: partition and offset of a unique
+    /// job. Returns false if the consumer group is deleted. After an error, it must be called again.
+    pub(crate) async fn publish(
+        &self,
+        id: TransactionId,
+        group: &str,
+        mut number: u64,
+        job: Option<(i32, i64)>,
+    ) -> Result<bool, Error> {
+        let transaction = Some(id);
+        // A late publish without a number could meet a late copy of its stage, and undo the offsets of later transactions.
+        if number == 0 {
+            let found = self
+                .call_if_exists(group, &GroupFindStaged { transaction })
+                .await?;
+            // A producer may name a consumer group, and then send it no offsets.
+            let Some(found) = found.filter(|it| it.number != 0) else {
+                return Ok(true);
+            };
+            number = found.number;
+        }
+        let resolve = GroupResolve {
+            transaction,
+            publish: Some(number),
+            job: job.map(|(partition, offset)| JobPlace { partition, offset }),
+        };
+        Ok(self.call_if_exists(group, &resolve).await?.is_some())
+    }
+
+    /// Drops the stage of an aborted transaction, if there is one.
+    pub(crate) async fn discard(&self, id: TransactionId, group: &str) -> Result<(), Error> {
+        let resolve = GroupResolve {
+            transaction: Some(id),
+            ..GroupResolve::default()
+        };
+        self.call_if_exists(group, &resolve).await.map(drop)
+    }
+
+    async fn call_if_exists<C: Serve>(
+        &self,
+        group: &str,
+        call: &C,
+    ) -> Result<Option<C::Response>, Error> {
+        match self.call_group(Header::of(group), call).await {
+            Err(error) if error.reason() == ErrorReason::UnknownGroup => Ok(None),
+            response => response.map(Some),
+        }
+    }
+}
+
+impl ConsumerGroupCaller<may::DescribeGroup> {
+    /// The visible partitions whose offsets an open transaction may still change. Ask before fetching offsets: a transaction may end
+    /// in between, but one of an earlier generation cannot begin.
+    pub async fn staged_partitions(&self) -> Result<BTreeSet<(String, i32)>, Error> {
+        let (gateway, all) = (&self.gateway, GroupFindStaged::default());
+        match gateway.lookup.require_protocol(protocol::THIRD).await {
+            Err(Error::NotUpgraded { .. }) => return Ok(BTreeSet::new()),
+            checked => checked?,
+        }
+        let found = gateway
+            .call_if_exists(self.group(), &all)
+            .await?
+            .unwrap_or_default();
+        let visible = self.proof.visibility();
+        let topics = found
+            .topics
+            .iter()
+            .filter(|it| visible.has_topic(&it.topic));
+        Ok(topics
+            .flat_map(|it| {
+                it.partitions
+                    .iter()
+                    .map(|number| (it.topic.clone(), *number))
+            })
+            .collect())
+    }
+}
+
+/// An error of the whole consumer group is named after the first item of its share.
+fn name_item(error: Error, share: &GroupShare, item: Option<u32>) -> Error {
+    let list = if share.acks.is_empty() {
+        "commits"
+    } else {
+        "acks"
+    };
+    let first = share.acks.keys().chain(share.commits.keys()).next();
+    match item.or(first.copied()) {
+        Some(index) => error.in_item(format!("{list}[{index}]")),
+        None => error,
+    }
+}
