@@ -1,41 +1,10 @@
 //! The command line, and the Rust library below it.
-//!
-//! A transcript is a shell script whose lines with `#>` are its whole output.
 
 mod library;
 
-use std::{env, fs, process::Command};
+use std::fs;
 
-use support::{TestNode, cluster::Build, root};
-
-async fn check_transcript(script: &str) {
-    let (node, directory) = (TestNode::ephemeral().await, tempfile::tempdir().unwrap());
-    std::os::unix::fs::symlink(Build::This.path(), directory.path().join("kelda")).unwrap();
-    let path = format!(
-        "{}:{}",
-        directory.path().display(),
-        env::var("PATH").unwrap()
-    );
-    let mut shell = Command::new(root().join("tests/support/timeout"));
-    shell
-        .args(["120", "sh", "-ec", &format!("exec 2>&1\n{script}")])
-        .current_dir(directory.path())
-        .env_clear()
-        .env("HOME", directory.path())
-        .env("PATH", path)
-        .env("KELDA_SERVER", node.node.address().to_string());
-    let ended = tokio::task::spawn_blocking(move || shell.output().unwrap());
-    let ended = ended.await.unwrap();
-    let output = String::from_utf8_lossy(&ended.stdout);
-    assert!(ended.status.success(), "{}:\n{output}", ended.status);
-    // A slow machine shows the progress of a pass.
-    let lines = Vec::from_iter(output.lines().filter(|it| !it.contains(" %, ")));
-    let expected = Vec::from_iter(script.lines().filter_map(|it| it.strip_prefix("#> ")));
-    for (line, expected) in lines.iter().zip(&expected) {
-        assert_eq!(line.trim_end(), *expected, "\n{output}");
-    }
-    assert_eq!(lines.len(), expected.len(), "\n{output}");
-}
+use support::{root, transcript::check_transcript};
 
 fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap()
