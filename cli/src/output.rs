@@ -166,6 +166,11 @@ impl Table {
     }
 }
 
+/// A dash in place of an empty text.
+pub(crate) fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-" } else { text }.to_owned()
+}
+
 /// A number of things: `1 record`, `2 records`.
 pub(crate) fn counted<N: Copy + Display + PartialEq + From<u8>>(number: N, thing: &str) -> String {
     let ending = if number == N::from(1) { "" } else { "s" };

@@ -113,6 +113,17 @@ impl Groups {
         if !request.filter().is_empty() && group.filter.is_empty() {
             return Err(Error::Unsupported { feature: "filter" });
         }
+        let has_priorities = request.priorities.iter().any(|it| !it.topics.is_empty());
+        if has_priorities && group.priorities.is_none() {
+            return Err(Error::Unsupported {
+                feature: "priorities",
+            });
+        }
+        if request.key_interval_ms() > 0 && group.key_interval_ms.is_none() {
+            return Err(Error::Unsupported {
+                feature: "key_interval_ms",
+            });
+        }
         Ok(group)
     }
 

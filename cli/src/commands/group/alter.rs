@@ -14,6 +14,7 @@ use kelda_proto::{
 
 use super::{
     QueueOptions,
+    pacing::PacingOptions,
     queue::{SETTINGS, shown},
     topic_exists,
 };
@@ -57,6 +58,8 @@ pub(crate) struct Alter {
     output: OutputOption,
     #[command(flatten)]
     queue: QueueOptions,
+    #[command(flatten)]
+    pacing: PacingOptions,
 }
 
 impl Alter {
@@ -74,11 +77,15 @@ impl Alter {
             filter: self.filter.or(self.no_filter.then(String::new)),
             undeclare: self.undeclare,
             validate_only: false,
+            priorities: self.pacing.priorities(),
+            key_interval_ms: self.pacing.key_interval,
         };
         if request.topics.is_none()
             && request.config.is_none()
             && request.skip_damaged.is_none()
             && request.filter.is_none()
+            && request.priorities.is_none()
+            && request.key_interval_ms.is_none()
             && request.undeclare.is_empty()
         {
             let message = "nothing to change: see kelda group alter --help";
@@ -91,6 +98,7 @@ impl Alter {
         }
         let (config, has_filter) = (request.config, request.filter.is_some());
         let group = client.groups().update(request).await?;
+        self.pacing.warn_of_unread(&group);
         let options = undeclared(config, has_filter, &group.declared).join(", ");
         if !options.is_empty() {
             write_stderr(&format!(

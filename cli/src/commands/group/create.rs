@@ -4,7 +4,7 @@ use clap::Args;
 use kelda_client::Client;
 use kelda_proto::v1::{CreateGroupRequest, GroupMode, GroupTopics, StartPosition};
 
-use super::{Mode, QueueOptions, topic_exists, view};
+use super::{Mode, QueueOptions, pacing::PacingOptions, topic_exists, view};
 use crate::{
     client::nearest,
     commands::options::filter,
@@ -62,12 +62,15 @@ pub(crate) struct Create {
     output: OutputOption,
     #[command(flatten)]
     queue: QueueOptions,
+    #[command(flatten)]
+    pacing: PacingOptions,
 }
 
 impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mode, config) = (Mode::wire(self.mode), self.queue.config());
-        if config.is_some() && !matches!(mode, GroupMode::Queue | GroupMode::QueueByKey) {
+        let needs_queue = config.is_some() || self.pacing.priorities().is_some();
+        if needs_queue && !matches!(mode, GroupMode::Queue | GroupMode::QueueByKey) {
             let message = "settings of a queue need --mode queue or --mode queue-by-key";
             return Err(Failure::new(Exit::Usage, message));
         }
@@ -84,6 +87,8 @@ impl Create {
             skip_damaged: self.skip_damaged,
             if_not_exists: self.if_not_exists,
             validate_only: false,
+            priorities: self.pacing.priorities(),
+            key_interval_ms: self.pacing.key_interval,
         };
         let response = client.groups().create(request).await?;
         // A consumer group would wait in silence for a misspelled topic.
@@ -101,6 +106,7 @@ impl Create {
             "already exists:"
         };
         let group = response.group.unwrap_or_default();
+        self.pacing.warn_of_unread(&group);
         self.output.output.print(&group, |it| {
             format!(
                 "{verb} consumer group {} in mode {}",

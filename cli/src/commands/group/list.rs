@@ -26,6 +26,7 @@ const NAMES_PER_CALL: usize = 1000;
 /// JSON: an array of objects with name, mode (log, queue or queue_by_key), topics {names, prefix}, config {lease_ms,
 /// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes,
 /// skip_damaged, filter, declared, and for Kafka's clients kafka {protocol_type, protocol, state, generation, topics}.
+/// A queue that has them adds priorities {topics [{topic, rank, weight}]} and key_interval_ms.
 /// Only this command adds lag_records, which is null if it is unknown or hidden, and stalls [{reason, message, topic}].
 #[derive(Debug, Args)]
 pub(crate) struct List {

@@ -6,6 +6,7 @@ mod create;
 mod delete;
 mod describe;
 mod list;
+mod pacing;
 mod pause;
 mod queue;
 mod record;
@@ -21,6 +22,7 @@ use kelda_proto::v1::ErrorReason;
 pub(super) use self::{
     alter::selects,
     list::stats,
+    pacing::{priorities, shown_priorities},
     queue::{Mode, QueueOptions},
 };
 use crate::{client::ClientOptions, failure::Failure};

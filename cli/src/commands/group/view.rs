@@ -8,7 +8,7 @@ use kelda_proto::v1::{
 use super::list::Row;
 use crate::{
     commands::node_names::NodeNames,
-    output::{Table, counted, pairs},
+    output::{Table, counted, or_dash, pairs},
     parse::duration::human,
 };
 
@@ -72,6 +72,17 @@ pub(super) fn description(
             ("total dead letters", counts.dead_letters.to_string()),
             ("total expired", counts.expired.to_string()),
         ]);
+        facts.extend(
+            group
+                .priorities
+                .as_ref()
+                .map(|it| ("priorities", super::shown_priorities(it))),
+        );
+        facts.extend(
+            group
+                .key_interval_ms
+                .map(|it| ("key interval", human(it.into()))),
+        );
         queue_partitions(&described.partitions)
     };
     facts.push(("total skipped", counts.skipped.to_string()));
@@ -293,8 +304,4 @@ fn selection(mut topics: GroupTopics, added_prefixes: &[String]) -> String {
             .map(|it| format!("{it}*")),
     );
     or_dash(&topics.names.join(","))
-}
-
-fn or_dash(text: &str) -> String {
-    if text.is_empty() { "-" } else { text }.to_owned()
 }

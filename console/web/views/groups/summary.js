@@ -167,6 +167,12 @@ export function settings({ group = {}, coordinatorId, epoch = "0" }, nodeName) {
         Breaker:
           config.breakerPercent === 100 ? "off" : `above ${config.breakerPercent} % dead letters`,
       }),
+    ...(group.priorities && {
+      Priorities: (group.priorities.topics ?? [])
+        .map(({ topic, rank = 0, weight = 1 }) => `${topic}: rank ${rank}, weight ${weight}`)
+        .join("; "),
+    }),
+    ...(group.keyIntervalMs && { "Key interval": format.duration(group.keyIntervalMs) }),
     "Damaged records": group.skipDamaged ? "are skipped" : "hold up their partition",
     Coordinator: nodeName(coordinatorId),
     Epoch: epoch,

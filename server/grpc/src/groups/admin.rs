@@ -139,6 +139,7 @@ pub(super) async fn create<P: may::Creating>(
         terms.set_mode(GroupMode::Log);
     }
     request.topics = checks.terms(&request.group, terms).topics;
+    checks.pacing(request.priorities.as_ref(), request.key_interval_ms);
     checks.done()?;
     Box::pin(caller.create(request)).await
 }
@@ -150,6 +151,7 @@ pub(super) async fn update(
     let mut checks = Checks::default();
     checks.topics(&request.group, &mut request.topics);
     checks.config(request.config);
+    checks.pacing(request.priorities.as_ref(), request.key_interval_ms);
     let named = named_settings(request.config, request.filter.is_some());
     let mut names = request.undeclare.iter().map(String::as_str).enumerate();
     let is_wrong = |name: &str| named.contains(&name) || setting_names().all(|it| it != name);
