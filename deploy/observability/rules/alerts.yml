@@ -124,6 +124,22 @@ groups:
           summary: "Compaction on {{ $labels.instance }} is held up: {{ $labels.reason }}."
           runbook: docs/run/alerts.md#keldacompactionheld
 
+      - alert: KeldaTransactionStuck
+        expr: kelda_transactions_oldest_age_seconds > 120
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} is still {{ $labels.state }} after minutes."
+          runbook: docs/run/alerts.md#keldatransactionstuck
+
+      - alert: KeldaScheduleFailing
+        expr: rate(kelda_schedule_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A schedule on {{ $labels.instance }} cannot add its jobs."
+          runbook: docs/run/alerts.md#keldaschedulefailing
+
       - alert: KeldaKeyIndexNearLimit
         expr: kelda_key_index_used_bytes > 0.8 * kelda_key_index_limit_bytes
         for: 5m

@@ -586,6 +586,36 @@ tests:
               summary: "Compaction on node1 is held up: failure."
               runbook: docs/run/alerts.md#keldacompactionheld
 
+  - name: one transaction stays open, and others commit in time
+    interval: 1m
+    input_series:
+      - {series: 'kelda_transactions_oldest_age_seconds{job="kelda", instance="node1", state="open"}', values: 0+60x10}
+      - {series: 'kelda_transactions_oldest_age_seconds{job="kelda", instance="node1", state="committing"}', values: 5x10}
+    alert_rule_test:
+      - {alertname: KeldaTransactionStuck, eval_time: 3m}
+      - alertname: KeldaTransactionStuck
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1, state: open}
+            exp_annotations:
+              summary: "A transaction on node1 is still open after minutes."
+              runbook: docs/run/alerts.md#keldatransactionstuck
+
+  - name: one schedule keeps failing, and another fails once
+    interval: 1m
+    input_series:
+      - {series: 'kelda_schedule_failures_total{job="kelda", instance="node1"}', values: 0+1x20}
+      - {series: 'kelda_schedule_failures_total{job="kelda", instance="node2"}', values: 0 1x19}
+    alert_rule_test:
+      - {alertname: KeldaScheduleFailing, eval_time: 9m}
+      - alertname: KeldaScheduleFailing
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: "A schedule on node1 cannot add its jobs."
+              runbook: docs/run/alerts.md#keldaschedulefailing
+
   - name: the key indexes fill up
     interval: 1m
     input_series:
