@@ -29,6 +29,23 @@ impl std::fmt::Debug for CreateTokenResponse {
     }
 }
 
+impl ScheduleConfig {
+    /// The same with its defaults filled in, as a broker stores it.
+    #[must_use]
+    pub fn with_defaults(mut self) -> Self {
+        if self.time_zone.is_empty() && !self.cron.is_empty() {
+            "UTC".clone_into(&mut self.time_zone);
+        }
+        if self.missed_ticks == i32::from(MissedTicks::Unspecified) {
+            self.set_missed_ticks(MissedTicks::Latest);
+        }
+        if self.grace_ms == 0 {
+            self.grace_ms = 60_000;
+        }
+        self
+    }
+}
+
 /// The former name of [`LogRecord`].
 #[deprecated(note = "use `LogRecord`")]
 pub type Record = LogRecord;

@@ -10,8 +10,8 @@ use kelda_proto::{
     v1::{
         self, DrainNodeRequest, GetStatusRequest, GetTopicRequest, ListNodesRequest,
         RemoveNodeRequest, TransferLeadershipRequest, cluster_service_client::ClusterServiceClient,
-        produce_service_client::ProduceServiceClient, schema_service_client::SchemaServiceClient,
-        topic_service_client::TopicServiceClient,
+        job_service_client::JobServiceClient, produce_service_client::ProduceServiceClient,
+        schema_service_client::SchemaServiceClient, topic_service_client::TopicServiceClient,
     },
 };
 use kelda_server::{config::Config, node::Node};
@@ -172,6 +172,13 @@ impl Nodes {
             }
             _ if path.starts_with("/kelda.v1.TableService/") => {
                 self.create_topic(at, TABLE, 1).await;
+            }
+            "ListSchedules" | "PauseSchedule" | "DeleteSchedule" => {
+                eventually("the topic has a schedule", async || {
+                    let mut jobs = JobServiceClient::new(self.channel(at));
+                    jobs.put_schedule(group_requests::schedule()).await.ok()
+                })
+                .await;
             }
             "Rebalance" => self.lead_all(leader).await,
             call if group_requests::is_about_groups(path) => {

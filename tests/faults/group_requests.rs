@@ -18,6 +18,7 @@ use support::{record, wait::eventually};
 const QUEUE: &str = "workers";
 /// A consumer group in LOG mode, which comes and goes.
 const LOG: &str = "readers";
+const SCHEDULE: &str = "yearly";
 const CREDIT: v1::Credit = v1::Credit {
     records: 1,
     bytes: 1 << 20,
@@ -79,6 +80,41 @@ pub(super) fn about_groups(call: &str, next: u64) -> Vec<u8> {
             ..Default::default()
         }),
         _ => of_operators(call, next),
+    }
+}
+
+pub(super) fn about_jobs(call: &str, next: u64) -> Vec<u8> {
+    let (topic, name) = (TOPIC.to_owned(), SCHEDULE.to_owned());
+    match call {
+        "AddJob" => framed(&v1::AddJobRequest {
+            topic,
+            group: QUEUE.to_owned(),
+            unique_key: next.to_string(),
+            record: Some(record("x")),
+            ..Default::default()
+        }),
+        "PutSchedule" => framed(&schedule()),
+        "PauseSchedule" => framed(&v1::PauseScheduleRequest {
+            topic,
+            name,
+            resume: next.is_multiple_of(2),
+        }),
+        "DeleteSchedule" => framed(&v1::DeleteScheduleRequest { topic, name }),
+        _ => framed(&()),
+    }
+}
+
+pub(super) fn schedule() -> v1::PutScheduleRequest {
+    let config = v1::ScheduleConfig {
+        cron: "@yearly".to_owned(),
+        record: Some(record("x")),
+        ..Default::default()
+    };
+    v1::PutScheduleRequest {
+        topic: TOPIC.to_owned(),
+        name: SCHEDULE.to_owned(),
+        config: Some(config),
+        ..Default::default()
     }
 }
 

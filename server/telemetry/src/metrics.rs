@@ -21,7 +21,7 @@ use prometheus::{Registry, TextEncoder};
 
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
-    TableMetrics, TopicMetrics, Trace, Traffic, clock,
+    ScheduleMetrics, TableMetrics, TopicMetrics, Trace, Traffic, clock,
     history::{NODE_COUNTS, NodeHistory, Past, Sharded},
     instruments::DURATION_BOUNDS,
     logging, network,
@@ -59,6 +59,7 @@ pub struct Metrics {
     topics: Arc<TopicMetrics>,
     groups: GroupMetrics,
     tables: TableMetrics,
+    schedules: ScheduleMetrics,
     log: LogMetrics,
     limits: LimitMetrics,
     rpc: RpcMetrics,
@@ -136,6 +137,7 @@ impl Metrics {
             topics: TopicMetrics::new(&instruments, named_max.topics),
             groups: GroupMetrics::new(&instruments, named_max.groups),
             tables: TableMetrics::new(&instruments),
+            schedules: ScheduleMetrics::new(&instruments),
             log: LogMetrics::new(&instruments),
             limits: LimitMetrics::new(&instruments),
             rpc: RpcMetrics::new(&instruments),
@@ -245,6 +247,11 @@ impl Metrics {
     /// Compaction, the key index and the calls about keys.
     pub fn tables(&self) -> &TableMetrics {
         &self.tables
+    }
+
+    /// Those of schedules.
+    pub fn schedules(&self) -> &ScheduleMetrics {
+        &self.schedules
     }
 
     /// The way of records into the log.

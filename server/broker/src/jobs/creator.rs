@@ -1,0 +1,87 @@
+//! The creator of a schedule. A schedule has no rights of its own, and ticks only while its creator may produce.
+
+use kelda_admission::auth::{Authorizer, Mode};
+use kelda_machine::access::Access;
+use kelda_proto::v1::{Schedule, ScheduleCreator};
+use kelda_types::access::{Identity, Operation, Principal, Resource};
+use prost::Message as _;
+
+use crate::{Error, error::ScheduleError};
+
+/// The groups of the largest JWT fit.
+const BYTES_MAX: usize = 64 << 10;
+
+/// The caller, unless an administrator names another. `--auth report` refuses nobody, but a creator outlasts that mode.
+pub(super) fn choose(
+    named: Option<ScheduleCreator>,
+    caller: &Authorizer,
+    access: &Access,
+) -> Option<ScheduleCreator> {
+    let is_admin = |it| access.allows(it, Operation::Admin, Resource::Cluster);
+    if named.is_some() && (caller.mode() != Mode::Report || caller.identity().is_some_and(is_admin))
+    {
+        return named;
+    }
+    caller.identity().map(|it| ScheduleCreator {
+        principal: it.principal.to_string(),
+        groups: it.groups.iter().map(Principal::to_string).collect(),
+    })
+}
+
+pub(super) fn check(creator: &ScheduleCreator) -> Result<(), Error> {
+    let is_full = |name: &String| Principal::parse(name).is_ok_and(|it| it.as_str() == name);
+    let mut names = creator.groups.iter().chain([&creator.principal]);
+    if creator.encoded_len() > BYTES_MAX || !names.all(is_full) {
+        let rule = "must have full names of principals, such as token:shop, of at most 64 KiB";
+        return Err(Error::invalid("creator", rule));
+    }
+    Ok(())
+}
+
+/// Empty if it had no credentials.
+pub(super) fn name(schedule: &Schedule) -> &str {
+    schedule.creator.as_ref().map_or("", |it| &it.principal)
+}
+
+/// Fails unless the creator could produce the job now.
+pub(super) fn check_rights(schedule: &Schedule, access: &Access, now_ms: i64) -> Result<(), Error> {
+    let creator = schedule.creator.as_ref();
+    let creator = creator.and_then(|it| Identity::parse(&it.principal, &it.groups));
+    let creator = creator.unwrap_or_else(Identity::anonymous);
+    let may =
+        |it: &Identity| access.allows(it, Operation::Produce, Resource::Topic(&schedule.topic));
+    // Any valid token of that name counts, with its own groups, so that a rotation stops no schedule.
+    let is_allowed = if creator.principal.as_str().starts_with("token:") {
+        let mut own = access
+            .tokens()
+            .filter(|it| it.identity.principal == creator.principal);
+        own.any(|it| it.is_valid(now_ms) && may(&it.identity))
+    } else {
+        may(&creator)
+    };
+    if !is_allowed {
+        return Err(ScheduleError::CreatorDenied(creator.principal).into());
+    }
+    Ok(())
+}
+
+/// Removes the fields that a caller who may describe the topic may not see.
+pub(super) fn redact(mut schedule: Schedule, caller: &Authorizer) -> Schedule {
+    let may = |operation| caller.allows(operation, Resource::Topic(&schedule.topic));
+    let is_own = caller
+        .principal()
+        .is_some_and(|it| it.as_str() == name(&schedule));
+    if !is_own && !may(Operation::Consume) && !may(Operation::Manage) {
+        schedule.config.get_or_insert_default().record = None;
+        schedule.creator = None;
+        if !schedule.failure.is_empty() {
+            crate::proof::HIDDEN_NAME.clone_into(&mut schedule.failure);
+        }
+    }
+    if let Some(creator) = &mut schedule.creator
+        && !caller.allows(Operation::Backup, Resource::Cluster)
+    {
+        creator.groups.clear();
+    }
+    schedule
+}
