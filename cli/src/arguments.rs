@@ -29,11 +29,13 @@ use crate::{
         profile::Profile,
         push::{self, Push},
         quota::Quotas,
+        schedule::Schedules,
         schema::Schemas,
         secrets::{Init, Secrets},
         storage::Storage,
         top::Top,
         topic::Topic,
+        transaction::Transactions,
     },
     failure::{EXIT_CODES_HELP, Exit, Failure},
     output::{write_line, write_stderr},
@@ -91,8 +93,14 @@ enum Command {
     /// Show, retry and delete the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DeadLetters),
+    /// Set, list, pause and delete repeating jobs
+    #[command(subcommand)]
+    Schedule(Schedules),
     Apply(Apply),
     Export(Export),
+    /// List the transactions that have not ended, or abort one
+    #[command(subcommand)]
+    Transaction(Transactions),
     /// Show and manage the cluster: nodes, health, balance
     #[command(subcommand)]
     Cluster(Cluster),
@@ -208,6 +216,8 @@ impl Arguments {
             Command::Storage(command) => command.run(),
             Command::Audit(command) => block_on(command.run(&options)),
             Command::Auth(command) => block_on(command.run(&options)),
+            Command::Transaction(command) => block_on(command.run(&options)),
+            Command::Schedule(command) => block_on(command.run(&options)),
             Command::Quota(command) => block_on(command.run(&options)),
             Command::Backup(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),

@@ -2,8 +2,8 @@
 
 use kelda_client::Error;
 use kelda_proto::v1::{
-    CreateGroupRequest, CreateTopicRequest, ErrorReason, UpdateGroupRequest, UpdateSchemaRequest,
-    UpdateTopicRequest,
+    CreateGroupRequest, CreateTopicRequest, ErrorReason, PutScheduleRequest, UpdateGroupRequest,
+    UpdateSchemaRequest, UpdateTopicRequest,
 };
 use kelda_server::types::access::{Operation, Permission, Resource};
 
@@ -91,6 +91,8 @@ impl Checker<'_> {
             Action::UpdateGroup(request) if step.phase != Phase::Undeclare => {
                 Box::pin(self.check_group(request)).await
             }
+            Action::PutSchedule { request, .. } => Box::pin(self.try_schedule(request)).await,
+            Action::DeleteSchedule(topic, name) => Box::pin(self.check_creator(topic, name)).await,
             _ => Ok(()),
         }
     }
@@ -102,6 +104,54 @@ impl Checker<'_> {
             Err(error) if error.reason() != Some(ErrorReason::TopicExists) => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    async fn try_schedule(&self, request: &PutScheduleRequest) -> Result<(), Objection> {
+        let trial = PutScheduleRequest {
+            validate_only: true,
+            ..request.clone()
+        };
+        // The broker checks the job against the topic as it is now.
+        let may_pass = |error: &Error| {
+            self.steps
+                .iter()
+                .any(|step| match (&step.action, error.reason()) {
+                    (Action::UpdateSchema(it), Some(ErrorReason::InvalidRecord)) => {
+                        it.topic == request.topic
+                    }
+                    (
+                        Action::UpdateTopic(it, _),
+                        Some(ErrorReason::RecordTooLarge | ErrorReason::KeyRequired),
+                    ) => it.name == request.topic,
+                    _ => false,
+                })
+        };
+        match self.remote.client.schedules().put(trial).await {
+            Err(error) if !may_pass(&error) => Err(error.into()),
+            _ => self.check_creator(&request.topic, &request.name).await,
+        }
+    }
+
+    /// Only its creator may change a schedule without managing the topic.
+    async fn check_creator(&self, topic: &str, name: &str) -> Result<(), Objection> {
+        let Some(stored) = self
+            .cluster
+            .schedules
+            .get(&(topic.to_owned(), name.to_owned()))
+        else {
+            return Ok(());
+        };
+        let (remote, topic) = (self.remote, Resource::Topic(topic));
+        let creator = stored.creator.as_ref().map(|it| it.principal.clone());
+        if creator == remote.principal().map(|it| it.to_string())
+            && remote.may(Operation::Produce, topic).await?
+        {
+            return Ok(());
+        }
+        let refusal = remote
+            .refusal(&Permission::new(Operation::Manage, topic))
+            .await?;
+        refusal.map_or(Ok(()), |it| Err(Objection::Denied(it)))
     }
 
     /// An update has no trial, but that of a new topic tells whether the nodes have room for the replicas.
@@ -256,6 +306,8 @@ fn managed(action: &Action) -> Option<Resource<'_>> {
         Action::SetQuota(_) | Action::DeleteQuota(_) => Some(Resource::Cluster),
         Action::CreateTopic(_)
         | Action::CreateGroup(_)
+        | Action::PutSchedule { .. }
+        | Action::DeleteSchedule(..)
         | Action::Grant(..)
         | Action::Revoke(..) => None,
     }

@@ -122,6 +122,8 @@ async fn call(client: &Client, action: &Action) -> Result<(), Error> {
         Action::CreateGroup(request) => drop(client.groups().create(request).await?),
         Action::UpdateGroup(request) => drop(client.groups().update(request).await?),
         Action::DeleteGroup(name) => client.groups().delete(&name).await?,
+        Action::PutSchedule { request, .. } => drop(client.schedules().put(*request).await?),
+        Action::DeleteSchedule(topic, name) => client.schedules().delete(&topic, &name).await?,
         Action::SetQuota(quota) => client.cluster().set_quota((&quota).into()).await?,
         Action::DeleteQuota(key) => client.cluster().delete_quota((&key).into()).await?,
     }

@@ -44,8 +44,8 @@ const SCHEMAS: &str = "schemas";
 
 /// Write the file for `kelda apply` that describes the cluster
 ///
-/// It has the topics, schemas and consumer groups that you may see, and the grants and quotas if you may change them. It never has a
-/// token, a record or an offset.
+/// It has the topics, schemas, consumer groups and schedules that you may see, and the grants and quotas if you may change them. It
+/// never has a token, an offset or a record of a topic.
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     /// Only the names that begin with this; may be repeated
@@ -128,6 +128,10 @@ impl Export {
         cluster.topics.retain(|name, _| scope.owns(name));
         cluster.groups.retain(|name, _| scope.owns(name));
         Box::pin(leave_out_groups(remote, &mut cluster)).await?;
+        cluster.schedules = Box::pin(remote.schedules()).await?;
+        cluster
+            .schedules
+            .retain(|(topic, _), it| cluster.topics.contains_key(topic) && fits_file(it));
         if remote.has_access_control() && remote.may(Operation::Admin, Resource::Cluster).await? {
             let mut grants = remote.grants().await?;
             grants.retain(|_, permissions| {
@@ -183,6 +187,24 @@ async fn leave_out_groups(remote: &Remote, cluster: &mut Cluster) -> Result<(), 
     Ok(())
 }
 
+/// Says so if the file cannot have a schedule as it is.
+fn fits_file(stored: &v1::Schedule) -> bool {
+    let v1::Schedule {
+        topic,
+        name,
+        config,
+        ..
+    } = stored;
+    let read = spec::Schedule::of(config.as_ref(), stored.paused).request(topic, name);
+    let fits = read.is_ok_and(|it| it.config == *config);
+    if !fits {
+        write_stderr(&format!(
+            "note: the file lacks schedule {topic}/{name}, whose job you may not see, or the file's keys cannot describe"
+        ));
+    }
+    fits
+}
+
 pub(super) fn inline(schema: &Schema) -> spec::TopicSchema {
     spec::TopicSchema {
         descriptor_set_base64: Some(Text(BASE64_STANDARD.encode(schema.descriptor_set()))),
@@ -234,6 +256,14 @@ pub(super) fn describe(
         .groups
         .iter()
         .map(|(name, it)| (name.clone(), group(it)));
+    let mut schedules = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for ((topic, name), it) in &cluster.schedules {
+        let own = schedules.entry(topic.clone()).or_default();
+        own.insert(
+            name.clone(),
+            spec::Schedule::of(it.config.as_ref(), it.paused),
+        );
+    }
     let mut grants = BTreeMap::new();
     for (principal, permissions) in cluster.grants.iter().flatten() {
         let own = grants.entry(principal.clone()).or_default();
@@ -251,6 +281,7 @@ pub(super) fn describe(
         prefix: Some(Names(prefixes.map(str::to_owned).collect())).filter(|it| !it.0.is_empty()),
         topics: Some(topics.collect()),
         groups: Some(groups.collect()),
+        schedules: Some(schedules).filter(|it| !it.is_empty()),
         grants: Some(grants).filter(|it| !it.is_empty()),
         quotas: Some(quotas).filter(|it| !it.is_empty()),
     }
@@ -331,6 +362,17 @@ fn group(stored: &v1::ConsumerGroup) -> spec::Group {
         ..Default::default()
     };
     group.set(&declared);
+    group.key_interval = stored.key_interval_ms.map(values::KeyInterval);
+    for it in stored.priorities.iter().flat_map(|it| &it.topics) {
+        if let Some(weight) = it.weight {
+            let weights = group.weights.get_or_insert_default();
+            weights.insert(it.topic.clone(), values::Weight(weight));
+        }
+        if it.rank != 0 || it.weight.is_none() {
+            let ranks = group.ranks.get_or_insert_default();
+            ranks.insert(it.topic.clone(), values::Rank(it.rank));
+        }
+    }
     if !initial.0.is_empty() {
         group.initial.get_or_insert_default().set(&initial);
     }

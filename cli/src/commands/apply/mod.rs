@@ -38,7 +38,7 @@ use crate::{
     output::{Output, OutputOption, counted, write_line, write_stderr},
 };
 
-/// Make topics, schemas, consumer groups, grants and quotas match a file
+/// Make topics, schemas, consumer groups, schedules, grants and quotas match a file
 ///
 /// It checks the whole plan before the first change. If a run is killed, the next one makes the remaining changes. `kelda export`
 /// prints such a file for a running cluster.
@@ -57,7 +57,7 @@ pub(crate) struct Apply {
     /// Check and print the plan, and change nothing; exits with 8 if there are changes
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the topics, consumer groups, grants and quotas that are below the file's prefix, but not in the file; an absent section deletes nothing
+    /// Also delete the topics, consumer groups, schedules, grants and quotas that are below the file's prefix, but not in the file; an absent section deletes nothing
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -82,6 +82,9 @@ A file:
       topics: [shop.orders]
       mode: queue
       filter: value.total > 100
+  schedules:
+    shop.orders:
+      probe: {every: 1h, value: '{}'}
   grants:
     shop-api: {produce: [shop.orders]}
   quotas:

@@ -27,6 +27,9 @@ pub(super) const HIDDEN: &str = "(hidden)";
 /// Permissions by principal.
 pub(super) type Grants = BTreeMap<String, BTreeSet<Permission>>;
 
+/// The topic and the name of a schedule.
+pub(super) type ScheduleId = (String, String);
+
 /// The content of a file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Wanted {
@@ -39,6 +42,7 @@ pub(super) struct Wanted {
     /// Absent: the file leaves grants alone. The principals are as it spells them.
     pub(super) grants: Option<Grants>,
     pub(super) quotas: Option<BTreeMap<Key, i64>>,
+    pub(super) schedules: Option<BTreeMap<ScheduleId, v1::PutScheduleRequest>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -67,6 +71,8 @@ pub(super) struct Group {
     pub(super) mode: GroupMode,
     pub(super) start: Option<StartPosition>,
     pub(super) skips_damaged: bool,
+    pub(super) priorities: v1::QueuePriorities,
+    pub(super) key_interval_ms: i32,
     pub(super) declared: Settings,
     pub(super) initial: Settings,
 }
@@ -85,6 +91,8 @@ pub(super) struct Cluster {
     /// The full names of the file's principals, as far as they are known.
     pub(super) principals: BTreeMap<String, String>,
     pub(super) quotas: BTreeMap<Key, i64>,
+    /// With their headers in the order of names, as a file has them.
+    pub(super) schedules: BTreeMap<ScheduleId, v1::Schedule>,
     /// The principals whose grants apply to the caller. None if it needs no grant.
     pub(super) caller: Vec<String>,
 }

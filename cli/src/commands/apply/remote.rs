@@ -15,7 +15,7 @@ use kelda_server::types::{
 };
 use tonic::Code;
 
-use super::model::{Cluster, Grants, Problem, Wanted, reads};
+use super::model::{Cluster, Grants, Problem, ScheduleId, Wanted, reads};
 use crate::{
     commands::{
         group::selects,
@@ -87,7 +87,7 @@ impl Remote {
     }
 
     /// The caller, unless it needs no grants.
-    fn principal(&self) -> Option<Principal> {
+    pub(super) fn principal(&self) -> Option<Principal> {
         let principal = Principal::parse(&self.caller.principal).ok();
         principal.filter(|it| !it.is_bootstrap_admin())
     }
@@ -160,6 +160,9 @@ impl Remote {
         if wanted.quotas.is_some() {
             cluster.quotas = self.quotas().await?;
         }
+        if wanted.schedules.is_some() {
+            cluster.schedules = self.schedules().await?;
+        }
         let Some(given) = wanted.grants.as_ref().filter(|_| self.has_access_control()) else {
             return Ok((cluster, problems));
         };
@@ -204,6 +207,11 @@ impl Remote {
             if !group.topics.prefix.is_empty() {
                 let prefix = Resource::TopicPrefix(&group.topics.prefix);
                 needed.push((vec!["groups", name, "topic-prefix"], describe(prefix)));
+            }
+        }
+        for (topic, _) in wanted.schedules.iter().flat_map(BTreeMap::keys) {
+            if !cluster.topics.contains_key(topic) {
+                needed.push((vec!["schedules", topic], describe(Resource::Topic(topic))));
             }
         }
         if wanted.grants.is_some() {
@@ -320,6 +328,21 @@ impl Remote {
             all.entry(grant.principal.to_string())
                 .or_default()
                 .insert(grant.permission);
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn schedules(&self) -> Result<BTreeMap<ScheduleId, v1::Schedule>, Error> {
+        let mut all = BTreeMap::new();
+        let listed = match self.client.schedules().list("").await {
+            Err(error) if error.code() == Code::Unimplemented => Vec::new(),
+            listed => listed?,
+        };
+        for mut schedule in listed {
+            if let Some(record) = schedule.config.as_mut().and_then(|it| it.record.as_mut()) {
+                record.headers.sort_by(|a, b| a.key.cmp(&b.key));
+            }
+            all.insert((schedule.topic.clone(), schedule.name.clone()), schedule);
         }
         Ok(all)
     }

@@ -13,6 +13,7 @@ mod record;
 mod send;
 mod summary;
 mod text;
+mod unique;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
@@ -21,7 +22,7 @@ use clap::{Args, ValueEnum};
 use kelda_client::{Client, Producer, ProducerOptions};
 use kelda_proto::{
     limits::BATCH_BYTES_DEFAULT,
-    v1::{Acks as WireAcks, Header},
+    v1::{Acks as WireAcks, AddJobRequest, Header},
 };
 use tokio::time::timeout;
 
@@ -112,6 +113,12 @@ pub(crate) struct Produce {
     /// Fail if the topic has another id: it was deleted and created again
     #[arg(long, value_name = "ID")]
     topic_id: Option<u64>,
+    /// Add a single job, unless one with this key waits or runs in the queue --group; JSON: topic, added, partition, offset
+    #[arg(long, value_name = "KEY", requires = "group", conflicts_with_all = ["partition", "keep_partitions", "topic_id", "acks"])]
+    unique_key: Option<String>,
+    /// The queue that runs the job of --unique-key; `kelda group create` makes one
+    #[arg(long, short, value_name = "NAME", requires = "unique_key")]
+    group: Option<String>,
     #[command(flatten)]
     output: OutputOption,
 }
@@ -140,6 +147,11 @@ impl Produce {
             template: self.template(),
             encoder,
         };
+        if let Some(job) = self.unique_job() {
+            producer.close().await?;
+            let adding = unique::add(&client, job, input.read(reading), self.output.output);
+            return Box::pin(adding).await;
+        }
         let mut progress = Progress::new(input.bytes);
         let mut counts = Counts::start();
         let mut interrupted = interrupt::listen()?;
@@ -171,6 +183,15 @@ impl Produce {
         counts
             .end(&self.topic, summary, settled)
             .finish(self.output.output)
+    }
+
+    fn unique_job(&self) -> Option<AddJobRequest> {
+        Some(AddJobRequest {
+            topic: self.topic.clone(),
+            group: self.group.clone()?,
+            unique_key: self.unique_key.clone()?,
+            ..Default::default()
+        })
     }
 
     /// The encoder is for a topic with a schema.

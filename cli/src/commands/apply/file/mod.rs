@@ -2,6 +2,7 @@
 
 mod decode;
 pub(super) mod resolve;
+mod schedule;
 pub(super) mod spec;
 #[cfg(test)]
 mod tests;

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     commands::{
-        apply::model::{Group, Problem, Setting, Topic, Typed, Wanted},
+        apply::model::{Group, Problem, ScheduleId, Setting, Topic, Typed, Wanted},
         auth::permissions,
         schema::{Source, rules},
     },
@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// The key that is wrong, below the entry at hand, and why. Empty: the entry itself.
-type Fault = (&'static str, String);
+pub(super) type Fault = (&'static str, String);
 
 /// The keys that tell a schema: message, proto, include, descriptor-set and descriptor-set-base64.
 type Origin = (
@@ -80,6 +80,7 @@ pub(super) fn resolve(spec: Spec, directory: PathBuf) -> (Wanted, Vec<Problem>) 
         let group = resolver.keep(&["groups", &name], group(&name, given));
         wanted.groups.extend(group.map(|it| (name, it)));
     }
+    wanted.schedules = spec.schedules.map(|it| resolver.schedules(&it));
     wanted.grants = spec.grants.map(|it| resolver.grants(it));
     wanted.quotas = spec.quotas.map(|it| resolver.quotas(it));
     (wanted, resolver.problems)
@@ -219,6 +220,22 @@ impl Resolver {
         all
     }
 
+    fn schedules(
+        &mut self,
+        given: &BTreeMap<String, BTreeMap<String, spec::Schedule>>,
+    ) -> BTreeMap<ScheduleId, v1::PutScheduleRequest> {
+        let mut all = BTreeMap::new();
+        for (topic, schedules) in given {
+            for (name, schedule) in schedules {
+                let named = validate_name(topic).map_err(|rule| ("", rule.to_owned()));
+                let request = named.and_then(|()| schedule.request(topic, name));
+                let request = self.keep(&["schedules", topic, name], request);
+                all.extend(request.map(|it| ((topic.clone(), name.clone()), it)));
+            }
+        }
+        all
+    }
+
     fn quotas(&mut self, given: BTreeMap<String, spec::Rates>) -> BTreeMap<Key, i64> {
         let mut all = BTreeMap::new();
         for (typed, mut rates) in given {
@@ -270,7 +287,31 @@ fn group(name: &str, given: spec::Group) -> Result<Group, Fault> {
             format!("{key} is a setting of queues: add mode: queue, or remove it"),
         ));
     }
+    let priorities = crate::commands::group::priorities(
+        given
+            .ranks
+            .into_iter()
+            .flatten()
+            .map(|(topic, it)| (topic, it.0)),
+        given
+            .weights
+            .into_iter()
+            .flatten()
+            .map(|(topic, it)| (topic, it.0)),
+    );
+    if mode == GroupMode::Log && !priorities.topics.is_empty() {
+        return Err(("", "ranks and weights need mode: queue".to_owned()));
+    }
+    let key_interval_ms = given.key_interval.map_or(0, |it| it.0);
+    if mode != GroupMode::QueueByKey && key_interval_ms > 0 {
+        return Err((
+            "key-interval",
+            "key-interval needs mode: queue-by-key".to_owned(),
+        ));
+    }
     Ok(Group {
+        priorities,
+        key_interval_ms,
         topics: topics(given.topics.unwrap_or_default(), given.topic_prefix)?,
         mode,
         start: given.from.and_then(|it| it.position()),

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::values::{
-    Age, Attempts, BatchBytes, Delay, Filter, Flag, Lease, Mode, Names, Partitions, Percent, Rate,
-    RecordBytes, Replicas, Retention, RetentionBytes, Start, Text, Validation, Window,
-    WindowRecords,
+    Age, Attempts, BatchBytes, Delay, Filter, Flag, KeyInterval, Lease, Missed, Mode, Names,
+    Partitions, Percent, Period, Rank, Rate, RecordBytes, Replicas, Retention, RetentionBytes,
+    Start, Text, Validation, Verbatim, Weight, Window, WindowRecords,
 };
 use crate::commands::apply::model::Settings;
 
@@ -86,7 +86,7 @@ macro_rules! with_settings {
 }
 
 section! {
-    /// Topics, schemas, consumer groups, grants and quotas for kelda apply.
+    /// Topics, schemas, consumer groups, schedules, grants and quotas for kelda apply.
     Spec {
         /// --prune deletes only names that begin with this: one prefix, a list, or "*" for everything.
         prefix: Names,
@@ -94,6 +94,8 @@ section! {
         topics: BTreeMap<String, Topic>,
         /// Consumer groups by name.
         groups: BTreeMap<String, Group>,
+        /// Repeating jobs by topic, and there by name.
+        schedules: BTreeMap<String, BTreeMap<String, Schedule>>,
         /// Permissions by principal, such as the name of a token, cert:NAME or k8s:NAMESPACE/NAME. Needs an administrator.
         grants: BTreeMap<String, Permissions>,
         /// Limits per second by subject: node, address, address/IP, topic, topic/NAME, principal or principal/NAME.
@@ -171,6 +173,12 @@ with_settings! {
     } {
         /// Drop and count damaged records that no replica has, instead of waiting for them. Default: false.
         skip_damaged: Flag,
+        /// Queues: a topic is served before those of a lower rank. Default: 0.
+        ranks: BTreeMap<String, Rank>,
+        /// Queues: the topics of one rank share the deliveries by their weights. Default: 1.
+        weights: BTreeMap<String, Weight>,
+        /// Mode queue-by-key: the pause between two records of a key. Default: 0s.
+        key_interval: KeyInterval,
         /// Values for a new consumer group that are not declared.
         initial: Initial,
     }
@@ -179,6 +187,34 @@ with_settings! {
 with_settings! {
     /// Values for a new consumer group that are not declared.
     Initial {} {}
+}
+
+section! {
+    /// A repeating job, with either every or cron. It ticks with the rights of the caller that has last changed it.
+    Schedule {
+        /// Tick at each multiple of this time, such as 15m.
+        every: Period,
+        /// Tick at these times, such as "30 2 * * MON-FRI" or "@daily".
+        cron: Verbatim,
+        /// Time zone of cron, such as Europe/Berlin. Default: UTC.
+        time_zone: Text,
+        /// The missed ticks that get a job. Default: latest.
+        missed_ticks: Missed,
+        /// A tick is missed if its job cannot be appended within this time. Default: 1m.
+        grace: Period,
+        /// Key of each job.
+        key: Verbatim,
+        /// Value of each job; on a topic with a schema, ProtoJSON in quotes. Default: empty.
+        value: Verbatim,
+        /// A binary value instead.
+        value_base64: Text,
+        /// Headers of each job.
+        headers: BTreeMap<String, Verbatim>,
+        /// Queues drop a job after it has waited this long.
+        ttl: Age,
+        /// Whether it is paused. Default: a new schedule runs, and an existing one stays as it is.
+        paused: Flag,
+    }
 }
 
 section! {

@@ -7,7 +7,7 @@ use kelda_proto::{
         BATCH_BYTES_MAX, IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX, PARTITIONS_MAX,
         RECORD_BYTES_MAX,
     },
-    v1::{GroupMode, StartPosition, ValidationMode},
+    v1::{GroupMode, MissedTicks, StartPosition, ValidationMode},
 };
 use kelda_server::config::{
     number::whole,
@@ -21,7 +21,7 @@ use serde::{
 
 use crate::{
     client::nearest,
-    commands::options,
+    commands::{options, schedule},
     parse::{duration, size, start},
 };
 
@@ -109,6 +109,9 @@ count!(Partitions, 1, PARTITIONS_MAX as i64);
 count!(Attempts, 1, 1_000_000);
 count!(WindowRecords, 1, 100_000);
 count!(Percent, 0, 100);
+count!(Rank, -1000, 1000);
+count!(Weight, 1, 1000);
+milliseconds!(KeyInterval, 0..=86_400_000);
 milliseconds!(Lease, 100..=43_200_000);
 milliseconds!(Delay, 0..=i32::MAX.into());
 milliseconds!(Window, IDEMPOTENCY_WINDOW_MS..=IDEMPOTENCY_WINDOW_MS_MAX);
@@ -158,6 +161,9 @@ value!(
     |it| if it.is_empty() { NO_FILTER.to_owned() } else { it },
     {"type": ["string", "boolean"]}
 );
+value!(Period(i64), schedule::period, duration::human, {"type": "string", "examples": ["30s", "1h"]});
+value!(Missed(MissedTicks), schedule::missed_ticks, schedule::missed_name, {"enum": ["latest", "all", "skip"]});
+value!(Verbatim(String), |it| Ok(it.to_owned()), |it| it, {"type": ["string", "number", "boolean"]});
 value!(Rate(String), |it| Ok(it.to_owned()), |it| it, {"type": ["string", "integer"]});
 value!(Text(String), |it| name(it).map(str::to_owned), |it| it, {"type": ["string", "number"]});
 

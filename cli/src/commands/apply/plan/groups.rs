@@ -14,7 +14,9 @@ use crate::{
         file::values::mode_name,
         model::{Group, HIDDEN, Setting, Settings},
     },
+    commands::group::shown_priorities,
     failure::Exit,
+    parse::duration::human,
 };
 
 /// Whether a file can describe it. One that has only committed offsets cannot be created.
@@ -90,6 +92,14 @@ impl Planner<'_> {
                 .skips_damaged
                 .then(|| Detail::new("skip-damaged", true)),
         );
+        let priorities = Some(group.priorities.clone()).filter(|it| !it.topics.is_empty());
+        details.extend(
+            priorities
+                .iter()
+                .map(|it| Detail::new("priorities", shown_priorities(it))),
+        );
+        let key_interval_ms = Some(group.key_interval_ms).filter(|it| *it > 0);
+        details.extend(key_interval_ms.map(|it| Detail::new("key-interval", human(it.into()))));
         let request = CreateGroupRequest {
             group: name.to_owned(),
             topics: Some(group.topics.clone()),
@@ -98,6 +108,8 @@ impl Planner<'_> {
             config: (group.mode != GroupMode::Log).then(|| first.config()),
             filter: first.filter(),
             skip_damaged: group.skips_damaged,
+            priorities,
+            key_interval_ms,
             // The call of a killed run may still arrive.
             if_not_exists: true,
             validate_only: false,
@@ -130,12 +142,27 @@ impl Planner<'_> {
         }
         let skip_damaged = Some(group.skips_damaged).filter(|it| *it != stored.skip_damaged);
         details.extend(skip_damaged.map(|it| Detail::changed("skip-damaged", !it, it)));
+        let old = stored.priorities.clone().unwrap_or_default();
+        let priorities = Some(group.priorities.clone()).filter(|it| *it != old);
+        details.extend(
+            priorities.iter().map(|it| {
+                Detail::changed("priorities", shown_priorities(&old), shown_priorities(it))
+            }),
+        );
+        let old = stored.key_interval_ms();
+        let key_interval_ms = Some(group.key_interval_ms).filter(|it| *it != old);
+        details.extend(
+            key_interval_ms
+                .map(|it| Detail::changed("key-interval", human(old.into()), human(it.into()))),
+        );
         if !details.is_empty() {
             let request = UpdateGroupRequest {
                 group: name.clone(),
                 topics: has_other_topics.then(|| group.topics.clone()),
                 config: Some(changes.config()).filter(|it| *it != Default::default()),
                 skip_damaged,
+                priorities,
+                key_interval_ms,
                 filter: changes.filter(),
                 ..Default::default()
             };

@@ -4,6 +4,7 @@
 mod access;
 mod groups;
 mod limits;
+mod schedules;
 mod schemas;
 #[cfg(test)]
 mod tests;
@@ -12,8 +13,8 @@ mod topics;
 use std::fmt::Display;
 
 use kelda_proto::v1::{
-    CreateGroupRequest, CreateTopicRequest, UpdateGroupRequest, UpdateSchemaRequest,
-    UpdateTopicRequest,
+    CreateGroupRequest, CreateTopicRequest, PutScheduleRequest, UpdateGroupRequest,
+    UpdateSchemaRequest, UpdateTopicRequest,
 };
 use kelda_server::{
     machine::topic_config::Effective,
@@ -60,6 +61,8 @@ pub(super) enum Phase {
     AfterGroups,
     UpdateTopics,
     DeleteTopics,
+    /// After the queues, which must not miss the first job.
+    Schedules,
     /// Late, since a quota may slow this very run.
     Quotas,
     Revoke,
@@ -86,6 +89,12 @@ pub(super) enum Action {
     CreateGroup(CreateGroupRequest),
     UpdateGroup(UpdateGroupRequest),
     DeleteGroup(String),
+    PutSchedule {
+        request: Box<PutScheduleRequest>,
+        is_new: bool,
+    },
+    /// Its topic and name.
+    DeleteSchedule(String, String),
     SetQuota(Quota),
     DeleteQuota(Key),
 }
@@ -117,6 +126,7 @@ pub(super) fn plan(wanted: &Wanted, cluster: &Cluster, prunes: bool) -> Plan {
     };
     let mut filters = planner.groups();
     let topics = planner.topics(&mut filters);
+    planner.schedules(&topics);
     planner.grants();
     planner.quotas(&topics);
     planner.check_limits(&topics);
@@ -200,6 +210,15 @@ impl Action {
             Self::CreateGroup(it) => ("create", "consumer_group", it.group.clone()),
             Self::UpdateGroup(it) => ("update", "consumer_group", it.group.clone()),
             Self::DeleteGroup(name) => ("delete", "consumer_group", name.clone()),
+            Self::PutSchedule { request, is_new } => {
+                let verb = if *is_new { "create" } else { "update" };
+                (
+                    verb,
+                    "schedule",
+                    format!("{}/{}", request.topic, request.name),
+                )
+            }
+            Self::DeleteSchedule(topic, name) => ("delete", "schedule", format!("{topic}/{name}")),
             Self::SetQuota(it) => ("update", "quota", it.key.subject.to_string()),
             Self::DeleteQuota(key) => ("delete", "quota", key.subject.to_string()),
         }
@@ -217,11 +236,13 @@ impl Action {
     /// A refusal of this step, at the key that asks for it.
     pub(super) fn problem(&self, failure: Failure) -> Problem {
         let (verb, kind, name) = self.words();
+        let (topic, schedule) = name.split_once('/').unwrap_or_default();
         let path: &[&str] = match (verb, kind) {
             ("delete", _) => &["prefix"],
             (_, "topic") => &["topics", &name],
             (_, "schema") => &["topics", &name, "schema"],
             (_, "consumer_group") => &["groups", &name],
+            (_, "schedule") => &["schedules", topic, schedule],
             (_, "grants") => &["grants", &name],
             _ => &["quotas", &name],
         };

@@ -149,6 +149,13 @@ fn take(cluster: &mut Cluster, action: &Action) {
             );
         }
         Action::DeleteGroup(name) => assert!(cluster.groups.remove(&name).is_some()),
+        Action::PutSchedule { request: it, .. } => {
+            let stored = cluster.schedules.entry((it.topic, it.name)).or_default();
+            (stored.config, stored.paused) = (it.config, it.paused.unwrap_or(stored.paused));
+        }
+        Action::DeleteSchedule(topic, name) => {
+            assert!(cluster.schedules.remove(&(topic, name)).is_some());
+        }
         Action::SetQuota(it) => cluster.quotas.extend([(it.key, it.per_second)]),
         Action::DeleteQuota(key) => assert!(cluster.quotas.remove(&key).is_some()),
         other => take_for_topic(cluster, other),
