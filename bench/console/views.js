@@ -13,6 +13,7 @@ const VIEWS = [
   ["one consumer group", "#/groups/group-0", "tbody", /topic-0/],
   ["queues with dead letters", "#/dead-letters", "tbody", /group-0/],
   ["dead letters", "#/dead-letters/group-0", "tbody", /topic-0/],
+  ["schedules", "#/schedules", "main", /No schedules/],
   ["cluster", "#/cluster", ".squares .square", /^/],
   ["access", "#/access", "h1", /Access/],
 ];

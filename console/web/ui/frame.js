@@ -10,6 +10,7 @@ export const SECTIONS = /** @type {const} */ ([
   { name: "records", title: "Records", icon: "records", key: "r" },
   { name: "groups", title: "Consumer groups", icon: "groups", key: "g" },
   { name: "dead-letters", title: "Dead letters", icon: "inbox", key: "d" },
+  { name: "schedules", title: "Schedules", icon: "clock", key: "s" },
   { name: "cluster", title: "Cluster", icon: "cluster", key: "c" },
   { name: "access", title: "Access", icon: "lock", key: "a" },
   { name: "start", title: "First steps", icon: "terminal", key: "f" },

@@ -4,6 +4,7 @@ import { svg } from "../core/dom.js";
 const PATHS = {
   alert: "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5v.1",
   check: "M3 8.5l3.5 3.5L13 4.5",
+  clock: "M8 1.5a6.5 6.5 0 1 0 .01 0M8 4.5V8l2.5 1.5",
   close: "M4 4l8 8M12 4l-8 8",
   cluster: "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.8h.1M4.5 11.3h.1",
   copy: "M6 6h8v8H6zM3.5 10H2V2h8v1.5",
