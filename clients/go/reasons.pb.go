@@ -197,6 +197,23 @@ const (
 	ErrDeletionsMissed Reason = "DELETIONS_MISSED"
 	// Compaction has removed the record at this offset.
 	ErrRecordCompacted Reason = "RECORD_COMPACTED"
+	// A transaction acks a record that is done, or commits offsets that are committed. It has changed nothing.
+	ErrAlreadySettled Reason = "ALREADY_SETTLED"
+	// Another transaction holds a key, the end of a partition, or the same input. This call has changed nothing.
+	ErrTransactionConflict Reason = "TRANSACTION_CONFLICT"
+	// The transaction was not ready to commit in time. It has changed nothing.
+	ErrTransactionAborted Reason = "TRANSACTION_ABORTED"
+	// A leader was lost or slow during the transaction. All of it happens or none, but the broker cannot tell which. If a repeat could
+	// write its records twice, `grpc-retry-pushback-ms` is -1.
+	ErrOutcomeUnknown Reason = "OUTCOME_UNKNOWN"
+	// The transaction has too many items, ranges, partitions, consumer groups or bytes.
+	ErrTransactionTooLarge Reason = "TRANSACTION_TOO_LARGE"
+	// No open transaction of a Kafka producer has this id.
+	ErrUnknownTransaction Reason = "UNKNOWN_TRANSACTION"
+	// The topic has no schedule of this name.
+	ErrUnknownSchedule Reason = "UNKNOWN_SCHEDULE"
+	// A job with this unique key waits or runs. AddJob reports that in its response instead.
+	ErrDuplicateJob Reason = "DUPLICATE_JOB"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

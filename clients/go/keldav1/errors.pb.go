@@ -31,6 +31,7 @@ const (
 // retryable, or none is, so that retries by a gRPC service config can go by the code.
 // When a produce fails with UNAVAILABLE, DEADLINE_EXCEEDED or CANCELLED, its records may have been written: repeat it with
 // the same idempotency key, or the same producer session and sequence.
+// An error of Transact may also have the metadata `item`, whatever its reason.
 type ErrorReason int32
 
 const (
@@ -229,6 +230,23 @@ const (
 	ErrorReason_ERROR_REASON_DELETIONS_MISSED ErrorReason = 89
 	// Compaction has removed the record at this offset.
 	ErrorReason_ERROR_REASON_RECORD_COMPACTED ErrorReason = 90
+	// A transaction acks a record that is done, or commits offsets that are committed. It has changed nothing.
+	ErrorReason_ERROR_REASON_ALREADY_SETTLED ErrorReason = 91
+	// Another transaction holds a key, the end of a partition, or the same input. This call has changed nothing.
+	ErrorReason_ERROR_REASON_TRANSACTION_CONFLICT ErrorReason = 92
+	// The transaction was not ready to commit in time. It has changed nothing.
+	ErrorReason_ERROR_REASON_TRANSACTION_ABORTED ErrorReason = 93
+	// A leader was lost or slow during the transaction. All of it happens or none, but the broker cannot tell which. If a repeat could
+	// write its records twice, `grpc-retry-pushback-ms` is -1.
+	ErrorReason_ERROR_REASON_OUTCOME_UNKNOWN ErrorReason = 94
+	// The transaction has too many items, ranges, partitions, consumer groups or bytes.
+	ErrorReason_ERROR_REASON_TRANSACTION_TOO_LARGE ErrorReason = 95
+	// No open transaction of a Kafka producer has this id.
+	ErrorReason_ERROR_REASON_UNKNOWN_TRANSACTION ErrorReason = 96
+	// The topic has no schedule of this name.
+	ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE ErrorReason = 97
+	// A job with this unique key waits or runs. AddJob reports that in its response instead.
+	ErrorReason_ERROR_REASON_DUPLICATE_JOB ErrorReason = 98
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -326,6 +344,14 @@ var (
 		88: "ERROR_REASON_REVISION_MISMATCH",
 		89: "ERROR_REASON_DELETIONS_MISSED",
 		90: "ERROR_REASON_RECORD_COMPACTED",
+		91: "ERROR_REASON_ALREADY_SETTLED",
+		92: "ERROR_REASON_TRANSACTION_CONFLICT",
+		93: "ERROR_REASON_TRANSACTION_ABORTED",
+		94: "ERROR_REASON_OUTCOME_UNKNOWN",
+		95: "ERROR_REASON_TRANSACTION_TOO_LARGE",
+		96: "ERROR_REASON_UNKNOWN_TRANSACTION",
+		97: "ERROR_REASON_UNKNOWN_SCHEDULE",
+		98: "ERROR_REASON_DUPLICATE_JOB",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -419,6 +445,14 @@ var (
 		"ERROR_REASON_REVISION_MISMATCH":         88,
 		"ERROR_REASON_DELETIONS_MISSED":          89,
 		"ERROR_REASON_RECORD_COMPACTED":          90,
+		"ERROR_REASON_ALREADY_SETTLED":           91,
+		"ERROR_REASON_TRANSACTION_CONFLICT":      92,
+		"ERROR_REASON_TRANSACTION_ABORTED":       93,
+		"ERROR_REASON_OUTCOME_UNKNOWN":           94,
+		"ERROR_REASON_TRANSACTION_TOO_LARGE":     95,
+		"ERROR_REASON_UNKNOWN_TRANSACTION":       96,
+		"ERROR_REASON_UNKNOWN_SCHEDULE":          97,
+		"ERROR_REASON_DUPLICATE_JOB":             98,
 		"ERROR_REASON_INTERNAL":                  42,
 	}
 )
@@ -552,7 +586,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xa6S\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\x9fY\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -741,7 +775,23 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x1dERROR_REASON_DELETIONS_MISSED\x10Y\x1az\xa2\xbb\x18v\n" +
 	"\fOUT_OF_RANGE\x1a9discard what was read, and start again from the beginning\"\x05topic\"\tpartition\"\x06offset\"\x11tombstone_horizon\x12o\n" +
 	"\x1dERROR_REASON_RECORD_COMPACTED\x10Z\x1aL\xa2\xbb\x18H\n" +
-	"\tNOT_FOUND\x1a!read the newest record of its key\"\x05topic\"\tpartition\"\x06offset\x12P\n" +
+	"\tNOT_FOUND\x1a!read the newest record of its key\"\x05topic\"\tpartition\"\x06offset\x12p\n" +
+	"\x1cERROR_REASON_ALREADY_SETTLED\x10[\x1aN\xa2\xbb\x18J\n" +
+	"\x13FAILED_PRECONDITION\x1a,discard the outputs: this input is processed\"\x05group\x12H\n" +
+	"!ERROR_REASON_TRANSACTION_CONFLICT\x10\\\x1a!\xa2\xbb\x18\x1d\n" +
+	"\vUNAVAILABLE\x10\x01\x1a\x05retry\"\x05group\x12@\n" +
+	" ERROR_REASON_TRANSACTION_ABORTED\x10]\x1a\x1a\xa2\xbb\x18\x16\n" +
+	"\vUNAVAILABLE\x10\x01\x1a\x05retry\x12\x88\x01\n" +
+	"\x1cERROR_REASON_OUTCOME_UNKNOWN\x10^\x1af\xa2\xbb\x18b\n" +
+	"\vUNAVAILABLE\x10\x01\x1aQrepeat it if it has an idempotency key, a commit or an ack; otherwise check first\x12O\n" +
+	"\"ERROR_REASON_TRANSACTION_TOO_LARGE\x10_\x1a'\xa2\xbb\x18#\n" +
+	"\x10INVALID_ARGUMENT\x1a\bsplit it\"\x05limit\x12L\n" +
+	" ERROR_REASON_UNKNOWN_TRANSACTION\x10`\x1a&\xa2\xbb\x18\"\n" +
+	"\tNOT_FOUND\x1a\x15list the transactions\x12W\n" +
+	"\x1dERROR_REASON_UNKNOWN_SCHEDULE\x10a\x1a4\xa2\xbb\x180\n" +
+	"\tNOT_FOUND\x1a\x12list the schedules\"\x05topic\"\bschedule\x12v\n" +
+	"\x1aERROR_REASON_DUPLICATE_JOB\x10b\x1aV\xa2\xbb\x18R\n" +
+	"\x0eALREADY_EXISTS\x1a&add it again after that job is settled\"\x05group\"\tpartition\"\x06offset\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

@@ -468,6 +468,116 @@ func (x *QueueConfig) GetBreakerPercent() int32 {
 	return 0
 }
 
+// The order in which a queue serves its topics. It does not take back records that a member has fetched ahead.
+type QueuePriorities struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 256, each topic once. Other topics have rank 0 and weight 1. Empty: all partitions take turns.
+	Topics        []*TopicPriority `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueuePriorities) Reset() {
+	*x = QueuePriorities{}
+	mi := &file_kelda_v1_group_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueuePriorities) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueuePriorities) ProtoMessage() {}
+
+func (x *QueuePriorities) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueuePriorities.ProtoReflect.Descriptor instead.
+func (*QueuePriorities) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QueuePriorities) GetTopics() []*TopicPriority {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// The priority of one topic in a queue.
+type TopicPriority struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic. The queue need not read it yet.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// A member gets its records only while no topic of a higher rank has one for that member: -1,000 to 1,000.
+	Rank int32 `protobuf:"varint,2,opt,name=rank,proto3" json:"rank,omitempty"`
+	// Topics of one rank share the deliveries in proportion to their weights: 1 to 1,000. Default 1.
+	Weight        *int32 `protobuf:"varint,3,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicPriority) Reset() {
+	*x = TopicPriority{}
+	mi := &file_kelda_v1_group_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicPriority) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicPriority) ProtoMessage() {}
+
+func (x *TopicPriority) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicPriority.ProtoReflect.Descriptor instead.
+func (*TopicPriority) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TopicPriority) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicPriority) GetRank() int32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *TopicPriority) GetWeight() int32 {
+	if x != nil && x.Weight != nil {
+		return *x.Weight
+	}
+	return 0
+}
+
 // Records of one partition for a member.
 type GroupRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -501,7 +611,7 @@ type GroupRecords struct {
 
 func (x *GroupRecords) Reset() {
 	*x = GroupRecords{}
-	mi := &file_kelda_v1_group_proto_msgTypes[2]
+	mi := &file_kelda_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +623,7 @@ func (x *GroupRecords) String() string {
 func (*GroupRecords) ProtoMessage() {}
 
 func (x *GroupRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[2]
+	mi := &file_kelda_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +636,7 @@ func (x *GroupRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecords.ProtoReflect.Descriptor instead.
 func (*GroupRecords) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupRecords) GetTopic() string {
@@ -630,7 +740,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_kelda_v1_group_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +752,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +765,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Credit) GetRecords() int64 {
@@ -685,7 +795,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_kelda_v1_group_proto_msgTypes[4]
+	mi := &file_kelda_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +807,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[4]
+	mi := &file_kelda_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +820,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OffsetRange) GetStartOffset() int64 {
@@ -755,7 +865,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_kelda_v1_group_proto_msgTypes[5]
+	mi := &file_kelda_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +877,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[5]
+	mi := &file_kelda_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +890,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Settlement) GetTopic() string {
@@ -865,7 +975,7 @@ type GroupOutcome struct {
 
 func (x *GroupOutcome) Reset() {
 	*x = GroupOutcome{}
-	mi := &file_kelda_v1_group_proto_msgTypes[6]
+	mi := &file_kelda_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +987,7 @@ func (x *GroupOutcome) String() string {
 func (*GroupOutcome) ProtoMessage() {}
 
 func (x *GroupOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[6]
+	mi := &file_kelda_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1000,7 @@ func (x *GroupOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOutcome.ProtoReflect.Descriptor instead.
 func (*GroupOutcome) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GroupOutcome) GetAcceptedCount() int64 {
@@ -935,7 +1045,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_kelda_v1_group_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1057,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[7]
+	mi := &file_kelda_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1070,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupOffset) GetTopic() string {
@@ -1024,7 +1134,7 @@ type GroupGap struct {
 
 func (x *GroupGap) Reset() {
 	*x = GroupGap{}
-	mi := &file_kelda_v1_group_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1146,7 @@ func (x *GroupGap) String() string {
 func (*GroupGap) ProtoMessage() {}
 
 func (x *GroupGap) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[8]
+	mi := &file_kelda_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1159,7 @@ func (x *GroupGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupGap.ProtoReflect.Descriptor instead.
 func (*GroupGap) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GroupGap) GetTopic() string {
@@ -1104,7 +1214,7 @@ type GroupThrottle struct {
 
 func (x *GroupThrottle) Reset() {
 	*x = GroupThrottle{}
-	mi := &file_kelda_v1_group_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1226,7 @@ func (x *GroupThrottle) String() string {
 func (*GroupThrottle) ProtoMessage() {}
 
 func (x *GroupThrottle) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[9]
+	mi := &file_kelda_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1239,7 @@ func (x *GroupThrottle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupThrottle.ProtoReflect.Descriptor instead.
 func (*GroupThrottle) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupThrottle) GetReason() ThrottleReason {
@@ -1175,7 +1285,7 @@ type SettingOverride struct {
 
 func (x *SettingOverride) Reset() {
 	*x = SettingOverride{}
-	mi := &file_kelda_v1_group_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1297,7 @@ func (x *SettingOverride) String() string {
 func (*SettingOverride) ProtoMessage() {}
 
 func (x *SettingOverride) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[10]
+	mi := &file_kelda_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1310,7 @@ func (x *SettingOverride) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingOverride.ProtoReflect.Descriptor instead.
 func (*SettingOverride) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SettingOverride) GetSetting() string {
@@ -1239,7 +1349,7 @@ type GroupStall struct {
 
 func (x *GroupStall) Reset() {
 	*x = GroupStall{}
-	mi := &file_kelda_v1_group_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1361,7 @@ func (x *GroupStall) String() string {
 func (*GroupStall) ProtoMessage() {}
 
 func (x *GroupStall) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_proto_msgTypes[11]
+	mi := &file_kelda_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1374,7 @@ func (x *GroupStall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStall.ProtoReflect.Descriptor instead.
 func (*GroupStall) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupStall) GetReason() StallReason {
@@ -1308,7 +1418,14 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x0f_retry_delay_msB\x15\n" +
 	"\x13_retry_delay_ms_maxB\x11\n" +
 	"\x0f_window_recordsB\x12\n" +
-	"\x10_breaker_percent\"\xac\x03\n" +
+	"\x10_breaker_percent\"B\n" +
+	"\x0fQueuePriorities\x12/\n" +
+	"\x06topics\x18\x01 \x03(\v2\x17.kelda.v1.TopicPriorityR\x06topics\"a\n" +
+	"\rTopicPriority\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04rank\x18\x02 \x01(\x05R\x04rank\x12\x1b\n" +
+	"\x06weight\x18\x03 \x01(\x05H\x00R\x06weight\x88\x01\x01B\t\n" +
+	"\a_weight\"\xac\x03\n" +
 	"\fGroupRecords\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x122\n" +
 	"\arecords\x18\x02 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
@@ -1426,7 +1543,7 @@ func file_kelda_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kelda_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kelda_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_kelda_v1_group_proto_goTypes = []any{
 	(GroupMode)(0),          // 0: kelda.v1.GroupMode
 	(SettleAction)(0),       // 1: kelda.v1.SettleAction
@@ -1434,36 +1551,39 @@ var file_kelda_v1_group_proto_goTypes = []any{
 	(StallReason)(0),        // 3: kelda.v1.StallReason
 	(*GroupTopics)(nil),     // 4: kelda.v1.GroupTopics
 	(*QueueConfig)(nil),     // 5: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),    // 6: kelda.v1.GroupRecords
-	(*Credit)(nil),          // 7: kelda.v1.Credit
-	(*OffsetRange)(nil),     // 8: kelda.v1.OffsetRange
-	(*Settlement)(nil),      // 9: kelda.v1.Settlement
-	(*GroupOutcome)(nil),    // 10: kelda.v1.GroupOutcome
-	(*GroupOffset)(nil),     // 11: kelda.v1.GroupOffset
-	(*GroupGap)(nil),        // 12: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),   // 13: kelda.v1.GroupThrottle
-	(*SettingOverride)(nil), // 14: kelda.v1.SettingOverride
-	(*GroupStall)(nil),      // 15: kelda.v1.GroupStall
-	(*ConsumedRecord)(nil),  // 16: kelda.v1.ConsumedRecord
-	(*StoredBatch)(nil),     // 17: kelda.v1.StoredBatch
-	(*status.Status)(nil),   // 18: google.rpc.Status
+	(*QueuePriorities)(nil), // 6: kelda.v1.QueuePriorities
+	(*TopicPriority)(nil),   // 7: kelda.v1.TopicPriority
+	(*GroupRecords)(nil),    // 8: kelda.v1.GroupRecords
+	(*Credit)(nil),          // 9: kelda.v1.Credit
+	(*OffsetRange)(nil),     // 10: kelda.v1.OffsetRange
+	(*Settlement)(nil),      // 11: kelda.v1.Settlement
+	(*GroupOutcome)(nil),    // 12: kelda.v1.GroupOutcome
+	(*GroupOffset)(nil),     // 13: kelda.v1.GroupOffset
+	(*GroupGap)(nil),        // 14: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),   // 15: kelda.v1.GroupThrottle
+	(*SettingOverride)(nil), // 16: kelda.v1.SettingOverride
+	(*GroupStall)(nil),      // 17: kelda.v1.GroupStall
+	(*ConsumedRecord)(nil),  // 18: kelda.v1.ConsumedRecord
+	(*StoredBatch)(nil),     // 19: kelda.v1.StoredBatch
+	(*status.Status)(nil),   // 20: google.rpc.Status
 }
 var file_kelda_v1_group_proto_depIdxs = []int32{
-	16, // 0: kelda.v1.GroupRecords.records:type_name -> kelda.v1.ConsumedRecord
-	17, // 1: kelda.v1.GroupRecords.batches:type_name -> kelda.v1.StoredBatch
-	7,  // 2: kelda.v1.GroupRecords.credit:type_name -> kelda.v1.Credit
-	8,  // 3: kelda.v1.Settlement.ranges:type_name -> kelda.v1.OffsetRange
-	1,  // 4: kelda.v1.Settlement.action:type_name -> kelda.v1.SettleAction
-	18, // 5: kelda.v1.GroupOutcome.error:type_name -> google.rpc.Status
-	2,  // 6: kelda.v1.GroupThrottle.reason:type_name -> kelda.v1.ThrottleReason
-	12, // 7: kelda.v1.GroupThrottle.damage:type_name -> kelda.v1.GroupGap
-	3,  // 8: kelda.v1.GroupThrottle.stall:type_name -> kelda.v1.StallReason
-	3,  // 9: kelda.v1.GroupStall.reason:type_name -> kelda.v1.StallReason
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 0: kelda.v1.QueuePriorities.topics:type_name -> kelda.v1.TopicPriority
+	18, // 1: kelda.v1.GroupRecords.records:type_name -> kelda.v1.ConsumedRecord
+	19, // 2: kelda.v1.GroupRecords.batches:type_name -> kelda.v1.StoredBatch
+	9,  // 3: kelda.v1.GroupRecords.credit:type_name -> kelda.v1.Credit
+	10, // 4: kelda.v1.Settlement.ranges:type_name -> kelda.v1.OffsetRange
+	1,  // 5: kelda.v1.Settlement.action:type_name -> kelda.v1.SettleAction
+	20, // 6: kelda.v1.GroupOutcome.error:type_name -> google.rpc.Status
+	2,  // 7: kelda.v1.GroupThrottle.reason:type_name -> kelda.v1.ThrottleReason
+	14, // 8: kelda.v1.GroupThrottle.damage:type_name -> kelda.v1.GroupGap
+	3,  // 9: kelda.v1.GroupThrottle.stall:type_name -> kelda.v1.StallReason
+	3,  // 10: kelda.v1.GroupStall.reason:type_name -> kelda.v1.StallReason
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_proto_init() }
@@ -1473,15 +1593,16 @@ func file_kelda_v1_group_proto_init() {
 	}
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
-	file_kelda_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
+	file_kelda_v1_group_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_group_proto_msgTypes[7].OneofWrappers = []any{}
+	file_kelda_v1_group_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_proto_rawDesc), len(file_kelda_v1_group_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

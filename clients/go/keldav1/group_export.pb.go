@@ -61,8 +61,12 @@ type GroupExport struct {
 	Declared []string `protobuf:"bytes,17,rep,name=declared,proto3" json:"declared,omitempty"`
 	// As KafkaGroup.protocol_type. Absent: Kafka's clients do not use it. Only in the mode LOG.
 	KafkaProtocolType *string `protobuf:"bytes,18,opt,name=kafka_protocol_type,json=kafkaProtocolType,proto3,oneof" json:"kafka_protocol_type,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As ConsumerGroup.priorities.
+	Priorities *QueuePriorities `protobuf:"bytes,22,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// As ConsumerGroup.key_interval_ms; 0: none.
+	KeyIntervalMs int32 `protobuf:"varint,23,opt,name=key_interval_ms,json=keyIntervalMs,proto3" json:"key_interval_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupExport) Reset() {
@@ -219,6 +223,20 @@ func (x *GroupExport) GetKafkaProtocolType() string {
 		return *x.KafkaProtocolType
 	}
 	return ""
+}
+
+func (x *GroupExport) GetPriorities() *QueuePriorities {
+	if x != nil {
+		return x.Priorities
+	}
+	return nil
+}
+
+func (x *GroupExport) GetKeyIntervalMs() int32 {
+	if x != nil {
+		return x.KeyIntervalMs
+	}
+	return 0
 }
 
 // A principal that has created a queue, chosen its topics or its filter, or asked it for records. While no caller asks, its present
@@ -681,7 +699,7 @@ var File_kelda_v1_group_export_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\x9b\x06\n" +
+	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xfe\x06\n" +
 	"\vGroupExport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -703,7 +721,11 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\x06filter\x18\x0f \x01(\tR\x06filter\x125\n" +
 	"\tconsumers\x18\x10 \x03(\v2\x17.kelda.v1.QueueConsumerR\tconsumers\x12\x1a\n" +
 	"\bdeclared\x18\x11 \x03(\tR\bdeclared\x123\n" +
-	"\x13kafka_protocol_type\x18\x12 \x01(\tH\x00R\x11kafkaProtocolType\x88\x01\x01B\x16\n" +
+	"\x13kafka_protocol_type\x18\x12 \x01(\tH\x00R\x11kafkaProtocolType\x88\x01\x01\x129\n" +
+	"\n" +
+	"priorities\x18\x16 \x01(\v2\x19.kelda.v1.QueuePrioritiesR\n" +
+	"priorities\x12&\n" +
+	"\x0fkey_interval_ms\x18\x17 \x01(\x05R\rkeyIntervalMsB\x16\n" +
 	"\x14_kafka_protocol_type\"|\n" +
 	"\rQueueConsumer\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
@@ -782,9 +804,10 @@ var file_kelda_v1_group_export_proto_goTypes = []any{
 	(ThrottleReason)(0),       // 8: kelda.v1.ThrottleReason
 	(*GroupCounts)(nil),       // 9: kelda.v1.GroupCounts
 	(*OffsetRange)(nil),       // 10: kelda.v1.OffsetRange
-	(RecordState)(0),          // 11: kelda.v1.RecordState
-	(RedeliveryCause)(0),      // 12: kelda.v1.RedeliveryCause
-	(DeadLetterReason)(0),     // 13: kelda.v1.DeadLetterReason
+	(*QueuePriorities)(nil),   // 11: kelda.v1.QueuePriorities
+	(RecordState)(0),          // 12: kelda.v1.RecordState
+	(RedeliveryCause)(0),      // 13: kelda.v1.RedeliveryCause
+	(DeadLetterReason)(0),     // 14: kelda.v1.DeadLetterReason
 }
 var file_kelda_v1_group_export_proto_depIdxs = []int32{
 	5,  // 0: kelda.v1.GroupExport.mode:type_name -> kelda.v1.GroupMode
@@ -795,17 +818,18 @@ var file_kelda_v1_group_export_proto_depIdxs = []int32{
 	2,  // 5: kelda.v1.GroupExport.partitions:type_name -> kelda.v1.ExportedPartition
 	10, // 6: kelda.v1.GroupExport.redriven:type_name -> kelda.v1.OffsetRange
 	1,  // 7: kelda.v1.GroupExport.consumers:type_name -> kelda.v1.QueueConsumer
-	3,  // 8: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
-	4,  // 9: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
-	11, // 10: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
-	11, // 11: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
-	12, // 12: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
-	13, // 13: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	11, // 8: kelda.v1.GroupExport.priorities:type_name -> kelda.v1.QueuePriorities
+	3,  // 9: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
+	4,  // 10: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
+	12, // 11: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
+	12, // 12: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
+	13, // 13: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
+	14, // 14: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_export_proto_init() }

@@ -636,7 +636,12 @@ type ConsumerGroup struct {
 	// changes these; one that asks for other values gets a SettingOverride. Members may change the other fields of QueueConfig.
 	Declared []string `protobuf:"bytes,10,rep,name=declared,proto3" json:"declared,omitempty"`
 	// Set if Kafka's clients have used it last. While it has members of theirs, Subscribe and a new filter fail with GROUP_ACTIVE.
-	Kafka         *KafkaGroup `protobuf:"bytes,11,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	Kafka *KafkaGroup `protobuf:"bytes,11,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	// Queues: the priorities of its topics, sorted by name. Absent: it has none. No member changes them.
+	Priorities *QueuePriorities `protobuf:"bytes,12,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// QUEUE_BY_KEY: after a delivery has succeeded or failed, the next one of its key waits this long: at most 86,400,000. Absent: it
+	// does not wait. Records without a key never do. No member changes it.
+	KeyIntervalMs *int32 `protobuf:"varint,13,opt,name=key_interval_ms,json=keyIntervalMs,proto3,oneof" json:"key_interval_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -748,6 +753,20 @@ func (x *ConsumerGroup) GetKafka() *KafkaGroup {
 	return nil
 }
 
+func (x *ConsumerGroup) GetPriorities() *QueuePriorities {
+	if x != nil {
+		return x.Priorities
+	}
+	return nil
+}
+
+func (x *ConsumerGroup) GetKeyIntervalMs() int32 {
+	if x != nil && x.KeyIntervalMs != nil {
+		return *x.KeyIntervalMs
+	}
+	return 0
+}
+
 // A consumer group as Kafka's clients use it.
 type KafkaGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -850,7 +869,11 @@ type CreateGroupRequest struct {
 	// If it exists, leave it as it is instead of failing. GROUP_MISMATCH if `mode` is given and it has another.
 	IfNotExists bool `protobuf:"varint,8,opt,name=if_not_exists,json=ifNotExists,proto3" json:"if_not_exists,omitempty"`
 	// Check everything, create nothing.
-	ValidateOnly  bool `protobuf:"varint,9,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,9,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// See ConsumerGroup.priorities.
+	Priorities *QueuePriorities `protobuf:"bytes,10,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// See ConsumerGroup.key_interval_ms.
+	KeyIntervalMs *int32 `protobuf:"varint,11,opt,name=key_interval_ms,json=keyIntervalMs,proto3,oneof" json:"key_interval_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -946,6 +969,20 @@ func (x *CreateGroupRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *CreateGroupRequest) GetPriorities() *QueuePriorities {
+	if x != nil {
+		return x.Priorities
+	}
+	return nil
+}
+
+func (x *CreateGroupRequest) GetKeyIntervalMs() int32 {
+	if x != nil && x.KeyIntervalMs != nil {
+		return *x.KeyIntervalMs
+	}
+	return 0
 }
 
 // The consumer group exists, or would with validate_only.
@@ -1761,7 +1798,11 @@ type UpdateGroupRequest struct {
 	// Names in ConsumerGroup.declared that are to be declared no longer. Their values stay. None may be set in this request too.
 	Undeclare []string `protobuf:"bytes,7,rep,name=undeclare,proto3" json:"undeclare,omitempty"`
 	// Check everything, change nothing. An older node ignores this field and makes the change, so ask only a node that has CreateGroup.
-	ValidateOnly  bool `protobuf:"varint,8,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,8,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Replaces ConsumerGroup.priorities; empty removes them. An older node ignores this field and the next, so check the response.
+	Priorities *QueuePriorities `protobuf:"bytes,9,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// ConsumerGroup.key_interval_ms; 0 removes it.
+	KeyIntervalMs *int32 `protobuf:"varint,10,opt,name=key_interval_ms,json=keyIntervalMs,proto3,oneof" json:"key_interval_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1850,6 +1891,20 @@ func (x *UpdateGroupRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *UpdateGroupRequest) GetPriorities() *QueuePriorities {
+	if x != nil {
+		return x.Priorities
+	}
+	return nil
+}
+
+func (x *UpdateGroupRequest) GetKeyIntervalMs() int32 {
+	if x != nil && x.KeyIntervalMs != nil {
+		return *x.KeyIntervalMs
+	}
+	return 0
 }
 
 // The consumer group is changed.
@@ -3261,7 +3316,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x19\n" +
-	"\x17CancelScheduledResponse\"\x8f\x03\n" +
+	"\x17CancelScheduledResponse\"\x8b\x04\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -3274,7 +3329,12 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06filter\x18\t \x01(\tR\x06filter\x12\x1a\n" +
 	"\bdeclared\x18\n" +
 	" \x03(\tR\bdeclared\x12*\n" +
-	"\x05kafka\x18\v \x01(\v2\x14.kelda.v1.KafkaGroupR\x05kafka\"\x9b\x01\n" +
+	"\x05kafka\x18\v \x01(\v2\x14.kelda.v1.KafkaGroupR\x05kafka\x129\n" +
+	"\n" +
+	"priorities\x18\f \x01(\v2\x19.kelda.v1.QueuePrioritiesR\n" +
+	"priorities\x12+\n" +
+	"\x0fkey_interval_ms\x18\r \x01(\x05H\x00R\rkeyIntervalMs\x88\x01\x01B\x12\n" +
+	"\x10_key_interval_ms\"\x9b\x01\n" +
 	"\n" +
 	"KafkaGroup\x12#\n" +
 	"\rprotocol_type\x18\x01 \x01(\tR\fprotocolType\x12\x1a\n" +
@@ -3283,7 +3343,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x04 \x01(\x05R\n" +
 	"generation\x12\x16\n" +
-	"\x06topics\x18\x05 \x03(\tR\x06topics\"\xf4\x02\n" +
+	"\x06topics\x18\x05 \x03(\tR\x06topics\"\xf0\x03\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -3293,8 +3353,14 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06filter\x18\x06 \x01(\tH\x00R\x06filter\x88\x01\x01\x12!\n" +
 	"\fskip_damaged\x18\a \x01(\bR\vskipDamaged\x12\"\n" +
 	"\rif_not_exists\x18\b \x01(\bR\vifNotExists\x12#\n" +
-	"\rvalidate_only\x18\t \x01(\bR\fvalidateOnlyB\t\n" +
-	"\a_filter\"^\n" +
+	"\rvalidate_only\x18\t \x01(\bR\fvalidateOnly\x129\n" +
+	"\n" +
+	"priorities\x18\n" +
+	" \x01(\v2\x19.kelda.v1.QueuePrioritiesR\n" +
+	"priorities\x12+\n" +
+	"\x0fkey_interval_ms\x18\v \x01(\x05H\x01R\rkeyIntervalMs\x88\x01\x01B\t\n" +
+	"\a_filterB\x12\n" +
+	"\x10_key_interval_ms\"^\n" +
 	"\x13CreateGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\"g\n" +
@@ -3367,7 +3433,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	" \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\v \x01(\x04R\atopicId\x12+\n" +
 	"\x05stall\x18\f \x01(\x0e2\x15.kelda.v1.StallReasonR\x05stallB\x13\n" +
-	"\x11_log_start_offset\"\xd4\x02\n" +
+	"\x11_log_start_offset\"\xd0\x03\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
@@ -3376,10 +3442,16 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\fskip_damaged\x18\x05 \x01(\bH\x01R\vskipDamaged\x88\x01\x01\x12\x1b\n" +
 	"\x06filter\x18\x06 \x01(\tH\x02R\x06filter\x88\x01\x01\x12\x1c\n" +
 	"\tundeclare\x18\a \x03(\tR\tundeclare\x12#\n" +
-	"\rvalidate_only\x18\b \x01(\bR\fvalidateOnlyB\t\n" +
+	"\rvalidate_only\x18\b \x01(\bR\fvalidateOnly\x129\n" +
+	"\n" +
+	"priorities\x18\t \x01(\v2\x19.kelda.v1.QueuePrioritiesR\n" +
+	"priorities\x12+\n" +
+	"\x0fkey_interval_ms\x18\n" +
+	" \x01(\x05H\x03R\rkeyIntervalMs\x88\x01\x01B\t\n" +
 	"\a_pausedB\x0f\n" +
 	"\r_skip_damagedB\t\n" +
-	"\a_filter\"D\n" +
+	"\a_filterB\x12\n" +
+	"\x10_key_interval_ms\"D\n" +
 	"\x13UpdateGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -3592,24 +3664,25 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*SettingOverride)(nil),              // 48: kelda.v1.SettingOverride
 	(*Settlement)(nil),                   // 49: kelda.v1.Settlement
 	(*GroupOutcome)(nil),                 // 50: kelda.v1.GroupOutcome
-	(*GroupStall)(nil),                   // 51: kelda.v1.GroupStall
-	(*GroupPosition)(nil),                // 52: kelda.v1.GroupPosition
-	(StallReason)(0),                     // 53: kelda.v1.StallReason
-	(*GroupOffset)(nil),                  // 54: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),                 // 55: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                   // 56: kelda.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),       // 57: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),        // 58: kelda.v1.PeekDeadLetterRequest
-	(*RetryDeadLettersRequest)(nil),      // 59: kelda.v1.RetryDeadLettersRequest
-	(*RedriveDeadLettersRequest)(nil),    // 60: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),      // 61: kelda.v1.PurgeDeadLettersRequest
-	(*DiscardDeadLetterRequest)(nil),     // 62: kelda.v1.DiscardDeadLetterRequest
-	(*ListDeadLettersResponse)(nil),      // 63: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),       // 64: kelda.v1.PeekDeadLetterResponse
-	(*RetryDeadLettersResponse)(nil),     // 65: kelda.v1.RetryDeadLettersResponse
-	(*RedriveDeadLettersResponse)(nil),   // 66: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),     // 67: kelda.v1.PurgeDeadLettersResponse
-	(*DiscardDeadLetterResponse)(nil),    // 68: kelda.v1.DiscardDeadLetterResponse
+	(*QueuePriorities)(nil),              // 51: kelda.v1.QueuePriorities
+	(*GroupStall)(nil),                   // 52: kelda.v1.GroupStall
+	(*GroupPosition)(nil),                // 53: kelda.v1.GroupPosition
+	(StallReason)(0),                     // 54: kelda.v1.StallReason
+	(*GroupOffset)(nil),                  // 55: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 56: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 57: kelda.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),       // 58: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),        // 59: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),      // 60: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),    // 61: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),      // 62: kelda.v1.PurgeDeadLettersRequest
+	(*DiscardDeadLetterRequest)(nil),     // 63: kelda.v1.DiscardDeadLetterRequest
+	(*ListDeadLettersResponse)(nil),      // 64: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),       // 65: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),     // 66: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil),   // 67: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),     // 68: kelda.v1.PurgeDeadLettersResponse
+	(*DiscardDeadLetterResponse)(nil),    // 69: kelda.v1.DiscardDeadLetterResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
 	41, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
@@ -3626,85 +3699,88 @@ var file_kelda_v1_group_service_proto_depIdxs = []int32{
 	41, // 11: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
 	44, // 12: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
 	9,  // 13: kelda.v1.ConsumerGroup.kafka:type_name -> kelda.v1.KafkaGroup
-	41, // 14: kelda.v1.CreateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	42, // 15: kelda.v1.CreateGroupRequest.mode:type_name -> kelda.v1.GroupMode
-	43, // 16: kelda.v1.CreateGroupRequest.start:type_name -> kelda.v1.StartPosition
-	44, // 17: kelda.v1.CreateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	8,  // 18: kelda.v1.CreateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	8,  // 19: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
-	8,  // 20: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	17, // 21: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
-	18, // 22: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
-	16, // 23: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	47, // 24: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	51, // 25: kelda.v1.DescribeGroupResponse.stalls:type_name -> kelda.v1.GroupStall
-	0,  // 26: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	41, // 27: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	52, // 28: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	53, // 29: kelda.v1.GroupPartition.stall:type_name -> kelda.v1.StallReason
-	41, // 30: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	44, // 31: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	8,  // 32: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	54, // 33: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	54, // 34: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	43, // 35: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	29, // 36: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
-	29, // 37: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
-	1,  // 38: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	55, // 39: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	56, // 40: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
-	1,  // 41: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
-	34, // 42: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
-	31, // 43: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
-	36, // 44: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
-	38, // 45: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
-	2,  // 46: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
-	4,  // 47: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
-	6,  // 48: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
-	10, // 49: kelda.v1.GroupService.CreateGroup:input_type -> kelda.v1.CreateGroupRequest
-	12, // 50: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
-	14, // 51: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
-	30, // 52: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
-	32, // 53: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
-	35, // 54: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
-	19, // 55: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
-	21, // 56: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	39, // 57: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
-	23, // 58: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	25, // 59: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	27, // 60: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	57, // 61: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	58, // 62: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	59, // 63: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
-	60, // 64: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	61, // 65: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	62, // 66: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
-	3,  // 67: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	5,  // 68: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	7,  // 69: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	11, // 70: kelda.v1.GroupService.CreateGroup:output_type -> kelda.v1.CreateGroupResponse
-	13, // 71: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	15, // 72: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	31, // 73: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
-	33, // 74: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
-	37, // 75: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
-	20, // 76: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	22, // 77: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	40, // 78: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
-	24, // 79: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	26, // 80: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	28, // 81: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	63, // 82: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	64, // 83: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	65, // 84: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
-	66, // 85: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	67, // 86: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	68, // 87: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
-	67, // [67:88] is the sub-list for method output_type
-	46, // [46:67] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	51, // 14: kelda.v1.ConsumerGroup.priorities:type_name -> kelda.v1.QueuePriorities
+	41, // 15: kelda.v1.CreateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	42, // 16: kelda.v1.CreateGroupRequest.mode:type_name -> kelda.v1.GroupMode
+	43, // 17: kelda.v1.CreateGroupRequest.start:type_name -> kelda.v1.StartPosition
+	44, // 18: kelda.v1.CreateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	51, // 19: kelda.v1.CreateGroupRequest.priorities:type_name -> kelda.v1.QueuePriorities
+	8,  // 20: kelda.v1.CreateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	8,  // 21: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
+	8,  // 22: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	17, // 23: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
+	18, // 24: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
+	16, // 25: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
+	47, // 26: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	52, // 27: kelda.v1.DescribeGroupResponse.stalls:type_name -> kelda.v1.GroupStall
+	0,  // 28: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
+	41, // 29: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	53, // 30: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	54, // 31: kelda.v1.GroupPartition.stall:type_name -> kelda.v1.StallReason
+	41, // 32: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	44, // 33: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	51, // 34: kelda.v1.UpdateGroupRequest.priorities:type_name -> kelda.v1.QueuePriorities
+	8,  // 35: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	55, // 36: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	55, // 37: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	43, // 38: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	29, // 39: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
+	29, // 40: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
+	1,  // 41: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
+	56, // 42: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	57, // 43: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	1,  // 44: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
+	34, // 45: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
+	31, // 46: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
+	36, // 47: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrimPreview
+	38, // 48: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	2,  // 49: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
+	4,  // 50: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
+	6,  // 51: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
+	10, // 52: kelda.v1.GroupService.CreateGroup:input_type -> kelda.v1.CreateGroupRequest
+	12, // 53: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
+	14, // 54: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
+	30, // 55: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
+	32, // 56: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
+	35, // 57: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
+	19, // 58: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
+	21, // 59: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
+	39, // 60: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	23, // 61: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	25, // 62: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	27, // 63: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	58, // 64: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	59, // 65: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	60, // 66: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	61, // 67: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	62, // 68: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	63, // 69: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
+	3,  // 70: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 71: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 72: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	11, // 73: kelda.v1.GroupService.CreateGroup:output_type -> kelda.v1.CreateGroupResponse
+	13, // 74: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	15, // 75: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	31, // 76: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	33, // 77: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
+	37, // 78: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	20, // 79: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	22, // 80: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	40, // 81: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	24, // 82: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	26, // 83: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	28, // 84: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	64, // 85: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	65, // 86: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	66, // 87: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	67, // 88: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	68, // 89: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	69, // 90: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
+	70, // [70:91] is the sub-list for method output_type
+	49, // [49:70] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_service_proto_init() }
@@ -3718,6 +3794,7 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_subscribe_proto_init()
 	file_kelda_v1_group_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[16].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[17].OneofWrappers = []any{}

@@ -106,7 +106,8 @@ type GroupServiceClient interface {
 	// queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
 	RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+	// redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+	// cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
 	// redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
 	// dead letter stays.
@@ -400,7 +401,8 @@ type GroupServiceServer interface {
 	// queue's budget is full. PERMISSION_DENIED at one whose topic the caller may not describe, or not consume if the filter had failed.
 	RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+	// redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+	// cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
 	// redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
 	// dead letter stays.

@@ -44,7 +44,8 @@ type TopicServiceClient interface {
 	// Returns one topic with its partitions.
 	GetTopic(ctx context.Context, in *GetTopicRequest, opts ...grpc.CallOption) (*GetTopicResponse, error)
 	// Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-	// disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+	// disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+	// if a prefix is given.
 	ListTopics(ctx context.Context, in *ListTopicsRequest, opts ...grpc.CallOption) (*ListTopicsResponse, error)
 	// Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
 	// With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.
@@ -165,7 +166,8 @@ type TopicServiceServer interface {
 	// Returns one topic with its partitions.
 	GetTopic(context.Context, *GetTopicRequest) (*GetTopicResponse, error)
 	// Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-	// disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+	// disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+	// if a prefix is given.
 	ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error)
 	// Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
 	// With a partition_count it waits for leaders, as AddPartitions does; if the answer is NO_LEADER, everything is changed.

@@ -674,6 +674,22 @@ const ErrorReason_ERROR_REASON_DELETIONS_MISSED = stubs.ErrorReason_ERROR_REASON
 
 const ErrorReason_ERROR_REASON_RECORD_COMPACTED = stubs.ErrorReason_ERROR_REASON_RECORD_COMPACTED
 
+const ErrorReason_ERROR_REASON_ALREADY_SETTLED = stubs.ErrorReason_ERROR_REASON_ALREADY_SETTLED
+
+const ErrorReason_ERROR_REASON_TRANSACTION_CONFLICT = stubs.ErrorReason_ERROR_REASON_TRANSACTION_CONFLICT
+
+const ErrorReason_ERROR_REASON_TRANSACTION_ABORTED = stubs.ErrorReason_ERROR_REASON_TRANSACTION_ABORTED
+
+const ErrorReason_ERROR_REASON_OUTCOME_UNKNOWN = stubs.ErrorReason_ERROR_REASON_OUTCOME_UNKNOWN
+
+const ErrorReason_ERROR_REASON_TRANSACTION_TOO_LARGE = stubs.ErrorReason_ERROR_REASON_TRANSACTION_TOO_LARGE
+
+const ErrorReason_ERROR_REASON_UNKNOWN_TRANSACTION = stubs.ErrorReason_ERROR_REASON_UNKNOWN_TRANSACTION
+
+const ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE = stubs.ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE
+
+const ErrorReason_ERROR_REASON_DUPLICATE_JOB = stubs.ErrorReason_ERROR_REASON_DUPLICATE_JOB
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -773,6 +789,10 @@ var StallReason_value = stubs.StallReason_value
 type GroupTopics = stubs.GroupTopics
 
 type QueueConfig = stubs.QueueConfig
+
+type QueuePriorities = stubs.QueuePriorities
+
+type TopicPriority = stubs.TopicPriority
 
 type GroupRecords = stubs.GroupRecords
 
@@ -1003,6 +1023,72 @@ type UnsafeGroupServiceServer = stubs.UnsafeGroupServiceServer
 var RegisterGroupServiceServer = stubs.RegisterGroupServiceServer
 
 var GroupService_ServiceDesc = stubs.GroupService_ServiceDesc
+
+type MissedTicks = stubs.MissedTicks
+
+const MissedTicks_MISSED_TICKS_UNSPECIFIED = stubs.MissedTicks_MISSED_TICKS_UNSPECIFIED
+
+const MissedTicks_MISSED_TICKS_LATEST = stubs.MissedTicks_MISSED_TICKS_LATEST
+
+const MissedTicks_MISSED_TICKS_ALL = stubs.MissedTicks_MISSED_TICKS_ALL
+
+const MissedTicks_MISSED_TICKS_SKIP = stubs.MissedTicks_MISSED_TICKS_SKIP
+
+var MissedTicks_name = stubs.MissedTicks_name
+
+var MissedTicks_value = stubs.MissedTicks_value
+
+type AddJobRequest = stubs.AddJobRequest
+
+type AddJobResponse = stubs.AddJobResponse
+
+type ScheduleConfig = stubs.ScheduleConfig
+
+type ScheduleCreator = stubs.ScheduleCreator
+
+type Schedule = stubs.Schedule
+
+type PutScheduleRequest = stubs.PutScheduleRequest
+
+type PutScheduleResponse = stubs.PutScheduleResponse
+
+type ListSchedulesRequest = stubs.ListSchedulesRequest
+
+type ListSchedulesResponse = stubs.ListSchedulesResponse
+
+type PauseScheduleRequest = stubs.PauseScheduleRequest
+
+type PauseScheduleResponse = stubs.PauseScheduleResponse
+
+type DeleteScheduleRequest = stubs.DeleteScheduleRequest
+
+type DeleteScheduleResponse = stubs.DeleteScheduleResponse
+
+var File_kelda_v1_job_service_proto = stubs.File_kelda_v1_job_service_proto
+
+const JobService_AddJob_FullMethodName = stubs.JobService_AddJob_FullMethodName
+
+const JobService_PutSchedule_FullMethodName = stubs.JobService_PutSchedule_FullMethodName
+
+const JobService_ListSchedules_FullMethodName = stubs.JobService_ListSchedules_FullMethodName
+
+const JobService_PauseSchedule_FullMethodName = stubs.JobService_PauseSchedule_FullMethodName
+
+const JobService_DeleteSchedule_FullMethodName = stubs.JobService_DeleteSchedule_FullMethodName
+
+type JobServiceClient = stubs.JobServiceClient
+
+var NewJobServiceClient = stubs.NewJobServiceClient
+
+type JobServiceServer = stubs.JobServiceServer
+
+type UnimplementedJobServiceServer = stubs.UnimplementedJobServiceServer
+
+type UnsafeJobServiceServer = stubs.UnsafeJobServiceServer
+
+var RegisterJobServiceServer = stubs.RegisterJobServiceServer
+
+var JobService_ServiceDesc = stubs.JobService_ServiceDesc
 
 type Limits = stubs.Limits
 
@@ -1697,3 +1783,69 @@ type UnsafeTopicServiceServer = stubs.UnsafeTopicServiceServer
 var RegisterTopicServiceServer = stubs.RegisterTopicServiceServer
 
 var TopicService_ServiceDesc = stubs.TopicService_ServiceDesc
+
+type TransactionState = stubs.TransactionState
+
+const TransactionState_TRANSACTION_STATE_UNSPECIFIED = stubs.TransactionState_TRANSACTION_STATE_UNSPECIFIED
+
+const TransactionState_TRANSACTION_STATE_OPEN = stubs.TransactionState_TRANSACTION_STATE_OPEN
+
+const TransactionState_TRANSACTION_STATE_COMMITTING = stubs.TransactionState_TRANSACTION_STATE_COMMITTING
+
+var TransactionState_name = stubs.TransactionState_name
+
+var TransactionState_value = stubs.TransactionState_value
+
+type TransactRequest = stubs.TransactRequest
+
+type TransactAppend = stubs.TransactAppend
+
+type TransactCondition = stubs.TransactCondition
+
+type TransactCondition_IfEndOffset = stubs.TransactCondition_IfEndOffset
+
+type TransactCondition_IfRevision = stubs.TransactCondition_IfRevision
+
+type TransactCondition_IfAbsent = stubs.TransactCondition_IfAbsent
+
+type TransactCondition_IfPresent = stubs.TransactCondition_IfPresent
+
+type TransactCommit = stubs.TransactCommit
+
+type TransactAck = stubs.TransactAck
+
+type TransactResponse = stubs.TransactResponse
+
+type TransactAppendResult = stubs.TransactAppendResult
+
+type ListTransactionsRequest = stubs.ListTransactionsRequest
+
+type ListTransactionsResponse = stubs.ListTransactionsResponse
+
+type TransactionInfo = stubs.TransactionInfo
+
+type AbortTransactionRequest = stubs.AbortTransactionRequest
+
+type AbortTransactionResponse = stubs.AbortTransactionResponse
+
+var File_kelda_v1_transaction_service_proto = stubs.File_kelda_v1_transaction_service_proto
+
+const TransactionService_Transact_FullMethodName = stubs.TransactionService_Transact_FullMethodName
+
+const TransactionService_ListTransactions_FullMethodName = stubs.TransactionService_ListTransactions_FullMethodName
+
+const TransactionService_AbortTransaction_FullMethodName = stubs.TransactionService_AbortTransaction_FullMethodName
+
+type TransactionServiceClient = stubs.TransactionServiceClient
+
+var NewTransactionServiceClient = stubs.NewTransactionServiceClient
+
+type TransactionServiceServer = stubs.TransactionServiceServer
+
+type UnimplementedTransactionServiceServer = stubs.UnimplementedTransactionServiceServer
+
+type UnsafeTransactionServiceServer = stubs.UnsafeTransactionServiceServer
+
+var RegisterTransactionServiceServer = stubs.RegisterTransactionServiceServer
+
+var TransactionService_ServiceDesc = stubs.TransactionService_ServiceDesc

@@ -6,6 +6,7 @@ from kelda.errors._base import KeldaError, RevisionError, ViolationError
 
 __all__ = [
     "AccessLimitReachedError",
+    "AlreadySettledError",
     "AuthDisabledError",
     "AuthUnavailableError",
     "BacklogFullError",
@@ -22,6 +23,7 @@ __all__ = [
     "DecompressedTooLargeError",
     "DeletionsMissedError",
     "DiskFullError",
+    "DuplicateJobError",
     "ExpectedOffsetMismatchError",
     "FilterFailedError",
     "GroupActiveError",
@@ -59,6 +61,7 @@ __all__ = [
     "NotScheduledError",
     "OffsetOutOfRangeError",
     "OriginNotAllowedError",
+    "OutcomeUnknownError",
     "OverloadedError",
     "PartitionsFixedError",
     "PermissionDeniedError",
@@ -87,12 +90,17 @@ __all__ = [
     "TopicExistsError",
     "TopicReplacedError",
     "TopicRestoringError",
+    "TransactionAbortedError",
+    "TransactionConflictError",
+    "TransactionTooLargeError",
     "UnimplementedError",
     "UnknownGroupError",
     "UnknownNodeError",
     "UnknownPartitionError",
+    "UnknownScheduleError",
     "UnknownTokenError",
     "UnknownTopicError",
+    "UnknownTransactionError",
     "WindowTooLargeError",
     "WrongPartitionError",
 ]
@@ -1424,6 +1432,123 @@ class RecordCompactedError(KeldaError):
 
     reason = "RECORD_COMPACTED"
     code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class AlreadySettledError(KeldaError):
+    """ALREADY_SETTLED.
+
+    A transaction acks a record that is done, or commits offsets that are committed. It has changed
+    nothing.
+
+    Advice: discard the outputs: this input is processed.
+
+    Metadata: `group`.
+    """
+
+    reason = "ALREADY_SETTLED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class TransactionConflictError(KeldaError):
+    """TRANSACTION_CONFLICT.
+
+    Another transaction holds a key, the end of a partition, or the same input. This call has changed
+    nothing.
+
+    Advice: retry.
+
+    Metadata: `group`.
+    """
+
+    reason = "TRANSACTION_CONFLICT"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class TransactionAbortedError(KeldaError):
+    """TRANSACTION_ABORTED.
+
+    The transaction was not ready to commit in time. It has changed nothing.
+
+    Advice: retry.
+    """
+
+    reason = "TRANSACTION_ABORTED"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class OutcomeUnknownError(KeldaError):
+    """OUTCOME_UNKNOWN.
+
+    A leader was lost or slow during the transaction. All of it happens or none, but the broker cannot
+    tell which. If a repeat could write its records twice, `grpc-retry-pushback-ms` is -1.
+
+    Advice: repeat it if it has an idempotency key, a commit or an ack; otherwise check first.
+    """
+
+    reason = "OUTCOME_UNKNOWN"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class TransactionTooLargeError(KeldaError):
+    """TRANSACTION_TOO_LARGE.
+
+    The transaction has too many items, ranges, partitions, consumer groups or bytes.
+
+    Advice: split it.
+
+    Metadata: `limit`.
+    """
+
+    reason = "TRANSACTION_TOO_LARGE"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class UnknownTransactionError(KeldaError):
+    """UNKNOWN_TRANSACTION.
+
+    No open transaction of a Kafka producer has this id.
+
+    Advice: list the transactions.
+    """
+
+    reason = "UNKNOWN_TRANSACTION"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class UnknownScheduleError(KeldaError):
+    """UNKNOWN_SCHEDULE.
+
+    The topic has no schedule of this name.
+
+    Advice: list the schedules.
+
+    Metadata: `topic`, `schedule`.
+    """
+
+    reason = "UNKNOWN_SCHEDULE"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class DuplicateJobError(KeldaError):
+    """DUPLICATE_JOB.
+
+    A job with this unique key waits or runs. AddJob reports that in its response instead.
+
+    Advice: add it again after that job is settled.
+
+    Metadata: `group`, `partition`, `offset`.
+    """
+
+    reason = "DUPLICATE_JOB"
+    code = StatusCode.ALREADY_EXISTS
     retryable = False
 
 

@@ -65,8 +65,8 @@ class DeadLetter(_message.Message):
     """A record that a consumer group has given up on.
 
     Dead letters are records in partition 0 of the ordinary topic `<group>.dlq`. The broker creates that topic, without retention,
-    whenever it is needed and missing, also after it was deleted. A record stays unsettled until its dead letter is fsynced. If
-    the coordinator changes just then, the dead letter may be written twice.
+    whenever it is needed and missing, also after it was deleted. A record stays unsettled until its dead letter is fsynced. One
+    transaction does both. While a node of the cluster lacks transactions, a change of the coordinator may write a dead letter twice.
 
     Key, value, timestamp and headers are unchanged. Headers with the fields below follow, as text: kelda-dlq-reason, -detail,
     -attempts, -topic, -partition, -offset, -due-time-ms and -dead-time-ms. If they do not fit into the record, they stand in

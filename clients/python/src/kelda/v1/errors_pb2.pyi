@@ -232,6 +232,24 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """Tombstones are gone that the reader has not seen, so it may hold keys that are deleted."""
     ERROR_REASON_RECORD_COMPACTED: _ErrorReason.ValueType  # 90
     """Compaction has removed the record at this offset."""
+    ERROR_REASON_ALREADY_SETTLED: _ErrorReason.ValueType  # 91
+    """A transaction acks a record that is done, or commits offsets that are committed. It has changed nothing."""
+    ERROR_REASON_TRANSACTION_CONFLICT: _ErrorReason.ValueType  # 92
+    """Another transaction holds a key, the end of a partition, or the same input. This call has changed nothing."""
+    ERROR_REASON_TRANSACTION_ABORTED: _ErrorReason.ValueType  # 93
+    """The transaction was not ready to commit in time. It has changed nothing."""
+    ERROR_REASON_OUTCOME_UNKNOWN: _ErrorReason.ValueType  # 94
+    """A leader was lost or slow during the transaction. All of it happens or none, but the broker cannot tell which. If a repeat could
+    write its records twice, `grpc-retry-pushback-ms` is -1.
+    """
+    ERROR_REASON_TRANSACTION_TOO_LARGE: _ErrorReason.ValueType  # 95
+    """The transaction has too many items, ranges, partitions, consumer groups or bytes."""
+    ERROR_REASON_UNKNOWN_TRANSACTION: _ErrorReason.ValueType  # 96
+    """No open transaction of a Kafka producer has this id."""
+    ERROR_REASON_UNKNOWN_SCHEDULE: _ErrorReason.ValueType  # 97
+    """The topic has no schedule of this name."""
+    ERROR_REASON_DUPLICATE_JOB: _ErrorReason.ValueType  # 98
+    """A job with this unique key waits or runs. AddJob reports that in its response instead."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -245,6 +263,7 @@ class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     retryable, or none is, so that retries by a gRPC service config can go by the code.
     When a produce fails with UNAVAILABLE, DEADLINE_EXCEEDED or CANCELLED, its records may have been written: repeat it with
     the same idempotency key, or the same producer session and sequence.
+    An error of Transact may also have the metadata `item`, whatever its reason.
     """
 
 ERROR_REASON_UNSPECIFIED: ErrorReason.ValueType  # 0
@@ -452,6 +471,24 @@ ERROR_REASON_DELETIONS_MISSED: ErrorReason.ValueType  # 89
 """Tombstones are gone that the reader has not seen, so it may hold keys that are deleted."""
 ERROR_REASON_RECORD_COMPACTED: ErrorReason.ValueType  # 90
 """Compaction has removed the record at this offset."""
+ERROR_REASON_ALREADY_SETTLED: ErrorReason.ValueType  # 91
+"""A transaction acks a record that is done, or commits offsets that are committed. It has changed nothing."""
+ERROR_REASON_TRANSACTION_CONFLICT: ErrorReason.ValueType  # 92
+"""Another transaction holds a key, the end of a partition, or the same input. This call has changed nothing."""
+ERROR_REASON_TRANSACTION_ABORTED: ErrorReason.ValueType  # 93
+"""The transaction was not ready to commit in time. It has changed nothing."""
+ERROR_REASON_OUTCOME_UNKNOWN: ErrorReason.ValueType  # 94
+"""A leader was lost or slow during the transaction. All of it happens or none, but the broker cannot tell which. If a repeat could
+write its records twice, `grpc-retry-pushback-ms` is -1.
+"""
+ERROR_REASON_TRANSACTION_TOO_LARGE: ErrorReason.ValueType  # 95
+"""The transaction has too many items, ranges, partitions, consumer groups or bytes."""
+ERROR_REASON_UNKNOWN_TRANSACTION: ErrorReason.ValueType  # 96
+"""No open transaction of a Kafka producer has this id."""
+ERROR_REASON_UNKNOWN_SCHEDULE: ErrorReason.ValueType  # 97
+"""The topic has no schedule of this name."""
+ERROR_REASON_DUPLICATE_JOB: ErrorReason.ValueType  # 98
+"""A job with this unique key waits or runs. AddJob reports that in its response instead."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

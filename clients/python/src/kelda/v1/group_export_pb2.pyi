@@ -48,6 +48,8 @@ class GroupExport(_message.Message):
     CONSUMERS_FIELD_NUMBER: _builtins.int
     DECLARED_FIELD_NUMBER: _builtins.int
     KAFKA_PROTOCOL_TYPE_FIELD_NUMBER: _builtins.int
+    PRIORITIES_FIELD_NUMBER: _builtins.int
+    KEY_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -68,6 +70,8 @@ class GroupExport(_message.Message):
     """As ConsumerGroup.filter."""
     kafka_protocol_type: _builtins.str
     """As KafkaGroup.protocol_type. Absent: Kafka's clients do not use it. Only in the mode LOG."""
+    key_interval_ms: _builtins.int
+    """As ConsumerGroup.key_interval_ms; 0: none."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Absent: it has only committed offsets."""
@@ -100,6 +104,10 @@ class GroupExport(_message.Message):
     def declared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As ConsumerGroup.declared."""
 
+    @_builtins.property
+    def priorities(self) -> _group_pb2.QueuePriorities:
+        """As ConsumerGroup.priorities."""
+
     def __init__(
         self,
         *,
@@ -121,10 +129,12 @@ class GroupExport(_message.Message):
         consumers: _abc.Iterable[Global___QueueConsumer] | None = ...,
         declared: _abc.Iterable[_builtins.str] | None = ...,
         kafka_protocol_type: _builtins.str | None = ...,
+        priorities: _group_pb2.QueuePriorities | None = ...,
+        key_interval_ms: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "config", b"config", "counts", b"counts", "kafka_protocol_type", b"kafka_protocol_type", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "config", b"config", "counts", b"counts", "kafka_protocol_type", b"kafka_protocol_type", "priorities", b"priorities", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "declared", b"declared", "epoch", b"epoch", "filter", b"filter", "group", b"group", "kafka_protocol_type", b"kafka_protocol_type", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type", "added_prefixes", b"added_prefixes", "config", b"config", "consumers", b"consumers", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "declared", b"declared", "epoch", b"epoch", "filter", b"filter", "group", b"group", "kafka_protocol_type", b"kafka_protocol_type", "key_interval_ms", b"key_interval_ms", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "priorities", b"priorities", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__kafka_protocol_type: _TypeAlias = _typing.Literal["kafka_protocol_type"]  # noqa: Y015
     _WhichOneofArgType__kafka_protocol_type: _TypeAlias = _typing.Literal["_kafka_protocol_type", b"_kafka_protocol_type"]  # noqa: Y015

@@ -26,7 +26,7 @@ from google.rpc import status_pb2 as google_dot_rpc_dot_status__pb2
 from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/group.proto\x12\x08kelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/record.proto\",\n\x0bGroupTopics\x12\r\n\x05names\x18\x01 \x03(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\"\xa7\x02\n\x0bQueueConfig\x12\x15\n\x08lease_ms\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x0c\x61ttempts_max\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x1b\n\x0eretry_delay_ms\x18\x03 \x01(\x05H\x02\x88\x01\x01\x12\x1f\n\x12retry_delay_ms_max\x18\x04 \x01(\x05H\x03\x88\x01\x01\x12\x1b\n\x0ewindow_records\x18\x05 \x01(\x05H\x04\x88\x01\x01\x12\x1c\n\x0f\x62reaker_percent\x18\x06 \x01(\x05H\x05\x88\x01\x01\x42\x0b\n\t_lease_msB\x0f\n\r_attempts_maxB\x11\n\x0f_retry_delay_msB\x15\n\x13_retry_delay_ms_maxB\x11\n\x0f_window_recordsB\x12\n\x10_breaker_percent\"\xb2\x02\n\x0cGroupRecords\x12\r\n\x05topic\x18\x01 \x01(\t\x12)\n\x07records\x18\x02 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x03 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x11\n\tpartition\x18\x04 \x01(\x05\x12\x14\n\x0c\x66irst_offset\x18\x05 \x01(\x03\x12\x13\n\x0bnext_offset\x18\x06 \x01(\x03\x12\r\n\x05\x65poch\x18\x07 \x01(\x04\x12\x10\n\x08lease_id\x18\x08 \x01(\x04\x12\x15\n\rlease_left_ms\x18\t \x01(\x03\x12 \n\x06\x63redit\x18\n \x01(\x0b\x32\x10.kelda.v1.Credit\x12\x16\n\x0eschema_version\x18\x0b \x01(\x05\x12\x10\n\x08topic_id\x18\x0c \x01(\x04\"(\n\x06\x43redit\x12\x0f\n\x07records\x18\x01 \x01(\x03\x12\r\n\x05\x62ytes\x18\x02 \x01(\x03\"7\n\x0bOffsetRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\"\xf5\x01\n\nSettlement\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08lease_id\x18\x03 \x01(\x04\x12%\n\x06ranges\x18\x04 \x03(\x0b\x32\x15.kelda.v1.OffsetRange\x12&\n\x06\x61\x63tion\x18\x05 \x01(\x0e\x32\x16.kelda.v1.SettleAction\x12\x18\n\x0b\x64uration_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06\x64\x65tail\x18\x07 \x01(\t\x12\x19\n\x0c\x62\x61tch_failed\x18\x08 \x01(\x08H\x01\x88\x01\x01\x42\x0e\n\x0c_duration_msB\x0f\n\r_batch_failed\"b\n\x0cGroupOutcome\x12\x16\n\x0e\x61\x63\x63\x65pted_count\x18\x01 \x01(\x03\x12\x17\n\x0frefused_indexes\x18\x02 \x03(\x05\x12!\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x12.google.rpc.Status\"\x84\x01\n\x0bGroupOffset\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"e\n\x08GroupGap\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x0f\n\x07\x64\x61maged\x18\x05 \x01(\x08\"\x94\x01\n\rGroupThrottle\x12(\n\x06reason\x18\x01 \x01(\x0e\x32\x18.kelda.v1.ThrottleReason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\"\n\x06\x64\x61mage\x18\x03 \x01(\x0b\x32\x12.kelda.v1.GroupGap\x12$\n\x05stall\x18\x04 \x01(\x0e\x32\x15.kelda.v1.StallReason\"G\n\x0fSettingOverride\x12\x0f\n\x07setting\x18\x01 \x01(\t\x12\x11\n\trequested\x18\x02 \x01(\t\x12\x10\n\x08\x64\x65\x63lared\x18\x03 \x01(\t\"S\n\nGroupStall\x12%\n\x06reason\x18\x01 \x01(\x0e\x32\x15.kelda.v1.StallReason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05topic\x18\x03 \x01(\t*n\n\tGroupMode\x12\x1a\n\x16GROUP_MODE_UNSPECIFIED\x10\x00\x12\x12\n\x0eGROUP_MODE_LOG\x10\x01\x12\x14\n\x10GROUP_MODE_QUEUE\x10\x02\x12\x1b\n\x17GROUP_MODE_QUEUE_BY_KEY\x10\x03*\xab\x01\n\x0cSettleAction\x12\x1d\n\x19SETTLE_ACTION_UNSPECIFIED\x10\x00\x12\x15\n\x11SETTLE_ACTION_ACK\x10\x01\x12\x16\n\x12SETTLE_ACTION_NACK\x10\x02\x12\x18\n\x14SETTLE_ACTION_EXTEND\x10\x03\x12\x19\n\x15SETTLE_ACTION_RELEASE\x10\x04\x12\x18\n\x14SETTLE_ACTION_REJECT\x10\x05*\xce\x02\n\x0eThrottleReason\x12\x1f\n\x1bTHROTTLE_REASON_UNSPECIFIED\x10\x00\x12\x19\n\x15THROTTLE_REASON_QUOTA\x10\x01\x12\x1f\n\x1bTHROTTLE_REASON_WINDOW_FULL\x10\x02\x12\x1a\n\x16THROTTLE_REASON_PAUSED\x10\x03\x12\x1b\n\x17THROTTLE_REASON_BREAKER\x10\x04\x12\x1f\n\x1bTHROTTLE_REASON_UNAVAILABLE\x10\x05\x12#\n\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06\x12\x1f\n\x1bTHROTTLE_REASON_BUDGET_FULL\x10\x07\x12\"\n\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\x08\x12\x1b\n\x17THROTTLE_REASON_DAMAGED\x10\t*\x9d\x02\n\x0bStallReason\x12\x1c\n\x18STALL_REASON_UNSPECIFIED\x10\x00\x12\x17\n\x13STALL_REASON_FILTER\x10\x01\x12\x18\n\x14STALL_REASON_DAMAGED\x10\x02\x12\x1d\n\x19STALL_REASON_DEAD_LETTERS\x10\x03\x12\x18\n\x14STALL_REASON_BREAKER\x10\x04\x12\x1c\n\x18STALL_REASON_UNAVAILABLE\x10\x05\x12\x16\n\x12STALL_REASON_LIMIT\x10\x06\x12\x17\n\x13STALL_REASON_MEMBER\x10\x07\x12\x18\n\x14STALL_REASON_CRASHES\x10\x08\x12\x1b\n\x17STALL_REASON_PERMISSION\x10\tBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/group.proto\x12\x08kelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/record.proto\",\n\x0bGroupTopics\x12\r\n\x05names\x18\x01 \x03(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\"\xa7\x02\n\x0bQueueConfig\x12\x15\n\x08lease_ms\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x0c\x61ttempts_max\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x1b\n\x0eretry_delay_ms\x18\x03 \x01(\x05H\x02\x88\x01\x01\x12\x1f\n\x12retry_delay_ms_max\x18\x04 \x01(\x05H\x03\x88\x01\x01\x12\x1b\n\x0ewindow_records\x18\x05 \x01(\x05H\x04\x88\x01\x01\x12\x1c\n\x0f\x62reaker_percent\x18\x06 \x01(\x05H\x05\x88\x01\x01\x42\x0b\n\t_lease_msB\x0f\n\r_attempts_maxB\x11\n\x0f_retry_delay_msB\x15\n\x13_retry_delay_ms_maxB\x11\n\x0f_window_recordsB\x12\n\x10_breaker_percent\":\n\x0fQueuePriorities\x12\'\n\x06topics\x18\x01 \x03(\x0b\x32\x17.kelda.v1.TopicPriority\"L\n\rTopicPriority\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04rank\x18\x02 \x01(\x05\x12\x13\n\x06weight\x18\x03 \x01(\x05H\x00\x88\x01\x01\x42\t\n\x07_weight\"\xb2\x02\n\x0cGroupRecords\x12\r\n\x05topic\x18\x01 \x01(\t\x12)\n\x07records\x18\x02 \x03(\x0b\x32\x18.kelda.v1.ConsumedRecord\x12&\n\x07\x62\x61tches\x18\x03 \x03(\x0b\x32\x15.kelda.v1.StoredBatch\x12\x11\n\tpartition\x18\x04 \x01(\x05\x12\x14\n\x0c\x66irst_offset\x18\x05 \x01(\x03\x12\x13\n\x0bnext_offset\x18\x06 \x01(\x03\x12\r\n\x05\x65poch\x18\x07 \x01(\x04\x12\x10\n\x08lease_id\x18\x08 \x01(\x04\x12\x15\n\rlease_left_ms\x18\t \x01(\x03\x12 \n\x06\x63redit\x18\n \x01(\x0b\x32\x10.kelda.v1.Credit\x12\x16\n\x0eschema_version\x18\x0b \x01(\x05\x12\x10\n\x08topic_id\x18\x0c \x01(\x04\"(\n\x06\x43redit\x12\x0f\n\x07records\x18\x01 \x01(\x03\x12\r\n\x05\x62ytes\x18\x02 \x01(\x03\"7\n\x0bOffsetRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x03\x12\x12\n\nend_offset\x18\x02 \x01(\x03\"\xf5\x01\n\nSettlement\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08lease_id\x18\x03 \x01(\x04\x12%\n\x06ranges\x18\x04 \x03(\x0b\x32\x15.kelda.v1.OffsetRange\x12&\n\x06\x61\x63tion\x18\x05 \x01(\x0e\x32\x16.kelda.v1.SettleAction\x12\x18\n\x0b\x64uration_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06\x64\x65tail\x18\x07 \x01(\t\x12\x19\n\x0c\x62\x61tch_failed\x18\x08 \x01(\x08H\x01\x88\x01\x01\x42\x0e\n\x0c_duration_msB\x0f\n\r_batch_failed\"b\n\x0cGroupOutcome\x12\x16\n\x0e\x61\x63\x63\x65pted_count\x18\x01 \x01(\x03\x12\x17\n\x0frefused_indexes\x18\x02 \x03(\x05\x12!\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x12.google.rpc.Status\"\x84\x01\n\x0bGroupOffset\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06offset\x18\x03 \x01(\x03\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\x10\n\x08metadata\x18\x05 \x01(\t\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"e\n\x08GroupGap\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x0f\n\x07\x64\x61maged\x18\x05 \x01(\x08\"\x94\x01\n\rGroupThrottle\x12(\n\x06reason\x18\x01 \x01(\x0e\x32\x18.kelda.v1.ThrottleReason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\"\n\x06\x64\x61mage\x18\x03 \x01(\x0b\x32\x12.kelda.v1.GroupGap\x12$\n\x05stall\x18\x04 \x01(\x0e\x32\x15.kelda.v1.StallReason\"G\n\x0fSettingOverride\x12\x0f\n\x07setting\x18\x01 \x01(\t\x12\x11\n\trequested\x18\x02 \x01(\t\x12\x10\n\x08\x64\x65\x63lared\x18\x03 \x01(\t\"S\n\nGroupStall\x12%\n\x06reason\x18\x01 \x01(\x0e\x32\x15.kelda.v1.StallReason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05topic\x18\x03 \x01(\t*n\n\tGroupMode\x12\x1a\n\x16GROUP_MODE_UNSPECIFIED\x10\x00\x12\x12\n\x0eGROUP_MODE_LOG\x10\x01\x12\x14\n\x10GROUP_MODE_QUEUE\x10\x02\x12\x1b\n\x17GROUP_MODE_QUEUE_BY_KEY\x10\x03*\xab\x01\n\x0cSettleAction\x12\x1d\n\x19SETTLE_ACTION_UNSPECIFIED\x10\x00\x12\x15\n\x11SETTLE_ACTION_ACK\x10\x01\x12\x16\n\x12SETTLE_ACTION_NACK\x10\x02\x12\x18\n\x14SETTLE_ACTION_EXTEND\x10\x03\x12\x19\n\x15SETTLE_ACTION_RELEASE\x10\x04\x12\x18\n\x14SETTLE_ACTION_REJECT\x10\x05*\xce\x02\n\x0eThrottleReason\x12\x1f\n\x1bTHROTTLE_REASON_UNSPECIFIED\x10\x00\x12\x19\n\x15THROTTLE_REASON_QUOTA\x10\x01\x12\x1f\n\x1bTHROTTLE_REASON_WINDOW_FULL\x10\x02\x12\x1a\n\x16THROTTLE_REASON_PAUSED\x10\x03\x12\x1b\n\x17THROTTLE_REASON_BREAKER\x10\x04\x12\x1f\n\x1bTHROTTLE_REASON_UNAVAILABLE\x10\x05\x12#\n\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06\x12\x1f\n\x1bTHROTTLE_REASON_BUDGET_FULL\x10\x07\x12\"\n\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\x08\x12\x1b\n\x17THROTTLE_REASON_DAMAGED\x10\t*\x9d\x02\n\x0bStallReason\x12\x1c\n\x18STALL_REASON_UNSPECIFIED\x10\x00\x12\x17\n\x13STALL_REASON_FILTER\x10\x01\x12\x18\n\x14STALL_REASON_DAMAGED\x10\x02\x12\x1d\n\x19STALL_REASON_DEAD_LETTERS\x10\x03\x12\x18\n\x14STALL_REASON_BREAKER\x10\x04\x12\x1c\n\x18STALL_REASON_UNAVAILABLE\x10\x05\x12\x16\n\x12STALL_REASON_LIMIT\x10\x06\x12\x17\n\x13STALL_REASON_MEMBER\x10\x07\x12\x18\n\x14STALL_REASON_CRASHES\x10\x08\x12\x1b\n\x17STALL_REASON_PERMISSION\x10\tBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,36 +34,40 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.group_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_GROUPMODE']._serialized_start=1729
-  _globals['_GROUPMODE']._serialized_end=1839
-  _globals['_SETTLEACTION']._serialized_start=1842
-  _globals['_SETTLEACTION']._serialized_end=2013
-  _globals['_THROTTLEREASON']._serialized_start=2016
-  _globals['_THROTTLEREASON']._serialized_end=2350
-  _globals['_STALLREASON']._serialized_start=2353
-  _globals['_STALLREASON']._serialized_end=2638
+  _globals['_GROUPMODE']._serialized_start=1867
+  _globals['_GROUPMODE']._serialized_end=1977
+  _globals['_SETTLEACTION']._serialized_start=1980
+  _globals['_SETTLEACTION']._serialized_end=2151
+  _globals['_THROTTLEREASON']._serialized_start=2154
+  _globals['_THROTTLEREASON']._serialized_end=2488
+  _globals['_STALLREASON']._serialized_start=2491
+  _globals['_STALLREASON']._serialized_end=2776
   _globals['_GROUPTOPICS']._serialized_start=82
   _globals['_GROUPTOPICS']._serialized_end=126
   _globals['_QUEUECONFIG']._serialized_start=129
   _globals['_QUEUECONFIG']._serialized_end=424
-  _globals['_GROUPRECORDS']._serialized_start=427
-  _globals['_GROUPRECORDS']._serialized_end=733
-  _globals['_CREDIT']._serialized_start=735
-  _globals['_CREDIT']._serialized_end=775
-  _globals['_OFFSETRANGE']._serialized_start=777
-  _globals['_OFFSETRANGE']._serialized_end=832
-  _globals['_SETTLEMENT']._serialized_start=835
-  _globals['_SETTLEMENT']._serialized_end=1080
-  _globals['_GROUPOUTCOME']._serialized_start=1082
-  _globals['_GROUPOUTCOME']._serialized_end=1180
-  _globals['_GROUPOFFSET']._serialized_start=1183
-  _globals['_GROUPOFFSET']._serialized_end=1315
-  _globals['_GROUPGAP']._serialized_start=1317
-  _globals['_GROUPGAP']._serialized_end=1418
-  _globals['_GROUPTHROTTLE']._serialized_start=1421
-  _globals['_GROUPTHROTTLE']._serialized_end=1569
-  _globals['_SETTINGOVERRIDE']._serialized_start=1571
-  _globals['_SETTINGOVERRIDE']._serialized_end=1642
-  _globals['_GROUPSTALL']._serialized_start=1644
-  _globals['_GROUPSTALL']._serialized_end=1727
+  _globals['_QUEUEPRIORITIES']._serialized_start=426
+  _globals['_QUEUEPRIORITIES']._serialized_end=484
+  _globals['_TOPICPRIORITY']._serialized_start=486
+  _globals['_TOPICPRIORITY']._serialized_end=562
+  _globals['_GROUPRECORDS']._serialized_start=565
+  _globals['_GROUPRECORDS']._serialized_end=871
+  _globals['_CREDIT']._serialized_start=873
+  _globals['_CREDIT']._serialized_end=913
+  _globals['_OFFSETRANGE']._serialized_start=915
+  _globals['_OFFSETRANGE']._serialized_end=970
+  _globals['_SETTLEMENT']._serialized_start=973
+  _globals['_SETTLEMENT']._serialized_end=1218
+  _globals['_GROUPOUTCOME']._serialized_start=1220
+  _globals['_GROUPOUTCOME']._serialized_end=1318
+  _globals['_GROUPOFFSET']._serialized_start=1321
+  _globals['_GROUPOFFSET']._serialized_end=1453
+  _globals['_GROUPGAP']._serialized_start=1455
+  _globals['_GROUPGAP']._serialized_end=1556
+  _globals['_GROUPTHROTTLE']._serialized_start=1559
+  _globals['_GROUPTHROTTLE']._serialized_end=1707
+  _globals['_SETTINGOVERRIDE']._serialized_start=1709
+  _globals['_SETTINGOVERRIDE']._serialized_end=1780
+  _globals['_GROUPSTALL']._serialized_start=1782
+  _globals['_GROUPSTALL']._serialized_end=1865
 # @@protoc_insertion_point(module_scope)

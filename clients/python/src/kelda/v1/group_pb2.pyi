@@ -313,6 +313,62 @@ class QueueConfig(_message.Message):
 Global___QueueConfig: _TypeAlias = QueueConfig  # noqa: Y015
 
 @_typing.final
+class QueuePriorities(_message.Message):
+    """The order in which a queue serves its topics. It does not take back records that a member has fetched ahead."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPriority]:
+        """At most 256, each topic once. Other topics have rank 0 and weight 1. Empty: all partitions take turns."""
+
+    def __init__(
+        self,
+        *,
+        topics: _abc.Iterable[Global___TopicPriority] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___QueuePriorities: _TypeAlias = QueuePriorities  # noqa: Y015
+
+@_typing.final
+class TopicPriority(_message.Message):
+    """The priority of one topic in a queue."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    RANK_FIELD_NUMBER: _builtins.int
+    WEIGHT_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Topic. The queue need not read it yet."""
+    rank: _builtins.int
+    """A member gets its records only while no topic of a higher rank has one for that member: -1,000 to 1,000."""
+    weight: _builtins.int
+    """Topics of one rank share the deliveries in proportion to their weights: 1 to 1,000. Default 1."""
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        rank: _builtins.int = ...,
+        weight: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_weight", b"_weight", "weight", b"weight"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_weight", b"_weight", "rank", b"rank", "topic", b"topic", "weight", b"weight"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__weight: _TypeAlias = _typing.Literal["weight"]  # noqa: Y015
+    _WhichOneofArgType__weight: _TypeAlias = _typing.Literal["_weight", b"_weight"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__weight) -> _WhichOneofReturnType__weight | None: ...
+
+Global___TopicPriority: _TypeAlias = TopicPriority  # noqa: Y015
+
+@_typing.final
 class GroupRecords(_message.Message):
     """Records of one partition for a member."""
 

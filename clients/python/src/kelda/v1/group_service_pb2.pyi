@@ -366,6 +366,8 @@ class ConsumerGroup(_message.Message):
     FILTER_FIELD_NUMBER: _builtins.int
     DECLARED_FIELD_NUMBER: _builtins.int
     KAFKA_FIELD_NUMBER: _builtins.int
+    PRIORITIES_FIELD_NUMBER: _builtins.int
+    KEY_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -385,6 +387,10 @@ class ConsumerGroup(_message.Message):
     In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
     the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
     with THROTTLE_REASON_UNAVAILABLE. It is "(hidden)" for a caller that may not describe all topics of the consumer group.
+    """
+    key_interval_ms: _builtins.int
+    """QUEUE_BY_KEY: after a delivery has succeeded or failed, the next one of its key waits this long: at most 86,400,000. Absent: it
+    does not wait. Records without a key never do. No member changes it.
     """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
@@ -408,6 +414,10 @@ class ConsumerGroup(_message.Message):
     def kafka(self) -> Global___KafkaGroup:
         """Set if Kafka's clients have used it last. While it has members of theirs, Subscribe and a new filter fail with GROUP_ACTIVE."""
 
+    @_builtins.property
+    def priorities(self) -> _group_pb2.QueuePriorities:
+        """Queues: the priorities of its topics, sorted by name. Absent: it has none. No member changes them."""
+
     def __init__(
         self,
         *,
@@ -422,12 +432,16 @@ class ConsumerGroup(_message.Message):
         filter: _builtins.str = ...,
         declared: _abc.Iterable[_builtins.str] | None = ...,
         kafka: Global___KafkaGroup | None = ...,
+        priorities: _group_pb2.QueuePriorities | None = ...,
+        key_interval_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "kafka", b"kafka", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_key_interval_ms", b"_key_interval_ms", "config", b"config", "kafka", b"kafka", "key_interval_ms", b"key_interval_ms", "priorities", b"priorities", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "declared", b"declared", "filter", b"filter", "kafka", b"kafka", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key_interval_ms", b"_key_interval_ms", "added_prefixes", b"added_prefixes", "config", b"config", "declared", b"declared", "filter", b"filter", "kafka", b"kafka", "key_interval_ms", b"key_interval_ms", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "priorities", b"priorities", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__key_interval_ms: _TypeAlias = _typing.Literal["key_interval_ms"]  # noqa: Y015
+    _WhichOneofArgType__key_interval_ms: _TypeAlias = _typing.Literal["_key_interval_ms", b"_key_interval_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__key_interval_ms) -> _WhichOneofReturnType__key_interval_ms | None: ...
 
 Global___ConsumerGroup: _TypeAlias = ConsumerGroup  # noqa: Y015
 
@@ -486,6 +500,8 @@ class CreateGroupRequest(_message.Message):
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     IF_NOT_EXISTS_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    PRIORITIES_FIELD_NUMBER: _builtins.int
+    KEY_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """As SubscribeHello.group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -498,6 +514,8 @@ class CreateGroupRequest(_message.Message):
     """If it exists, leave it as it is instead of failing. GROUP_MISMATCH if `mode` is given and it has another."""
     validate_only: _builtins.bool
     """Check everything, create nothing."""
+    key_interval_ms: _builtins.int
+    """See ConsumerGroup.key_interval_ms."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Its topics. They must be given, but need not exist."""
@@ -509,6 +527,10 @@ class CreateGroupRequest(_message.Message):
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
         """Queues: the fields that are set are declared, and the others have their defaults."""
+
+    @_builtins.property
+    def priorities(self) -> _group_pb2.QueuePriorities:
+        """See ConsumerGroup.priorities."""
 
     def __init__(
         self,
@@ -522,14 +544,21 @@ class CreateGroupRequest(_message.Message):
         skip_damaged: _builtins.bool = ...,
         if_not_exists: _builtins.bool = ...,
         validate_only: _builtins.bool = ...,
+        priorities: _group_pb2.QueuePriorities | None = ...,
+        key_interval_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "config", b"config", "filter", b"filter", "start", b"start", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_key_interval_ms", b"_key_interval_ms", "config", b"config", "filter", b"filter", "key_interval_ms", b"key_interval_ms", "priorities", b"priorities", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "config", b"config", "filter", b"filter", "group", b"group", "if_not_exists", b"if_not_exists", "mode", b"mode", "skip_damaged", b"skip_damaged", "start", b"start", "topics", b"topics", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_key_interval_ms", b"_key_interval_ms", "config", b"config", "filter", b"filter", "group", b"group", "if_not_exists", b"if_not_exists", "key_interval_ms", b"key_interval_ms", "mode", b"mode", "priorities", b"priorities", "skip_damaged", b"skip_damaged", "start", b"start", "topics", b"topics", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__filter: _TypeAlias = _typing.Literal["filter"]  # noqa: Y015
     _WhichOneofArgType__filter: _TypeAlias = _typing.Literal["_filter", b"_filter"]  # noqa: Y015
+    _WhichOneofReturnType__key_interval_ms: _TypeAlias = _typing.Literal["key_interval_ms"]  # noqa: Y015
+    _WhichOneofArgType__key_interval_ms: _TypeAlias = _typing.Literal["_key_interval_ms", b"_key_interval_ms"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__filter) -> _WhichOneofReturnType__filter | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__key_interval_ms) -> _WhichOneofReturnType__key_interval_ms | None: ...
 
 Global___CreateGroupRequest: _TypeAlias = CreateGroupRequest  # noqa: Y015
 
@@ -937,6 +966,8 @@ class UpdateGroupRequest(_message.Message):
     FILTER_FIELD_NUMBER: _builtins.int
     UNDECLARE_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    PRIORITIES_FIELD_NUMBER: _builtins.int
+    KEY_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     paused: _builtins.bool
@@ -950,6 +981,8 @@ class UpdateGroupRequest(_message.Message):
     """
     validate_only: _builtins.bool
     """Check everything, change nothing. An older node ignores this field and makes the change, so ask only a node that has CreateGroup."""
+    key_interval_ms: _builtins.int
+    """ConsumerGroup.key_interval_ms; 0 removes it."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
@@ -964,6 +997,10 @@ class UpdateGroupRequest(_message.Message):
     def undeclare(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names in ConsumerGroup.declared that are to be declared no longer. Their values stay. None may be set in this request too."""
 
+    @_builtins.property
+    def priorities(self) -> _group_pb2.QueuePriorities:
+        """Replaces ConsumerGroup.priorities; empty removes them. An older node ignores this field and the next, so check the response."""
+
     def __init__(
         self,
         *,
@@ -975,19 +1012,25 @@ class UpdateGroupRequest(_message.Message):
         filter: _builtins.str | None = ...,
         undeclare: _abc.Iterable[_builtins.str] | None = ...,
         validate_only: _builtins.bool = ...,
+        priorities: _group_pb2.QueuePriorities | None = ...,
+        key_interval_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_key_interval_ms", b"_key_interval_ms", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "key_interval_ms", b"key_interval_ms", "paused", b"paused", "priorities", b"priorities", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics", "undeclare", b"undeclare", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_key_interval_ms", b"_key_interval_ms", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "group", b"group", "key_interval_ms", b"key_interval_ms", "paused", b"paused", "priorities", b"priorities", "skip_damaged", b"skip_damaged", "topics", b"topics", "undeclare", b"undeclare", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__filter: _TypeAlias = _typing.Literal["filter"]  # noqa: Y015
     _WhichOneofArgType__filter: _TypeAlias = _typing.Literal["_filter", b"_filter"]  # noqa: Y015
+    _WhichOneofReturnType__key_interval_ms: _TypeAlias = _typing.Literal["key_interval_ms"]  # noqa: Y015
+    _WhichOneofArgType__key_interval_ms: _TypeAlias = _typing.Literal["_key_interval_ms", b"_key_interval_ms"]  # noqa: Y015
     _WhichOneofReturnType__paused: _TypeAlias = _typing.Literal["paused"]  # noqa: Y015
     _WhichOneofArgType__paused: _TypeAlias = _typing.Literal["_paused", b"_paused"]  # noqa: Y015
     _WhichOneofReturnType__skip_damaged: _TypeAlias = _typing.Literal["skip_damaged"]  # noqa: Y015
     _WhichOneofArgType__skip_damaged: _TypeAlias = _typing.Literal["_skip_damaged", b"_skip_damaged"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__filter) -> _WhichOneofReturnType__filter | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__key_interval_ms) -> _WhichOneofReturnType__key_interval_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__paused) -> _WhichOneofReturnType__paused | None: ...
     @_typing.overload

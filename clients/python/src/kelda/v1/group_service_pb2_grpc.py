@@ -304,7 +304,8 @@ class GroupServiceServicer:
 
     def RedriveDeadLetters(self, request, context):
         """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-        redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+        redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+        cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
         Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
         redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
         dead letter stays.

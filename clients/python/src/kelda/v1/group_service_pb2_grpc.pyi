@@ -103,7 +103,8 @@ class GroupServiceStub:
     """
     RedriveDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-    redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+    redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+    cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
     Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
     redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
     dead letter stays.
@@ -189,7 +190,8 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """
     RedriveDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]  # type: ignore[assignment]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-    redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+    redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+    cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
     Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
     redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
     dead letter stays.
@@ -386,7 +388,8 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dead_letter_pb2.RedriveDeadLettersResponse, _abc.Awaitable[_dead_letter_pb2.RedriveDeadLettersResponse]]:
         """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
-        redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
+        redriven, so an interrupted redrive may also start over. Each is produced and marked in one transaction. While a node of the
+        cluster lacks transactions, a failed step, or two redrives at once, may produce some twice.
         Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
         redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
         dead letter stays.

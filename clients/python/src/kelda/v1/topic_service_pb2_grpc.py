@@ -104,7 +104,8 @@ class TopicServiceServicer:
 
     def ListTopics(self, request, context):
         """Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-        disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+        disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+        if a prefix is given.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -45,7 +45,8 @@ class TopicServiceStub:
     """Returns one topic with its partitions."""
     ListTopics: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.ListTopicsRequest, _topic_service_pb2.ListTopicsResponse]
     """Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-    disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+    disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+    if a prefix is given.
     """
     UpdateTopic: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.UpdateTopicRequest, _topic_service_pb2.UpdateTopicResponse]
     """Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
@@ -82,7 +83,8 @@ class TopicServiceAsyncStub(TopicServiceStub):
     """Returns one topic with its partitions."""
     ListTopics: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.ListTopicsRequest, _topic_service_pb2.ListTopicsResponse]  # type: ignore[assignment]
     """Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-    disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+    disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+    if a prefix is given.
     """
     UpdateTopic: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.UpdateTopicRequest, _topic_service_pb2.UpdateTopicResponse]  # type: ignore[assignment]
     """Changes a topic's configuration, replication factor and number of partitions: everything that is asked, or nothing.
@@ -134,7 +136,8 @@ class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_topic_service_pb2.ListTopicsResponse, _abc.Awaitable[_topic_service_pb2.ListTopicsResponse]]:
         """Lists topics in ascending order of name, without their partitions. A topic that is still being created may
-        disappear again. The broker's topic "__idempotency~claims", which has no records, is listed only if a prefix is given.
+        disappear again. The broker's topics "__idempotency~claims" and "__transactions~state", which have no records, are listed only
+        if a prefix is given.
         """
 
     @_abc_1.abstractmethod

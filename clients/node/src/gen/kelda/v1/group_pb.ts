@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group.proto.
  */
 export const file_kelda_v1_group: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCKyAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdBIWCg5zY2hlbWFfdmVyc2lvbhgLIAEoBRIQCgh0b3BpY19pZBgMIAEoBCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyL1AQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJEhkKDGJhdGNoX2ZhaWxlZBgIIAEoCEgBiAEBQg4KDF9kdXJhdGlvbl9tc0IPCg1fYmF0Y2hfZmFpbGVkImIKDEdyb3VwT3V0Y29tZRIWCg5hY2NlcHRlZF9jb3VudBgBIAEoAxIXCg9yZWZ1c2VkX2luZGV4ZXMYAiADKAUSIQoFZXJyb3IYAyABKAsyEi5nb29nbGUucnBjLlN0YXR1cyKEAQoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJlCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDEg8KB2RhbWFnZWQYBSABKAgilAEKDUdyb3VwVGhyb3R0bGUSKAoGcmVhc29uGAEgASgOMhgua2VsZGEudjEuVGhyb3R0bGVSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRIiCgZkYW1hZ2UYAyABKAsyEi5rZWxkYS52MS5Hcm91cEdhcBIkCgVzdGFsbBgEIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uIkcKD1NldHRpbmdPdmVycmlkZRIPCgdzZXR0aW5nGAEgASgJEhEKCXJlcXVlc3RlZBgCIAEoCRIQCghkZWNsYXJlZBgDIAEoCSJTCgpHcm91cFN0YWxsEiUKBnJlYXNvbhgBIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uEg8KB21lc3NhZ2UYAiABKAkSDQoFdG9waWMYAyABKAkqbgoJR3JvdXBNb2RlEhoKFkdST1VQX01PREVfVU5TUEVDSUZJRUQQABISCg5HUk9VUF9NT0RFX0xPRxABEhQKEEdST1VQX01PREVfUVVFVUUQAhIbChdHUk9VUF9NT0RFX1FVRVVFX0JZX0tFWRADKqsBCgxTZXR0bGVBY3Rpb24SHQoZU0VUVExFX0FDVElPTl9VTlNQRUNJRklFRBAAEhUKEVNFVFRMRV9BQ1RJT05fQUNLEAESFgoSU0VUVExFX0FDVElPTl9OQUNLEAISGAoUU0VUVExFX0FDVElPTl9FWFRFTkQQAxIZChVTRVRUTEVfQUNUSU9OX1JFTEVBU0UQBBIYChRTRVRUTEVfQUNUSU9OX1JFSkVDVBAFKs4CCg5UaHJvdHRsZVJlYXNvbhIfChtUSFJPVFRMRV9SRUFTT05fVU5TUEVDSUZJRUQQABIZChVUSFJPVFRMRV9SRUFTT05fUVVPVEEQARIfChtUSFJPVFRMRV9SRUFTT05fV0lORE9XX0ZVTEwQAhIaChZUSFJPVFRMRV9SRUFTT05fUEFVU0VEEAMSGwoXVEhST1RUTEVfUkVBU09OX0JSRUFLRVIQBBIfChtUSFJPVFRMRV9SRUFTT05fVU5BVkFJTEFCTEUQBRIjCh9USFJPVFRMRV9SRUFTT05fUEFSVElUSU9OX0xJTUlUEAYSHwobVEhST1RUTEVfUkVBU09OX0JVREdFVF9GVUxMEAcSIgoeVEhST1RUTEVfUkVBU09OX01FTUJFUl9GQUlMSU5HEAgSGwoXVEhST1RUTEVfUkVBU09OX0RBTUFHRUQQCSqdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_record]);
+  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCI6Cg9RdWV1ZVByaW9yaXRpZXMSJwoGdG9waWNzGAEgAygLMhcua2VsZGEudjEuVG9waWNQcmlvcml0eSJMCg1Ub3BpY1ByaW9yaXR5Eg0KBXRvcGljGAEgASgJEgwKBHJhbmsYAiABKAUSEwoGd2VpZ2h0GAMgASgFSACIAQFCCQoHX3dlaWdodCKyAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdBIWCg5zY2hlbWFfdmVyc2lvbhgLIAEoBRIQCgh0b3BpY19pZBgMIAEoBCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyL1AQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJEhkKDGJhdGNoX2ZhaWxlZBgIIAEoCEgBiAEBQg4KDF9kdXJhdGlvbl9tc0IPCg1fYmF0Y2hfZmFpbGVkImIKDEdyb3VwT3V0Y29tZRIWCg5hY2NlcHRlZF9jb3VudBgBIAEoAxIXCg9yZWZ1c2VkX2luZGV4ZXMYAiADKAUSIQoFZXJyb3IYAyABKAsyEi5nb29nbGUucnBjLlN0YXR1cyKEAQoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJlCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDEg8KB2RhbWFnZWQYBSABKAgilAEKDUdyb3VwVGhyb3R0bGUSKAoGcmVhc29uGAEgASgOMhgua2VsZGEudjEuVGhyb3R0bGVSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRIiCgZkYW1hZ2UYAyABKAsyEi5rZWxkYS52MS5Hcm91cEdhcBIkCgVzdGFsbBgEIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uIkcKD1NldHRpbmdPdmVycmlkZRIPCgdzZXR0aW5nGAEgASgJEhEKCXJlcXVlc3RlZBgCIAEoCRIQCghkZWNsYXJlZBgDIAEoCSJTCgpHcm91cFN0YWxsEiUKBnJlYXNvbhgBIAEoDjIVLmtlbGRhLnYxLlN0YWxsUmVhc29uEg8KB21lc3NhZ2UYAiABKAkSDQoFdG9waWMYAyABKAkqbgoJR3JvdXBNb2RlEhoKFkdST1VQX01PREVfVU5TUEVDSUZJRUQQABISCg5HUk9VUF9NT0RFX0xPRxABEhQKEEdST1VQX01PREVfUVVFVUUQAhIbChdHUk9VUF9NT0RFX1FVRVVFX0JZX0tFWRADKqsBCgxTZXR0bGVBY3Rpb24SHQoZU0VUVExFX0FDVElPTl9VTlNQRUNJRklFRBAAEhUKEVNFVFRMRV9BQ1RJT05fQUNLEAESFgoSU0VUVExFX0FDVElPTl9OQUNLEAISGAoUU0VUVExFX0FDVElPTl9FWFRFTkQQAxIZChVTRVRUTEVfQUNUSU9OX1JFTEVBU0UQBBIYChRTRVRUTEVfQUNUSU9OX1JFSkVDVBAFKs4CCg5UaHJvdHRsZVJlYXNvbhIfChtUSFJPVFRMRV9SRUFTT05fVU5TUEVDSUZJRUQQABIZChVUSFJPVFRMRV9SRUFTT05fUVVPVEEQARIfChtUSFJPVFRMRV9SRUFTT05fV0lORE9XX0ZVTEwQAhIaChZUSFJPVFRMRV9SRUFTT05fUEFVU0VEEAMSGwoXVEhST1RUTEVfUkVBU09OX0JSRUFLRVIQBBIfChtUSFJPVFRMRV9SRUFTT05fVU5BVkFJTEFCTEUQBRIjCh9USFJPVFRMRV9SRUFTT05fUEFSVElUSU9OX0xJTUlUEAYSHwobVEhST1RUTEVfUkVBU09OX0JVREdFVF9GVUxMEAcSIgoeVEhST1RUTEVfUkVBU09OX01FTUJFUl9GQUlMSU5HEAgSGwoXVEhST1RUTEVfUkVBU09OX0RBTUFHRUQQCSqdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_record]);
 
 /**
  * The topics of a consumer group: names, a prefix, or both.
@@ -113,6 +113,62 @@ export const QueueConfigSchema: GenMessage<QueueConfig> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group, 1);
 
 /**
+ * The order in which a queue serves its topics. It does not take back records that a member has fetched ahead.
+ *
+ * @generated from message kelda.v1.QueuePriorities
+ */
+export type QueuePriorities = Message<"kelda.v1.QueuePriorities"> & {
+  /**
+   * At most 256, each topic once. Other topics have rank 0 and weight 1. Empty: all partitions take turns.
+   *
+   * @generated from field: repeated kelda.v1.TopicPriority topics = 1;
+   */
+  topics: TopicPriority[];
+};
+
+/**
+ * Describes the message kelda.v1.QueuePriorities.
+ * Use `create(QueuePrioritiesSchema)` to create a new message.
+ */
+export const QueuePrioritiesSchema: GenMessage<QueuePriorities> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group, 2);
+
+/**
+ * The priority of one topic in a queue.
+ *
+ * @generated from message kelda.v1.TopicPriority
+ */
+export type TopicPriority = Message<"kelda.v1.TopicPriority"> & {
+  /**
+   * Topic. The queue need not read it yet.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * A member gets its records only while no topic of a higher rank has one for that member: -1,000 to 1,000.
+   *
+   * @generated from field: int32 rank = 2;
+   */
+  rank: number;
+
+  /**
+   * Topics of one rank share the deliveries in proportion to their weights: 1 to 1,000. Default 1.
+   *
+   * @generated from field: optional int32 weight = 3;
+   */
+  weight?: number | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.TopicPriority.
+ * Use `create(TopicPrioritySchema)` to create a new message.
+ */
+export const TopicPrioritySchema: GenMessage<TopicPriority> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group, 3);
+
+/**
  * Records of one partition for a member.
  *
  * @generated from message kelda.v1.GroupRecords
@@ -208,7 +264,7 @@ export type GroupRecords = Message<"kelda.v1.GroupRecords"> & {
  * Use `create(GroupRecordsSchema)` to create a new message.
  */
 export const GroupRecordsSchema: GenMessage<GroupRecords> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 2);
+  messageDesc(file_kelda_v1_group, 4);
 
 /**
  * Allows the broker to send more. Credits add up; a stream starts with none. A negative number, or a sum above 2^62, ends the
@@ -240,7 +296,7 @@ export type Credit = Message<"kelda.v1.Credit"> & {
  * Use `create(CreditSchema)` to create a new message.
  */
 export const CreditSchema: GenMessage<Credit> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 3);
+  messageDesc(file_kelda_v1_group, 5);
 
 /**
  * The offsets [start_offset, end_offset).
@@ -268,7 +324,7 @@ export type OffsetRange = Message<"kelda.v1.OffsetRange"> & {
  * Use `create(OffsetRangeSchema)` to create a new message.
  */
 export const OffsetRangeSchema: GenMessage<OffsetRange> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 4);
+  messageDesc(file_kelda_v1_group, 6);
 
 /**
  * Settles records of one lease.
@@ -341,7 +397,7 @@ export type Settlement = Message<"kelda.v1.Settlement"> & {
  * Use `create(SettlementSchema)` to create a new message.
  */
 export const SettlementSchema: GenMessage<Settlement> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 5);
+  messageDesc(file_kelda_v1_group, 7);
 
 /**
  * What came of a commit, or of settlements. Whatever took effect is fsynced on a quorum.
@@ -387,7 +443,7 @@ export type GroupOutcome = Message<"kelda.v1.GroupOutcome"> & {
  * Use `create(GroupOutcomeSchema)` to create a new message.
  */
 export const GroupOutcomeSchema: GenMessage<GroupOutcome> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 6);
+  messageDesc(file_kelda_v1_group, 8);
 
 /**
  * How far a consumer group has processed a partition.
@@ -443,7 +499,7 @@ export type GroupOffset = Message<"kelda.v1.GroupOffset"> & {
  * Use `create(GroupOffsetSchema)` to create a new message.
  */
 export const GroupOffsetSchema: GenMessage<GroupOffset> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 7);
+  messageDesc(file_kelda_v1_group, 9);
 
 /**
  * The records in [from_offset, to_offset) were deleted or damaged; the consumer group had not processed some or all of them.
@@ -492,7 +548,7 @@ export type GroupGap = Message<"kelda.v1.GroupGap"> & {
  * Use `create(GroupGapSchema)` to create a new message.
  */
 export const GroupGapSchema: GenMessage<GroupGap> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 8);
+  messageDesc(file_kelda_v1_group, 10);
 
 /**
  * Records are held back.
@@ -534,7 +590,7 @@ export type GroupThrottle = Message<"kelda.v1.GroupThrottle"> & {
  * Use `create(GroupThrottleSchema)` to create a new message.
  */
 export const GroupThrottleSchema: GenMessage<GroupThrottle> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 9);
+  messageDesc(file_kelda_v1_group, 11);
 
 /**
  * A member has asked for another value than the declared one, which holds; see ConsumerGroup.declared.
@@ -569,7 +625,7 @@ export type SettingOverride = Message<"kelda.v1.SettingOverride"> & {
  * Use `create(SettingOverrideSchema)` to create a new message.
  */
 export const SettingOverrideSchema: GenMessage<SettingOverride> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 10);
+  messageDesc(file_kelda_v1_group, 12);
 
 /**
  * Records of a consumer group wait for something that does not pass in the course of its work.
@@ -604,7 +660,7 @@ export type GroupStall = Message<"kelda.v1.GroupStall"> & {
  * Use `create(GroupStallSchema)` to create a new message.
  */
 export const GroupStallSchema: GenMessage<GroupStall> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group, 11);
+  messageDesc(file_kelda_v1_group, 13);
 
 /**
  * How the members of a consumer group share records. A consumer group keeps the mode that it was created with; a call that
