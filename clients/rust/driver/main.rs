@@ -5,13 +5,14 @@ mod member;
 mod producer;
 mod reader;
 mod tables;
+mod transactions;
 mod wire;
 
 use std::collections::HashMap;
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kelda_client::{Client, Error, Producer, RunningMember, Table, TestBroker, Verdict};
+use kelda_client::{Client, Error, Producer, RunningMember, Table, TestBroker};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::oneshot;
@@ -25,7 +26,7 @@ struct Driver {
     client: OnceLock<Client>,
     named: Mutex<HashMap<String, Named>>,
     /// Handlers that wait for `finish`, by the number of their job.
-    jobs: Mutex<Vec<Option<oneshot::Sender<Verdict>>>>,
+    jobs: Mutex<Vec<Option<oneshot::Sender<member::Outcome>>>>,
 }
 
 #[derive(Clone)]
@@ -95,7 +96,10 @@ impl Driver {
                 return tables::admin_call(self.client(), request).await;
             }
             "append" => return producer::append(self.client(), request).await,
-            "finish" => self.finish(&request),
+            "transact" => return transactions::transact(self.client(), request).await,
+            "add_job" => return transactions::add_job(self.client(), request).await,
+            "schedule" => return transactions::schedule(self.client(), request).await,
+            "finish" => self.finish(request),
             "defaults" => return Ok(admin::defaults()),
             // The end of stdin drops all.
             "exit" => {}

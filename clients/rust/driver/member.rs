@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kelda_client::v1::{AssignedPartition, SubscribeHello};
-use kelda_client::{Error, Job, JobContext, MemberOptions, Verdict};
+use kelda_client::{Error, Job, JobContext, MemberOptions, Output, Verdict};
 use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::wire::{self, Request};
 use crate::{Answer, Driver, Named, say};
+
+pub(crate) type Outcome = Result<Vec<Output>, Verdict>;
 
 impl Driver {
     /// Gives a member its name, and returns its run.
@@ -37,7 +40,12 @@ impl Driver {
         if let Some(limit_ms) = request.extension_limit_ms {
             member = member.extension_limit(Some(Duration::from_millis(limit_ms)));
         }
-        let member = Arc::new(member.spawn(move |job, context| driver.handle(id, &job, context)));
+        let handle = move |job: Job, context| driver.handle(id, &job, context);
+        let verdict = |outcome: Outcome| outcome.err().unwrap_or(Verdict::Ack);
+        let member = Arc::new(match request.transform {
+            Some(true) => member.spawn_transform(handle),
+            _ => member.spawn(move |job, context| handle(job, context).map(verdict)),
+        });
         self.add(request, Named::Member(Arc::clone(&member)));
         let is_watched = request.unwatched != Some(true);
         Ok(async move {
@@ -53,7 +61,7 @@ impl Driver {
         id: u64,
         job: &Job,
         context: JobContext,
-    ) -> impl Future<Output = Verdict> + use<> {
+    ) -> impl Future<Output = Outcome> + use<> {
         let (finish, mut finished) = oneshot::channel();
         let mut jobs = self.jobs.lock().expect("no panic");
         let (number, first) = (jobs.len(), &job.records[0]);
@@ -72,22 +80,22 @@ impl Driver {
         async move {
             tokio::select! {
                 // The verdict stays in its channel.
-                verdict = &mut finished => return verdict.unwrap_or(Verdict::Stop),
+                verdict = &mut finished => return verdict.unwrap_or(Err(Verdict::Stop)),
                 _ = context.stopped() => say(&json!({"id": id, "event": "stop", "job": number})),
             }
-            finished.await.unwrap_or(Verdict::Stop)
+            finished.await.unwrap_or(Err(Verdict::Stop))
         }
     }
 
-    pub(crate) fn finish(&self, request: &Request) {
+    pub(crate) fn finish(&self, request: Request) {
         let detail = format!("the runner said {}", request.outcome);
         let verdict = match request.outcome.as_str() {
-            "ack" => Verdict::Ack,
-            "reject" => Verdict::Reject { detail },
-            _ => match request.delay_ms {
+            "ack" => Ok(request.outputs.into_iter().map(Output::from).collect()),
+            "reject" => Err(Verdict::Reject { detail }),
+            _ => Err(match request.delay_ms {
                 Some(delay_ms) => Verdict::nack_after(detail, Duration::from_millis(delay_ms)),
                 None => Verdict::nack(detail),
-            },
+            }),
         };
         let finish = self.jobs.lock().expect("no panic")[request.job].take();
         // Its member may have ended.

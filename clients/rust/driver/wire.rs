@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) outcome: String,
     pub(crate) servers: Vec<String>,
     pub(crate) records: Vec<Record>,
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) transform: Option<bool>,
     pub(crate) partitions: u32,
     pub(crate) replication_factor: i32,
     pub(crate) per_second: i64,
@@ -103,6 +105,14 @@ pub(crate) struct Record {
 }
 
 #[derive(Deserialize)]
+pub(crate) struct Output {
+    topic: String,
+    partition: Option<u32>,
+    #[serde(flatten)]
+    record: Record,
+}
+
+#[derive(Deserialize)]
 struct RecordHeader {
     key: String,
     value: Base64,
@@ -166,6 +176,16 @@ impl Request {
     pub(crate) fn compression(&self) -> Compression {
         let name = self.compression.as_deref().unwrap_or("none");
         Compression::from_str_name(&constant("COMPRESSION", name)).expect("a compression")
+    }
+}
+
+impl From<Output> for kelda_client::Output {
+    fn from(given: Output) -> Self {
+        let output = Self::new(given.topic, given.record.into());
+        match given.partition {
+            Some(partition) => output.partition(partition),
+            None => output,
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! comfort: [`Client`] finds the nodes that answer and moves on when one stops, [`Producer`] batches records and
 //! repeats them without doubling, [`Reader`] and [`Consumer`] resume by themselves, and [`Member`] runs a handler for the
 //! records of a consumer group; `examples/worker.rs` shows it. [`Kv`] reads and writes by key, and [`Table`] keeps a local copy of
-//! the keys of a topic.
+//! the keys of a topic. [`Member::transform`] and [`Client::transact`] write in transactions.
 //!
 //! The feature `tls` enables [`Tls`]. The feature `opentelemetry` adds spans, and `traceparent` to the headers of records.
 //! The feature `json` adds JSON to [`RecordValue`].
@@ -59,6 +59,7 @@ mod credentials;
 mod environment;
 mod error;
 mod groups;
+mod jobs;
 mod kv;
 mod log;
 mod member;
@@ -81,6 +82,7 @@ mod tls;
 mod token;
 mod topics;
 mod trace;
+mod transaction;
 mod transport;
 mod value;
 #[cfg(feature = "tls")]
@@ -96,6 +98,7 @@ pub use cluster::Cluster;
 pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
 pub use error::{Error, Violation};
 pub use groups::Groups;
+pub use jobs::Schedules;
 pub use kelda_proto::v1;
 pub use kv::{Condition, Entries, Entry, KeyEvent, KeyEvents, Kv, PutOptions};
 pub use member::{
@@ -113,5 +116,6 @@ pub use tls::{Identity, Tls};
 pub use token::Token;
 pub use tonic::Code;
 pub use topics::Topics;
+pub use transaction::Output;
 pub use transport::Channel;
 pub use value::RecordValue;

@@ -313,6 +313,7 @@ impl Error {
                         | ErrorReason::NoLeader
                         | ErrorReason::NoCatalogLeader
                         | ErrorReason::ChangeUnknown
+                        | ErrorReason::OutcomeUnknown
                         | ErrorReason::AuthUnavailable
                 ),
                 None => *code == Code::Unavailable,
@@ -335,6 +336,8 @@ impl Error {
                         ErrorReason::NotReady
                             | ErrorReason::NoCatalogLeader
                             | ErrorReason::Overloaded
+                            | ErrorReason::TransactionConflict
+                            | ErrorReason::TransactionAborted
                             | ErrorReason::AuthUnavailable
                     )
                 ) && matches!(

@@ -105,6 +105,19 @@ pub enum Notice {
     },
     /// The member has ended with this error.
     Ended(Error),
+    /// Outputs cannot be committed now, and the member keeps trying.
+    OutputsDelayed(Error),
+    /// The broker has refused the outputs of a job in a queue, so the job is nacked.
+    OutputsRefused {
+        /// Topic.
+        topic: String,
+        /// Partition.
+        partition: u32,
+        /// First offset of the job.
+        offset: u64,
+        /// Why.
+        error: Error,
+    },
 }
 
 impl Verdict {
@@ -167,6 +180,16 @@ impl fmt::Display for Notice {
             Notice::Overridden { group, setting } => {
                 f.write_str(&crate::overrides::warning(group, setting))
             }
+            Notice::OutputsDelayed(error) => write!(f, "outputs wait for their commit: {error}"),
+            Notice::OutputsRefused {
+                topic,
+                partition,
+                offset,
+                error,
+            } => write!(
+                f,
+                "the outputs of offset {offset} in partition {partition} of {topic} were refused: {error}"
+            ),
             Notice::Ended(error) => write!(f, "the member has ended: {error}"),
         }
     }

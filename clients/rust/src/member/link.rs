@@ -32,7 +32,7 @@ const LEAVE_PAUSE: Duration = Duration::from_millis(200);
 
 /// One stream after another.
 pub(super) struct Link {
-    client: Client,
+    pub(super) client: Client,
     state: State,
     /// Connections of the last stream, or attempt to open one.
     generation: u64,
@@ -152,14 +152,18 @@ impl Link {
             State::Open(stream) => error.retry_after().max(Some(stream.drain)),
             State::Opening(_) => error.retry_after(),
         };
-        let outlasts = self.has_joined && self.outlasts_refusals;
-        let pause = if outlasts && self.client.options().may_outlast(&error) {
+        let pause = if self.outlasts(&error) {
             self.patience.outlast(error)?
         } else {
             self.patience.pause(error, asked)?
         };
         self.open_after(pause, hello, failed);
         Ok(())
+    }
+
+    /// Whether the error is a refusal that the member treats as an outage.
+    pub(super) fn outlasts(&self, error: &Error) -> bool {
+        self.has_joined && self.outlasts_refusals && self.client.options().may_outlast(error)
     }
 
     /// Begins to open the next stream at once, though no server has failed.

@@ -10,10 +10,13 @@ mod listeners;
 mod run;
 mod session;
 mod spawn;
+mod transform;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse};
 use kelda_proto::v1::{AssignedPartition, SubscribeHello};
 use tokio::task::JoinSet;
 
@@ -26,6 +29,7 @@ use link::Link;
 use listeners::Listeners;
 use session::{Session, Ticket};
 pub use spawn::RunningMember;
+use transform::Handled;
 
 /// How much a member does at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +56,9 @@ pub struct MemberOptions {
 pub struct Member {
     link: Link,
     session: Session,
-    running: JoinSet<(Ticket, Verdict)>,
+    running: JoinSet<(Ticket, Handled)>,
+    /// The call that commits outputs. Without one, it is never ready.
+    transaction: Fuse<BoxFuture<'static, Result<(), Error>>>,
     listeners: Listeners,
     parts: Arc<Parts>,
 }
@@ -81,6 +87,7 @@ impl Client {
             listeners: Listeners::new(session.group()),
             session,
             running: JoinSet::new(),
+            transaction: Fuse::terminated(),
             parts: Arc::clone(&self.parts),
         }
     }
@@ -168,13 +175,14 @@ impl Member {
     /// As [`Member::run`], for a handler that also takes the epoch, the causes of redeliveries, and the stop signal.
     pub async fn run_with<F>(
         self,
-        handler: impl FnMut(Job, JobContext) -> F,
+        mut handler: impl FnMut(Job, JobContext) -> F,
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), Error>
     where
         F: Future<Output = Verdict> + Send + 'static,
     {
         let mut closing = self.parts.add_member()?;
+        let handler = move |job, context| handler(job, context).map(Handled::Verdict);
         Box::pin(self.live(handler, shutdown, &mut closing)).await
     }
 }

@@ -10,7 +10,7 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::session::Ticket;
-use super::{Job, JobContext, Member, Notice, Verdict};
+use super::{Handled, Job, JobContext, Member, Notice, Verdict};
 use crate::error::Error;
 use crate::trace::Processing;
 
@@ -23,7 +23,7 @@ impl Member {
         closing: &mut watch::Receiver<bool>,
     ) -> Result<(), Error>
     where
-        F: Future<Output = Verdict> + Send + 'static,
+        F: Future<Output = Handled> + Send + 'static,
     {
         let shutdown = async {
             tokio::select! {
@@ -33,6 +33,8 @@ impl Member {
             }
         };
         let served = Box::pin(self.serve(handler, shutdown)).await;
+        // After a final error, nothing waits for its result.
+        drop(self.transaction);
         self.session.lose_all();
         let result = served.clone().and(self.session.result());
         // Before the wait for handlers, which may hang.
@@ -55,7 +57,7 @@ impl Member {
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), Error>
     where
-        F: Future<Output = Verdict> + Send + 'static,
+        F: Future<Output = Handled> + Send + 'static,
     {
         let mut shutdown = pin!(shutdown.fuse());
         loop {
@@ -80,6 +82,12 @@ impl Member {
                     self.finish(ended);
                     continue;
                 }
+                // The call stays in its field.
+                result = &mut self.transaction => {
+                    let outlasts = result.as_ref().is_err_and(|it| self.link.outlasts(it));
+                    self.session.transacted(result, outlasts);
+                    continue;
+                }
                 // The link keeps an opening stream and a partial message.
                 heard = self.link.next(self.session.wake_at()) => heard,
             };
@@ -94,7 +102,7 @@ impl Member {
     /// Does all that needs no waiting.
     fn advance<F>(&mut self, handler: &mut impl FnMut(Job, JobContext) -> F)
     where
-        F: Future<Output = Verdict> + Send + 'static,
+        F: Future<Output = Handled> + Send + 'static,
     {
         while let Some(ended) = self.running.try_join_next() {
             self.finish(ended);
@@ -114,17 +122,24 @@ impl Member {
             let call = AssertUnwindSafe(|| span.within(|| handler(job, ticket.context.clone())));
             let work = std::panic::catch_unwind(call);
             let work = async { AssertUnwindSafe(work?).catch_unwind().await };
-            let work = work.map(|it| it.unwrap_or_else(|_| Verdict::nack("the handler panicked")));
+            let panicked = |_| Handled::Verdict(Verdict::nack("the handler panicked"));
+            let work = work.map(move |it| it.unwrap_or_else(panicked));
             let work = span.around(work);
             self.running.spawn(async move { (ticket, work.await) });
         }
+        self.start_transaction();
         self.link.send(now, || self.session.message());
     }
 
-    fn finish(&mut self, ended: Result<(Ticket, Verdict), JoinError>) {
-        // A task fails only when its runtime shuts down.
-        if let Ok((ticket, verdict)) = ended {
-            self.session.finish(&ticket, verdict, Instant::now());
+    fn finish(&mut self, ended: Result<(Ticket, Handled), JoinError>) {
+        let now = Instant::now();
+        match ended {
+            Ok((ticket, Handled::Verdict(verdict))) => self.session.finish(&ticket, verdict, now),
+            Ok((ticket, Handled::Outputs(outputs))) => {
+                self.session.finish_with(ticket, outputs, now);
+            }
+            // A task fails only when its runtime shuts down.
+            Err(_) => {}
         }
     }
 

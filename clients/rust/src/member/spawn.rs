@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::Notify;
 
-use super::{Job, JobContext, Member, Verdict};
+use super::{Handled, Job, JobContext, Member, Verdict};
 use crate::close::Parts;
 use crate::error::Error;
 
@@ -24,10 +24,20 @@ impl Member {
     /// As [`Member::run_with`], in a task of the current runtime.
     pub fn spawn<F>(
         self,
-        handler: impl FnMut(Job, JobContext) -> F + Send + 'static,
+        mut handler: impl FnMut(Job, JobContext) -> F + Send + 'static,
     ) -> RunningMember
     where
         F: Future<Output = Verdict> + Send + 'static,
+    {
+        self.spawn_task(move |job, context| handler(job, context).map(Handled::Verdict))
+    }
+
+    pub(super) fn spawn_task<F>(
+        self,
+        handler: impl FnMut(Job, JobContext) -> F + Send + 'static,
+    ) -> RunningMember
+    where
+        F: Future<Output = Handled> + Send + 'static,
     {
         let (stop, parts) = (Arc::new(Notify::new()), Arc::clone(&self.parts));
         let (stopped, keeper) = (Arc::clone(&stop), Arc::clone(&parts));

@@ -3,7 +3,7 @@
 use kelda_proto::v1::LogRecord;
 
 use crate::error::Error;
-use crate::member::{Job, Verdict};
+use crate::member::Job;
 use crate::producer::{Delivery, RecordPosition};
 
 pub(crate) enum Sending {}
@@ -33,7 +33,7 @@ impl Processing {
         call()
     }
 
-    pub(crate) fn around<F: Future<Output = Verdict>>(self, work: F) -> F {
+    pub(crate) fn around<F: Future>(self, work: F) -> F {
         work
     }
 }

@@ -17,7 +17,7 @@ impl Session {
     /// The next job that may run now.
     pub(in crate::member) fn start(&mut self, now: Instant) -> Option<(Job, Ticket)> {
         let is_full = self.backlog.running().len() >= self.options.concurrency;
-        if self.records_left == 0 || self.needs_new_stream || is_full {
+        if self.records_left == 0 || self.needs_new_stream || is_full || self.results.is_full() {
             return None;
         }
         let records_max = self.options.job_records_max.min(self.records_left);
@@ -29,10 +29,10 @@ impl Session {
 
     /// Takes the verdict of a job.
     pub(in crate::member) fn finish(&mut self, ticket: &Ticket, verdict: Verdict, now: Instant) {
-        self.backlog.finish(ticket);
+        let is_done = verdict == Verdict::Ack;
+        self.free_handler(ticket, is_done, now);
         let reason = ticket.context.stop_reason();
         let is_hung = reason == Some(StopReason::ExtensionLimit);
-        self.hung_count -= usize::from(is_hung);
         // In a queue the doubt costs one more delivery. In LOG mode it would hide the error of a handler that saw no signal.
         let is_told =
             reason.is_some() && (self.shows_signal || self.hello.mode() != GroupMode::Log);
@@ -45,14 +45,21 @@ impl Session {
             }
             _ => {}
         }
-        let is_done = verdict == Verdict::Ack;
         if self.hello.mode() == GroupMode::Log {
             let comes_again = self.partitions.finish(ticket, is_done);
             self.needs_new_stream |= comes_again && self.records_left > 0;
         } else {
+            self.leases.finish(ticket, verdict, is_excused);
+        }
+    }
+
+    pub(super) fn free_handler(&mut self, ticket: &Ticket, is_done: bool, now: Instant) {
+        self.backlog.finish(ticket);
+        if self.hello.mode() != GroupMode::Log {
+            let is_hung = ticket.context.stop_reason() == Some(StopReason::ExtensionLimit);
+            self.hung_count -= usize::from(is_hung);
             let record_time = (now - ticket.started_at).div_f64(ticket.offsets.len() as f64);
             self.credits.measure(is_done.then_some(record_time));
-            self.leases.finish(ticket, verdict, is_excused);
         }
     }
 
@@ -111,7 +118,7 @@ impl Session {
         }
     }
 
-    fn fail(&mut self, ticket: &Ticket, detail: String) {
+    pub(super) fn fail(&mut self, ticket: &Ticket, detail: String) {
         let (topic, partition, offset) = ticket.first();
         if self.hello.mode() == GroupMode::Log {
             self.stop();

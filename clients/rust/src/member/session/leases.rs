@@ -133,6 +133,18 @@ impl Leases {
         self.settle(&decided, &ticket.offsets);
     }
 
+    /// A transaction has acked the records of a job.
+    pub(super) fn forget(&mut self, ticket: &Ticket) {
+        if let Some(lease) = self.held.get_mut(&ticket.lease_id) {
+            for offset in &ticket.offsets {
+                lease.offsets.remove(offset);
+            }
+            if lease.offsets.is_empty() {
+                self.held.remove(&ticket.lease_id);
+            }
+        }
+    }
+
     /// Takes the broker's answer to a settlement.
     pub(super) fn confirm(&mut self, settlement: &Settlement, is_refused: bool, now: Instant) {
         if settlement.action() == SettleAction::Extend

@@ -1,13 +1,14 @@
 //! The bookkeeping of a member: events and verdicts go in, jobs and messages come out. Time is an argument.
 //!
 //! Records wait in `backlog`. `partitions` decides about them in LOG mode, `leases` in a queue; the other of the two
-//! stays empty. `jobs` follows the records that run.
+//! stays empty. `jobs` follows the records that run, and `results` those whose outputs wait for a transaction.
 
 mod backlog;
 mod credit;
 mod jobs;
 mod leases;
 mod partitions;
+mod results;
 mod settlements;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ use credit::Credits;
 use leases::Leases;
 pub(super) use partitions::Change;
 use partitions::Partitions;
+use results::Results;
 
 /// Most commits and settles on their way. Further verdicts gather meanwhile, and go in one message.
 const UNCONFIRMED_MAX: usize = 4;
@@ -50,6 +52,7 @@ pub(super) struct Session {
     backlog: Backlog,
     partitions: Partitions,
     leases: Leases,
+    results: Results,
     credits: Credits,
     /// Commits and settles with their correlation ids, oldest first.
     unconfirmed: VecDeque<(u64, Message)>,
@@ -105,6 +108,7 @@ impl Session {
             backlog: Backlog::default(),
             partitions: Partitions::default(),
             leases: Leases::default(),
+            results: Results::default(),
             credits: Credits::default(),
             unconfirmed: VecDeque::new(),
             sent_count: 0,
@@ -202,7 +206,7 @@ impl Session {
             self.sent_count += 1;
             return Some(message.clone());
         }
-        if let Some(done) = self.partitions.revoke_done() {
+        if let Some(done) = self.partitions.revoke_done(&self.results) {
             return Some(Message::RevokeDone(done));
         }
         self.credit()
@@ -259,9 +263,9 @@ impl Session {
         self.unconfirmed.clear();
     }
 
-    /// Whether it has stopped, and its last job has ended.
+    /// Whether it has stopped, and its last job and its last transaction have ended.
     pub(super) fn is_idle(&self) -> bool {
-        self.records_left == 0 && self.backlog.running().is_empty()
+        self.records_left == 0 && self.backlog.running().is_empty() && self.results.is_empty()
     }
 
     /// Whether the broker has yet to confirm a commit, an ack, a nack or a reject.

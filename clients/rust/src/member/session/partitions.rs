@@ -10,6 +10,7 @@ use kelda_proto::v1::{
 
 use super::ENTRIES_MAX;
 use super::backlog::{Backlog, Place, Ticket};
+use super::results::Results;
 use crate::member::StopReason;
 
 /// A call that the program's listeners are owed, with at least one partition.
@@ -41,6 +42,8 @@ struct Owned {
     started_offset: i64,
     /// Offset after the records that are acked or deleted.
     done_offset: i64,
+    /// Offset after the records that transactions have committed.
+    transacted_offset: i64,
     /// The newest gap, from the `received_offset` of its time on.
     gap: Range<i64>,
     /// Whether a job of this epoch runs.
@@ -157,8 +160,24 @@ impl Partitions {
         let place = (gap.topic.clone(), gap.partition);
         if let Some(owned) = self.owned.get_mut(&place) {
             owned.gap = owned.received_offset..gap.to_offset;
-            let done_offset = owned.done_offset;
-            self.commit(place, done_offset);
+            self.pass_gap(&place);
+        }
+    }
+
+    /// A transaction has committed the records of a job.
+    pub(super) fn transacted(&mut self, ticket: &Ticket) {
+        let owned = self.owned.get_mut(&ticket.place);
+        if let Some(owned) = owned.filter(|it| Some(it.epoch) == ticket.context.epoch()) {
+            owned.transacted_offset = ticket.end_offset();
+            self.pass_gap(&ticket.place);
+        }
+    }
+
+    fn pass_gap(&mut self, place: &Place) {
+        let owned = &self.owned[place];
+        let reached = owned.done_offset.max(owned.transacted_offset);
+        if owned.gap.contains(&reached) {
+            self.commit(place.clone(), reached);
         }
     }
 
@@ -187,6 +206,13 @@ impl Partitions {
         if let Some(owned) = self.owned.get_mut(&ticket.place) {
             owned.started_offset = ticket.end_offset();
             owned.is_running = true;
+        }
+    }
+
+    /// The handler of a job has ended, and a transaction will commit its records.
+    pub(super) fn end_job(&mut self, ticket: &Ticket) {
+        if let Some(owned) = self.owned.get_mut(&ticket.place) {
+            owned.is_running = false;
         }
     }
 
@@ -226,12 +252,15 @@ impl Partitions {
         offsets.collect()
     }
 
-    /// Gives up the revoked partitions that have no running job, and whose commits the broker has checked.
-    pub(super) fn revoke_done(&mut self) -> Option<SubscribeRevokeDone> {
+    /// Gives up the revoked partitions that have no running job and no waiting outputs, and whose commits the broker has checked.
+    pub(super) fn revoke_done(&mut self, results: &Results) -> Option<SubscribeRevokeDone> {
         let mut partitions = Vec::new();
         self.revoking.retain(|place| {
             let owned = &self.owned[place];
-            let stays = owned.is_running || owned.is_committing || partitions.len() == ENTRIES_MAX;
+            let stays = owned.is_running
+                || owned.is_committing
+                || partitions.len() == ENTRIES_MAX
+                || results.holds(place);
             if !stays {
                 partitions.push(AssignedPartition {
                     topic: place.0.clone(),

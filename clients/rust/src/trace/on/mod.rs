@@ -1,5 +1,7 @@
 //! Spans by the messaging conventions, from the global tracer provider. Without one, contexts only pass through.
 
+use std::borrow::Borrow;
+
 use kelda_proto::v1::{Header, LogRecord};
 use opentelemetry::global::{self, BoxedSpan};
 use opentelemetry::trace::{
@@ -101,10 +103,10 @@ impl Processing {
     }
 
     /// Makes the span the current one for `work`, and ends it with the verdict.
-    pub(crate) async fn around(self, work: impl Future<Output = Verdict>) -> Verdict {
+    pub(crate) async fn around<T: Borrow<Verdict>>(self, work: impl Future<Output = T>) -> T {
         let verdict = work.with_context(self.0.clone()).await;
         let span = self.0.span();
-        if let Verdict::Nack { detail, .. } | Verdict::Reject { detail } = &verdict {
+        if let Verdict::Nack { detail, .. } | Verdict::Reject { detail } = verdict.borrow() {
             span.set_status(Status::error(detail.clone()));
         }
         span.end();

@@ -1,3 +1,4 @@
+mod results;
 mod signals;
 
 use std::ops::Range;
