@@ -16,6 +16,7 @@ from forms import (
     encode,
     headers_of,
     options,
+    outputs_of,
     schedule_of,
     show_error,
     show_gap,
@@ -30,9 +31,11 @@ from tables import Tables
 import kelda
 from kelda._member.work import EXTENSION_LIMIT
 from kelda.v1.group_service_pb2 import UpdateGroupRequest
+from kelda.v1.job_service_pb2 import ScheduleConfig
 from kelda.v1.quota_pb2 import QUOTA_SCOPE_TOPIC, QuotaKey
 from kelda.v1.record_pb2 import Header, LogRecord, RecordBatch, RecordSet
 from kelda.v1.topic_pb2 import Topic
+from kelda.v1.transaction_service_pb2 import TransactCondition
 
 SCHEMAS: Json = {"Header": Header, "Topic": Topic}
 
@@ -220,6 +223,26 @@ class Driver(Tables):
         appended = await self._client.append(request["topic"], records, **given)
         return {"results": [it._asdict() for it in appended.receipts], "duplicate": appended.duplicate}
 
+    async def transact(self, request: Json) -> Json:
+        given = options(request, "idempotency_key")
+        if (end := request.get("expected_offset")) is not None:
+            given["conditions"] = [TransactCondition(topic=request["topic"], partition=0, if_end_offset=end)]
+        appended = await self._client.transact(outputs_of(request), **given)
+        return {"results": [it._asdict() for it in appended.receipts], "duplicate": appended.duplicate}
+
+    async def add_job(self, request: Json) -> Json:
+        topic, value = request["topic"], decode(request["records"][0]["value"])
+        job = await self._client.add_job(topic, value, group=request["group"], unique_key=request["name"])
+        return {"added": job.added, "offset": job.offset}
+
+    async def schedule(self, request: Json) -> Json:
+        schedules, topic, name = self._client.admin.schedules, request["topic"], request["name"]
+        if request["kind"] == "put":
+            await schedules.put(topic, name, ScheduleConfig(cron=request["text"], record=LogRecord()))
+        else:
+            await getattr(schedules, request["kind"])(topic, name)
+        return {"paused": [it.paused for it in await schedules.list(topic)]}
+
     async def send_and_forget(self, request: Json) -> None:
         for record in request["records"]:
             await self._producers[request["name"]].send(
@@ -302,8 +325,9 @@ class Driver(Tables):
         if request["mode"] == "log":
             given |= {"on_assign": partial(tell, "assigned"), "on_revoke": partial(tell, "revoked")}
         handle, count = partial(self._handle, request), request.get("batch_records")
+        handler: Any = kelda.BatchHandler(handle, count) if count else lambda record: handle([record])
         member = self._client.member(
-            kelda.BatchHandler(handle, count) if count else lambda record: handle([record]),
+            kelda.Transform(handler) if request.get("transform") else handler,
             topics=request["topic"],
             prefetch=request.get("prefetch_records"),
             **given,
@@ -337,7 +361,7 @@ class Driver(Tables):
         else:
             await (await self._members[name]).close()
 
-    async def _handle(self, member: Json, records: list[kelda.Record]) -> None:
+    async def _handle(self, member: Json, records: list[kelda.Record]) -> list[kelda.Output]:
         async def watch() -> None:
             await kelda.stop_signal().wait()
             write({"id": member["id"], "event": "stop", "job": job})
@@ -357,6 +381,7 @@ class Driver(Tables):
             raise kelda.NackError("fail", **delay)
         if (outcome := finish["outcome"]) != "ack":
             raise (kelda.RejectError if outcome == "reject" else RuntimeError)(outcome)
+        return outputs_of(finish)
 
     async def _result(self, delivery: kelda.Delivery | kelda.KeldaError) -> Json:
         if isinstance(delivery, kelda.KeldaError):

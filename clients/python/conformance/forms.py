@@ -31,6 +31,13 @@ def schedule_of(record: Json) -> Json:
     return {"deliver_at_ms": record.get("deliver_at_ms"), **options(record, "delay_ms")}
 
 
+def outputs_of(request: Json) -> list[kelda.Output]:
+    return [
+        kelda.Output(it["topic"], decode(it["value"]), key=decode(it["key"]), partition=it.get("partition"))
+        for it in request.get("outputs", ())
+    ]
+
+
 def show_record(record: kelda.Record) -> Json:
     return {
         "key": encode(record.key),

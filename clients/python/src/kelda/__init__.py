@@ -15,7 +15,7 @@ from kelda._append import Appended, NewRecord
 from kelda._client import Client
 from kelda._group_options import Mode
 from kelda._member.call import Partition
-from kelda._member.handler import BatchHandler, NackError, RejectError, stop_signal
+from kelda._member.handler import BatchHandler, NackError, RejectError, Transform, stop_signal
 from kelda._member.member import Member
 from kelda._net.credentials import Tls
 from kelda._position import Position, Start
@@ -24,9 +24,11 @@ from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
 from kelda._record import Record
+from kelda._schedules import Schedules
 from kelda._tables.entry import Current, Entry
 from kelda._tables.key_value import KeyValue
 from kelda._tables.table import Table
+from kelda._transaction import Output
 from kelda._values import json_value
 from kelda._version import __version__ as __version__
 from kelda.errors import KeldaError
@@ -47,6 +49,7 @@ __all__ = [
     "Mode",
     "NackError",
     "NewRecord",
+    "Output",
     "Partition",
     "Position",
     "Producer",
@@ -54,9 +57,11 @@ __all__ = [
     "Receipt",
     "Record",
     "RejectError",
+    "Schedules",
     "Start",
     "Table",
     "Tls",
+    "Transform",
     "Violation",
     "batch",
     "errors",

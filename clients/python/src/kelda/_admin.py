@@ -3,9 +3,10 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from google.protobuf.message import Message
 from grpc import StatusCode
 
-from kelda._group_options import Mode, group_topics, parse_mode, queue_config
+from kelda._group_options import Mode, group_topics, parse_mode, queue_config, to_ms
 from kelda._net.transport import Transport
 from kelda._position import Start, start_position
+from kelda._schedules import Schedules
 from kelda._schema import to_schema
 from kelda._watch import watch
 from kelda.errors import KeldaError, TopicExistsError
@@ -16,7 +17,13 @@ from kelda.v1 import group_service_pb2 as groups
 from kelda.v1 import schema_service_pb2 as schemas
 from kelda.v1 import table_service_pb2 as tables
 from kelda.v1 import topic_service_pb2 as topics
-from kelda.v1.group_pb2 import GROUP_MODE_UNSPECIFIED, GroupOffset, QueueConfig
+from kelda.v1.group_pb2 import (
+    GROUP_MODE_UNSPECIFIED,
+    GroupOffset,
+    QueueConfig,
+    QueuePriorities,
+    TopicPriority,
+)
 from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
 from kelda.v1.schema_pb2 import SchemaVersion
 from kelda.v1.topic_pb2 import Schema, SchemaConfig, Topic, TopicConfig
@@ -37,6 +44,8 @@ class Admin:
         """@private"""  # noqa: D415
         self._transport = transport
         self._call = transport.call
+        self.schedules: Schedules = Schedules(transport)
+        """Manages repeating jobs."""
 
     async def create_topic(
         self,
@@ -192,6 +201,8 @@ class Admin:
         attempts_max: int | None = None,
         retry_delay: float | None = None,
         config: QueueConfig | None = None,
+        priorities: Sequence[TopicPriority] = (),
+        key_interval: float | None = None,
         skip_damaged: bool = False,
         if_not_exists: bool = False,
         validate_only: bool = False,
@@ -209,6 +220,8 @@ class Admin:
             attempts_max: A record becomes a dead letter after so many failed deliveries.
             retry_delay: Seconds after the first failed delivery.
             config: Further settings of a queue. The three arguments above replace its fields.
+            priorities: The ranks and weights of the topics of a queue.
+            key_interval: In `"queue_by_key"`: seconds between the deliveries of one key.
             skip_damaged: Go on after records that are damaged on all replicas.
             if_not_exists: Leave a consumer group that exists as it is. Without it, the call is not
                 idempotent, and raises `kelda.errors.GroupExistsError`.
@@ -223,6 +236,8 @@ class Admin:
             mode=GROUP_MODE_UNSPECIFIED if mode is None else parse_mode(mode),
             start=start_position(start),
             config=queue_config(lease, attempts_max, retry_delay, config),
+            priorities=QueuePriorities(topics=priorities) if priorities else None,
+            key_interval_ms=to_ms(key_interval, "key_interval"),
             filter=filter,
             skip_damaged=skip_damaged,
             if_not_exists=if_not_exists,
@@ -269,6 +284,10 @@ class Admin:
         group = (await self._call(lambda node: node.groups.UpdateGroup, request)).group
         if request.filter and not group.filter:
             raise ignored_error("filter")
+        if request.priorities.topics and not group.priorities.topics:
+            raise ignored_error("priorities")
+        if request.key_interval_ms and not group.key_interval_ms:
+            raise ignored_error("key interval")
         return group
 
     async def _require_validation(self, group: str) -> None:

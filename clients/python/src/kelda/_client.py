@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
 
 from kelda._admin import Admin
-from kelda._append import Appended, NewRecord, append
+from kelda._append import Appended, NewRecord, append, checked_key
 from kelda._environment import connection
 from kelda._group_options import Mode, group_topics, parse_mode, queue_config, to_ms
 from kelda._log import logger
@@ -28,12 +28,15 @@ from kelda._resource import Resource, cancel
 from kelda._tables.key_value import KeyValue
 from kelda._tables.table import Table
 from kelda._tables.writers import Writers
+from kelda._transaction import Output, add_job, transact
 from kelda._values import Value
 from kelda.batch import Compression
 from kelda.errors._base import require, require_type
 from kelda.v1.group_pb2 import GROUP_MODE_LOG
+from kelda.v1.job_service_pb2 import AddJobRequest, AddJobResponse
 from kelda.v1.record_pb2 import RECORD_FORMAT_RECORDS
 from kelda.v1.subscribe_pb2 import SubscribeHello
+from kelda.v1.transaction_service_pb2 import TransactAck, TransactCommit, TransactCondition, TransactRequest
 
 # A partition has no other reader, so reading ahead takes nothing from anybody. Small records take much more
 # memory than buffer_bytes counts, so the prefetch grows only up to a number of handlers.
@@ -197,6 +200,60 @@ class Client:
         """
         return await append(self._transport, topic, records, partition, idempotency_key, expected_offset)
 
+    async def transact(
+        self,
+        outputs: Sequence[Output] = (),
+        *,
+        conditions: Iterable[TransactCondition] = (),
+        commits: Iterable[TransactCommit] = (),
+        acks: Iterable[TransactAck] = (),
+        idempotency_key: str | None = None,
+        ordered: bool = False,
+    ) -> Appended:
+        """Appends records, commits offsets and acks records if all conditions hold: all of it, or none.
+
+        After an unknown outcome, the call is repeated if it has an idempotency key, a commit or an ack.
+        Each output gets a receipt, with the offset -1 if the broker no longer knows it.
+
+        Args:
+            outputs: The records. Those with the same `topic` and `partition` keep their order.
+            conditions: On the end of a partition, or on a key.
+            commits: Offsets of consumer groups in LOG mode. A member has `Transform` for these.
+            acks: Leased records.
+            idempotency_key: Makes a repeat of the call harmless, also one by another process.
+            ordered: Lock the end of each partition that gets records until they are visible.
+
+        Raises:
+            kelda.errors.AlreadySettledError: An input is done already, perhaps by an earlier attempt.
+            kelda.errors.KeldaError: Any other failure. After a retryable one, it may have committed.
+        """
+        key = checked_key(idempotency_key)
+        request = TransactRequest(
+            conditions=conditions, commits=commits, acks=acks, idempotency_key=key, ordered=ordered
+        )
+        return await transact(self._transport, request, outputs)
+
+    async def add_job(
+        self,
+        topic: str,
+        record: NewRecord | Value,
+        *,
+        group: str,
+        unique_key: str,
+        idempotency_key: str | None = None,
+    ) -> AddJobResponse:
+        """Appends a job, unless one with its unique key waits or runs. `added` of the result tells which.
+
+        Args:
+            topic: The topic.
+            record: The job, as in `append`.
+            group: The queue that runs it. That must exist, and read the topic.
+            unique_key: 1 to 1,024 bytes. It is independent of the key of the record.
+            idempotency_key: Lets the client repeat the call after an unknown outcome.
+        """
+        request = AddJobRequest(topic=topic, group=group, unique_key=unique_key)
+        return await add_job(self._transport, request, record, idempotency_key)
+
     def reader(
         self,
         topic: str,
@@ -277,6 +334,7 @@ class Client:
 
         Args:
             handler: The member calls it with each record, or a `BatchHandler` with lists of them.
+                A `Transform` returns outputs, which are stored exactly once.
             group: Name of the consumer group.
             topics: The topic or topics of this member. The consumer group gains those that it lacks.
                 None: all topics of a consumer group that exists.

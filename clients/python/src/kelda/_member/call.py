@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from kelda._member.backlog import Job
+from kelda._transaction import Output
 
 Event = TypeVar("Event", asyncio.Event, threading.Event)
 
@@ -39,6 +40,8 @@ class Call:
     """It has reached the extension limit."""
     is_stopper: bool = False
     """It has stopped its own member, so the stop is not the cause of its failure."""
+    outputs: list[Output] | None = None
+    """Those that a `Transform` has returned."""
     events: dict[type, Any] = field(default_factory=dict)
 
     @property

@@ -1,12 +1,13 @@
 """The API for handlers and callbacks."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from kelda._member.call import Partition, current_call
 from kelda._record import Record
+from kelda._transaction import Output
 from kelda.errors._base import require, require_type
 
 Result_co = TypeVar("Result_co", covariant=True)
@@ -51,7 +52,27 @@ class BatchHandler(Generic[Result_co]):
         require(0 < self.records_max <= _BATCH_RECORDS_MAX, "records_max must be between 1 and 10,000")
 
 
-Handler = Callable[[Record], Awaitable[object]] | BatchHandler[Awaitable[object]]
+@dataclass(frozen=True)
+class Transform(Generic[Result_co]):
+    """A handler that returns a list of `Output`s: `client.member(Transform(price), ...)`.
+
+    The member appends them in one transaction with the ack or the commit of the record, so they are stored
+    exactly once. The handler itself may still run more than once. Its outputs have at most 16 MiB.
+
+    The next handlers run meanwhile, and share the next transaction. If the broker refuses an output, such as
+    for its schema or an unknown topic, only its record fails. The member waits out an outage or a missing
+    grant as it does for its stream. Until all nodes have transactions, it ends with UNIMPLEMENTED.
+    """
+
+    handler: Callable[[Record], Result_co] | BatchHandler[Result_co]
+    """The function, or a `BatchHandler`."""
+
+
+Handler = (
+    Callable[[Record], Awaitable[object]]
+    | BatchHandler[Awaitable[object]]
+    | Transform[Awaitable[Sequence[Output]]]
+)
 Callback = Callable[[list[Partition]], object]
 
 

@@ -82,14 +82,19 @@ class Leases:
 
     def settle(self, job: Job, verdict: Verdict) -> None:
         """Queues the last word on a record."""
+        if self.forget(job):
+            self._push(job.place, job.lease_id, job.offset, verdict)
+
+    def forget(self, job: Job) -> bool:
+        """Extends a record no more. Returns whether it was held."""
         lease = self._held.get(job.lease_id)
         # It is gone if the session was lost.
         if lease is None or job.offset not in lease.offsets:
-            return
+            return False
         lease.offsets.remove(job.offset)
         if not lease.offsets:
             del self._held[job.lease_id]
-        self._push(job.place, job.lease_id, job.offset, verdict)
+        return True
 
     def take(self) -> list[Settlement]:
         """Returns the settlements for one message."""

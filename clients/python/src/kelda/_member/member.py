@@ -4,7 +4,7 @@ from contextlib import suppress
 from functools import partial
 from time import monotonic
 
-from kelda import _tracing
+from kelda import _tracing, _transaction
 from kelda._log import logger
 from kelda._member.call import CALL, Call
 from kelda._member.link import Link, SubscribeStream
@@ -22,6 +22,8 @@ _LEAVE_TIMEOUT = 5.0
 _ABORT_TIMEOUT = 2.0
 # Seconds between the checks of deadlines while there is no stream.
 _OUTAGE_TICK = 0.25
+# Seconds after a transaction that has failed with all its retries.
+_TRANSACTION_PAUSE = 1.0
 # The broker's default.
 _SESSION_TIMEOUT_MS = 10_000
 
@@ -58,6 +60,7 @@ class Member(Resource):
         self._wakeup = Wakeup()
         self._handlers: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
+        self._committer: asyncio.Task[None] | None = None
         self._is_reported = False
 
     def stop(self) -> None:
@@ -134,17 +137,20 @@ class Member(Resource):
             self._link.disconnect()
             self._work.stop()
             self._work.lose()
+            await self._abandon_results()
             while self._start_calls(monotonic()):
                 await self._wakeup.wait()
             raise
         except asyncio.CancelledError:
             # By a late close, or at the end of asyncio.run. A member that vanished would cost attempts.
             self.stop()
+            await self._abandon_results()
             await cancel(*self._handlers)
             with suppress(KeldaError, asyncio.TimeoutError):
                 await asyncio.wait_for(self._live(UnavailableError("it was cancelled")), _ABORT_TIMEOUT)
             raise
         finally:
+            await self._abandon_results()
             await cancel(*self._handlers)
             if (failure := self._work.failure) is not None:
                 logger.error("a handler has ended its member of consumer group %s: %r", group, failure)
@@ -205,7 +211,7 @@ class Member(Resource):
                 session.tick(now := monotonic())
                 if now >= lost_at:
                     work.signal()
-                if work.is_stopped and not self._start_calls(now):
+                if work.is_stopped and not (self._start_calls(now) or work.results):
                     idle_at = min(idle_at, now)
                 if session.is_finished and now >= min(deadline, idle_at + _LEAVE_TIMEOUT):
                     logger.warning("a member could not leave consumer group %s", session.hello.group)
@@ -232,4 +238,22 @@ class Member(Resource):
         call.is_cancelled |= task.cancelled() and self._work.is_stopped
         error = ClosedError("the handler was cancelled") if task.cancelled() else task.exception()
         self._work.finish(call, error, monotonic())
+        if self._work.results and (self._committer is None or self._committer.done()):
+            self._committer = asyncio.create_task(self._commit_results())
         self._wakeup.set()
+
+    async def _commit_results(self) -> None:
+        work = self._work
+        while work.results:
+            try:
+                await _transaction.send(self._transport, work.results.seal(self._session.hello))
+                work.transacted()
+            except KeldaError as error:
+                if work.refused(error, may_pass=self._link.may_resume(error)):
+                    await asyncio.sleep(_TRANSACTION_PAUSE)
+            self._wakeup.set()
+
+    async def _abandon_results(self) -> None:
+        self._work.abandon_results()
+        if self._committer is not None:
+            await cancel(self._committer)

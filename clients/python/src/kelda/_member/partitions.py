@@ -1,7 +1,7 @@
 """LOG mode: the partitions that a member owns, their commits, and giving them up."""
 
 import math
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import islice
 
@@ -23,6 +23,8 @@ class _Owned:
     received: int = 0
     started: int = 0
     done: int = 0
+    # The offset after the records that transactions have committed.
+    transacted: int = 0
     # The highest commit that the broker has taken, or refused for good.
     answered: int = 0
     # The newest gap, from the `received` of its time on.
@@ -101,7 +103,13 @@ class Partitions:
         place = (gap.topic, gap.partition)
         if owned := self._owned.get(place):
             owned.gap = range(owned.received, gap.to_offset)
-            self._commit(place, owned.done)
+            self._pass_gap(place)
+
+    def transacted(self, job: Job) -> None:
+        """Notes that a transaction has committed a record."""
+        if self.owns(job.place, job.epoch):
+            self._owned[job.place].transacted = job.offset + 1
+            self._pass_gap(job.place)
 
     def start(self, job: Job) -> None:
         """Notes that a handler has a record."""
@@ -153,12 +161,12 @@ class Partitions:
             )
         return offsets
 
-    def take_revoked(self, kept: Container[Place]) -> list[AssignedPartition]:
+    def take_revoked(self, is_kept: Callable[[Place], bool]) -> list[AssignedPartition]:
         """Gives up the revoked partitions that have no running job, and an answer to their last commit.
 
-        Those in `kept` wait, too. The broker moves a partition anyway after the timeout of its revoke.
+        Kept ones wait, too. The broker moves a partition anyway after the timeout of its revoke.
         """
-        idle = [it for it in self._revoking if self._owned[it].is_idle and it not in kept][:_ENTRIES_MAX]
+        idle = [it for it in self._revoking if self._owned[it].is_idle and not is_kept(it)][:_ENTRIES_MAX]
         self._revoking.difference_update(idle)
         owners = ((place, self._owned[place]) for place in idle)
         return [
@@ -169,6 +177,11 @@ class Partitions:
     def owns(self, place: Place, epoch: int) -> bool:
         """Whether the partition is this member's in that epoch."""
         return place in self._owned and self._owned[place].epoch == epoch
+
+    def _pass_gap(self, place: Place) -> None:
+        owned = self._owned[place]
+        if (reached := max(owned.done, owned.transacted)) in owned.gap:
+            self._commit(place, reached)
 
     def _commit(self, place: Place, offset: int) -> None:
         owned = self._owned[place]

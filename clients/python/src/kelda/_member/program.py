@@ -7,7 +7,8 @@ from typing import Any
 from kelda import _tracing
 from kelda._functions import NOT_ASYNC, check_function, is_never_awaitable
 from kelda._member.call import CALL, Call
-from kelda._member.handler import BatchHandler, Callback, Handler
+from kelda._member.handler import BatchHandler, Callback, Handler, Transform
+from kelda._transaction import checked_outputs
 from kelda.errors._base import WrongTypeError
 
 
@@ -21,6 +22,9 @@ class Program:
     def __init__(
         self, group: str, handler: Handler, on_assign: Callback | None, on_revoke: Callback | None
     ) -> None:
+        self._transforms = isinstance(handler, Transform)
+        if isinstance(handler, Transform):
+            handler = handler.handler
         self.has_sdk = False
         self.has_callbacks = on_assign is not None or on_revoke is not None
         self.batch_records = handler.records_max if isinstance(handler, BatchHandler) else None
@@ -49,4 +53,6 @@ class Program:
             result = self._handler([job.record for job in call.jobs] if self.batch_records else first)
             if not inspect.isawaitable(result):
                 raise UnfitHandlerError(NOT_ASYNC)
-            await result
+            returned = await result
+            if self._transforms:
+                call.outputs = checked_outputs(returned, "the result of a Transform")

@@ -54,7 +54,7 @@ class Session:
     def is_finished(self) -> bool:
         """Whether it has stopped, and the broker has confirmed the verdicts of all jobs."""
         work = self.work
-        if not work.is_stopped or work.running or work.callbacks.told:
+        if not work.is_stopped or work.running or work.results or work.callbacks.told:
             return False
         return not (self._has_verdicts() or self._unconfirmed or work.partitions.unchecked)
 
@@ -90,7 +90,7 @@ class Session:
 
         Call it before `Work.start`. Returns when it has more to do.
         """
-        if self.work.is_stopped and not self.work.running:
+        if self.work.is_stopped and not (self.work.running or self.work.results):
             # The member is about to leave, which releases all records. Before that, they could come back.
             self._repeat_until = min(self._repeat_until, now + _REPEATS_TIMEOUT)
             return self.work.partitions.repeat(now, self._repeat_until)
@@ -109,7 +109,7 @@ class Session:
         if self._sent < len(self._unconfirmed):
             self._sent += 1
             return self._unconfirmed[self._sent - 1]
-        if revoked := self.work.partitions.take_revoked(self.work.callbacks.told):
+        if revoked := self.work.partitions.take_revoked(self.work.keeps):
             return SubscribeRequest(revoke_done=SubscribeRevokeDone(partitions=revoked))
         return self._credit()
 

@@ -7,8 +7,10 @@ the two stays empty.
 import math
 from dataclasses import dataclass
 
+from grpc import StatusCode
+
 from kelda._log import Warnings
-from kelda._member.backlog import Backlog
+from kelda._member.backlog import Backlog, Place
 from kelda._member.call import Call
 from kelda._member.callbacks import Callbacks
 from kelda._member.handler import NackError, RejectError
@@ -16,11 +18,17 @@ from kelda._member.leases import Leases
 from kelda._member.pace import WAIT_MAX, Pace
 from kelda._member.partitions import Partitions
 from kelda._member.program import UnfitHandlerError
+from kelda._member.results import Results
 from kelda._member.verdicts import ACK, RELEASE, judge
+from kelda.errors import AlreadySettledError, KeldaError
 
 EXTENSION_LIMIT = 3600.0
 # For a record whose earlier delivery still hangs here. Without a delay, it could come back in a busy loop.
 _RELEASE_LATER = RELEASE._replace(duration_ms=1000)
+# The input is no longer this member's. That lasts, so the later records of its partition are refused too.
+_LOST = ("LEASE_LOST", "STALE_EPOCH", "SESSION_ENDED", "MEMBER_FENCED", "UNKNOWN_GROUP")
+# No record is to blame for these.
+_FATAL = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED, StatusCode.UNIMPLEMENTED)
 
 
 @dataclass(frozen=True)
@@ -43,6 +51,7 @@ class Work:
         self.partitions = Partitions(self.backlog)
         self.leases = Leases(self.backlog)
         self.callbacks = Callbacks()
+        self.results = Results()
         # Oldest first.
         self.running: dict[Call, None] = {}
         self.failure: BaseException | None = None
@@ -59,7 +68,7 @@ class Work:
     def room(self) -> tuple[int, int]:
         """Returns how many records idle handlers could take, and how many more may wait."""
         settings = self._settings
-        if self.is_stopped or len(self._overdue) >= settings.concurrency:
+        if self.is_stopped or len(self._overdue) >= settings.concurrency or self.results.is_full:
             return 0, 0
         idle = (settings.concurrency - len(self.running)) * settings.batch_records
         return idle, self._pace.prefetch if settings.prefetch is None else settings.prefetch
@@ -104,7 +113,7 @@ class Work:
         if settings.has_callbacks:
             call = self.callbacks.start(self.partitions, self.running, is_stopped=self.is_stopped)
         if call is None:
-            if self.is_stopped or len(self.running) >= settings.concurrency or self.backlog.next is None:
+            if self.is_stopped or self._is_busy() or self.backlog.next is None:
                 return None
             call = Call(self.backlog.start(settings.batch_records, in_lane=self._is_log), now)
             self.partitions.start(call.jobs[-1])
@@ -123,10 +132,67 @@ class Work:
             self.callbacks.finish(call)
             if error is not None and not call.is_cancelled:
                 self._fail(error)
+        elif error is None and call.outputs is not None:
+            self._hold(call, now)
         elif self._is_log:
             self._commit(call, error)
         else:
             self._settle(call, error, now)
+
+    def keeps(self, place: Place) -> bool:
+        """Whether a revoked partition still waits for its callback or a transaction."""
+        return place in self.callbacks.told or self.results.holds(place)
+
+    def transacted(self) -> None:
+        """Notes that the input of the last transaction is settled."""
+        self.results.grow()
+        for _ in range(self.results.sent):
+            for job in self.results.pop().jobs:
+                self.partitions.transacted(job)
+                self.leases.forget(job)
+
+    def refused(self, error: KeldaError, *, may_pass: bool) -> bool:
+        """Takes the error of the last transaction. Returns whether the next one should come after a pause."""
+        if may_pass and not self.is_stopped:
+            self._failures.log("outputs of consumer group %s wait for their commit: %s", self._group, error)
+            return True
+        if error.retryable or error.code in _FATAL:
+            self._fail(error)
+            self.abandon_results()
+        elif self.results.sent > 1:
+            self.results.halve()
+        elif isinstance(error, AlreadySettledError):
+            self.transacted()
+        else:
+            self._refuse(self.results.pop(), error)
+        return False
+
+    def abandon_results(self) -> None:
+        """Drops all outputs, also those that are still to come."""
+        self.results.has_failed = True
+        while self.results:
+            for job in self.results.pop().jobs:
+                self.leases.settle(job, RELEASE)
+
+    def _is_busy(self) -> bool:
+        return len(self.running) >= self._settings.concurrency or self.results.is_full
+
+    def _hold(self, call: Call, now: float) -> None:
+        self.partitions.finish(call.jobs[-1], is_done=False)
+        self._pace.note(now - call.started_at, len(call.jobs))
+        self.results.push(call)
+        if self.results.has_failed:
+            self.abandon_results()
+
+    def _refuse(self, call: Call, error: KeldaError) -> None:
+        text = "outputs of consumer group %s were refused at offset %d of %s/%d: %s"
+        self._failures.log(text, self._group, call.jobs[0].offset, *call.jobs[0].place, error)
+        is_lost = error.reason in _LOST
+        for job in call.jobs:
+            self.leases.settle(job, RELEASE if is_lost else judge(call, error))
+        if self._is_log and not is_lost:
+            self._fail(error)
+            self.abandon_results()
 
     def _commit(self, call: Call, error: BaseException | None) -> None:
         self.partitions.finish(call.jobs[-1], is_done=error is None)
@@ -191,7 +257,7 @@ class Work:
             return math.inf
         # Credit from before a stall still brings records.
         due_at = now if self._pace.is_stalled else oldest.received_at + WAIT_MAX
-        if now < due_at or len(self.running) < concurrency:
+        if now < due_at or not self._is_busy():
             return due_at
         self._pace.stall()
         self.leases.release(lambda _: True)

@@ -20,10 +20,12 @@ from kelda.v1.cluster_service_pb2 import GetStatusRequest
 from kelda.v1.cluster_service_pb2_grpc import ClusterServiceStub
 from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
 from kelda.v1.group_service_pb2_grpc import GroupServiceStub
+from kelda.v1.job_service_pb2_grpc import JobServiceStub
 from kelda.v1.produce_service_pb2_grpc import ProduceServiceStub
 from kelda.v1.schema_service_pb2_grpc import SchemaServiceStub
 from kelda.v1.table_service_pb2_grpc import TableServiceStub
 from kelda.v1.topic_service_pb2_grpc import TopicServiceStub
+from kelda.v1.transaction_service_pb2_grpc import TransactionServiceStub
 
 AnyCall = TypeVar("AnyCall", bound=grpc.aio.Call)
 
@@ -64,6 +66,7 @@ _BLAME = (
     errors.NoLeaderError,
     errors.NoCatalogLeaderError,
     errors.ChangeUnknownError,
+    errors.OutcomeUnknownError,
     errors.AuthUnavailableError,
 )
 
@@ -95,10 +98,12 @@ class Node:
         self.cluster = ClusterServiceStub(self.channel)
         self.consume = ConsumeServiceStub(self.channel)
         self.groups = GroupServiceStub(self.channel)
+        self.jobs = JobServiceStub(self.channel)
         self.produce = ProduceServiceStub(self.channel)
         self.schemas = SchemaServiceStub(self.channel)
         self.tables = TableServiceStub(self.channel)
         self.topics = TopicServiceStub(self.channel)
+        self.transactions = TransactionServiceStub(self.channel)
 
     def start(self, start: Callable[[Metadata], AnyCall]) -> tuple[AnyCall, int]:
         """Starts a call with the present credentials. Returns it with their version."""

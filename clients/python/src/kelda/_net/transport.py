@@ -24,7 +24,13 @@ DOUBT_INTERVAL = 0.5
 _OPEN_TIMEOUT = 10.0
 # A deadline that is too far ahead overflows in gRPC, and fails each attempt at once.
 _TIMEOUT_MAX = 366 * 24 * 3600
-_WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError, errors.AuthUnavailableError)
+_WITHOUT_EFFECT = (
+    errors.NotReadyError,
+    errors.NoCatalogLeaderError,
+    errors.AuthUnavailableError,
+    errors.TransactionConflictError,
+    errors.TransactionAbortedError,
+)
 _UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 

@@ -6,10 +6,21 @@ of them closes. Threads may share a client or a producer, but not a reader. A cl
 fork, but only used after it.
 """
 
-from kelda.sync._admin import Admin
+from kelda.sync._admin import Admin, Schedules
 from kelda.sync._client import Client
 from kelda.sync._handlers import stop_signal
 from kelda.sync._streams import Delivery, Member, Producer, Reader
 from kelda.sync._tables import KeyValue, Table
 
-__all__ = ["Admin", "Client", "Delivery", "KeyValue", "Member", "Producer", "Reader", "Table", "stop_signal"]
+__all__ = [
+    "Admin",
+    "Client",
+    "Delivery",
+    "KeyValue",
+    "Member",
+    "Producer",
+    "Reader",
+    "Schedules",
+    "Table",
+    "stop_signal",
+]

@@ -1,9 +1,25 @@
 from kelda._admin import Admin as AsyncAdmin
-from kelda.sync._portal import Face, blocking, iterating
+from kelda._schedules import Schedules as AsyncSchedules
+from kelda.sync._portal import Face, Portal, blocking, iterating
+
+
+class Schedules(Face[AsyncSchedules]):
+    """The blocking face of `kelda.Schedules`."""
+
+    put = blocking(AsyncSchedules.put)
+    pause = blocking(AsyncSchedules.pause)
+    delete = blocking(AsyncSchedules.delete)
+    list = blocking(AsyncSchedules.list)
 
 
 class Admin(Face[AsyncAdmin]):
     """The blocking face of `kelda.Admin`."""
+
+    def __init__(self, portal: Portal, inner: AsyncAdmin) -> None:
+        """@private"""  # noqa: D415
+        super().__init__(portal, inner)
+        self.schedules: Schedules = Schedules(portal, inner.schedules)
+        """Manages repeating jobs."""
 
     create_topic = blocking(AsyncAdmin.create_topic)
     get_topic = blocking(AsyncAdmin.get_topic)

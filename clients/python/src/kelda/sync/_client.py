@@ -4,16 +4,18 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Concatenate, TypeVar
 
 from kelda._client import Client as AsyncClient
 from kelda._environment import connection
-from kelda._member.handler import BatchHandler, Handler
+from kelda._member.handler import BatchHandler, Handler, Transform
 from kelda._member.member import Member as AsyncMember
 from kelda._net.credentials import File, Tls
 from kelda._net.process import PROCESS
 from kelda._net.transport import DEFAULT_TIMEOUT
 from kelda._record import Record
+from kelda._transaction import Output
 from kelda.sync._admin import Admin
 from kelda.sync._handlers import threaded
 from kelda.sync._portal import Face, Inner, P, Portal, blocking, described, like
@@ -21,7 +23,7 @@ from kelda.sync._streams import Member, Producer, Reader
 from kelda.sync._tables import KeyValue, Table
 
 T = TypeVar("T")
-PlainHandler = Callable[[Record], object] | BatchHandler[object]
+PlainHandler = Callable[[Record], object] | BatchHandler[object] | Transform[Sequence[Output]]
 
 # The open clients that have had a member.
 _JOINED: set["Client"] = set()
@@ -42,18 +44,15 @@ def _joining(
     method: Callable[Concatenate[AsyncClient, Handler, P], AsyncMember],
 ) -> Callable[Concatenate["Client", PlainHandler, P], Member]:
     def call(self: "Client", handler: PlainHandler, /, *args: P.args, **kwargs: P.kwargs) -> Member:
-        def adapt(function: Any, name: str) -> Callable[[Any], Awaitable[object]]:
+        def adapt(function: Any, name: str) -> Any:
+            if isinstance(function, BatchHandler | Transform):
+                return replace(function, handler=adapt(function.handler, name))
             return threaded(function, name, self._threads, lambda: member.stop())
 
         for name in "on_assign", "on_revoke":
             if kwargs.get(name) is not None:
                 kwargs[name] = adapt(kwargs[name], name)
-        handle: Handler
-        if isinstance(handler, BatchHandler):
-            handle = BatchHandler(adapt(handler.handler, "the handler"), handler.records_max)
-        else:
-            handle = adapt(handler, "the handler")
-        member: AsyncMember = method(self._inner, handle, *args, **kwargs)
+        member: AsyncMember = method(self._inner, adapt(handler, "the handler"), *args, **kwargs)
         self._portal.run(lambda: member)
         _JOINED.add(self)
         return Member(self._portal, member)
@@ -147,6 +146,8 @@ class Client(Face[AsyncClient]):
         return KeyValue(self._portal, self._inner.kv(topic))
 
     append = blocking(AsyncClient.append)
+    transact = blocking(AsyncClient.transact)
+    add_job = blocking(AsyncClient.add_job)
     producer = _opening(AsyncClient.producer, Producer)
     reader = _opening(AsyncClient.reader, Reader)
     table = _opening(AsyncClient.table, Table)

@@ -43,7 +43,7 @@ def threaded(
     return run
 
 
-def _guarded(function: Callable[[T], object], argument: T) -> None:
+def _guarded(function: Callable[[T], object], argument: T) -> object:
     try:
         result = function(argument)
     except (StopIteration, SystemExit, KeyboardInterrupt) as error:
@@ -53,3 +53,4 @@ def _guarded(function: Callable[[T], object], argument: T) -> None:
     if inspect.iscoroutine(result):
         result.close()
         raise UnfitHandlerError("a function of a sync member must not return a coroutine")
+    return result
