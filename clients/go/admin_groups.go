@@ -46,8 +46,14 @@ func (a Admin) UpdateGroup(ctx context.Context, request *keldav1.UpdateGroupRequ
 		}
 	}
 	response, err := repeatable[keldav1.UpdateGroupResponse](ctx, a, keldav1.GroupService_UpdateGroup_FullMethodName, request)
-	if err == nil && !request.GetValidateOnly() && request.GetFilter() != "" && response.GetGroup().GetFilter() == "" {
+	switch group := response.GetGroup(); {
+	case err != nil || request.GetValidateOnly():
+	case request.GetFilter() != "" && group.GetFilter() == "":
 		return nil, ignoredError("filter")
+	case len(request.GetPriorities().GetTopics()) > 0 && group.GetPriorities() == nil:
+		return nil, ignoredError("priorities")
+	case request.GetKeyIntervalMs() > 0 && group.GetKeyIntervalMs() == 0:
+		return nil, ignoredError("key interval")
 	}
 	return response.GetGroup(), err
 }

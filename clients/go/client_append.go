@@ -17,7 +17,7 @@ const (
 	recordHeadersMax       = 64
 )
 
-// Appended is the result of [Client.Append].
+// Appended is the result of [Client.Append] or [Client.Transact].
 type Appended struct {
 	// Receipts has one for each record, in their order.
 	Receipts []Receipt
@@ -141,6 +141,9 @@ func appendedOf(shares []*keldav1.PartitionAck, records int) (Appended, error) {
 				return Appended{}, protocolError("a response names a record that was not sent")
 			}
 			appended.Receipts[index] = Receipt{Partition: share.GetPartition(), Offset: share.GetBaseOffset() + int64(i)}
+			if share.BaseOffset == nil {
+				appended.Receipts[index].Offset = -1
+			}
 			placed++
 		}
 	}

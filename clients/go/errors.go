@@ -139,7 +139,7 @@ func (e *Error) orNil() error {
 // blamesNode reports whether another node may do better. One that is cut off knows of no leader while the others have one.
 func (e *Error) blamesNode() bool {
 	switch e.Reason {
-	case ErrNotReady, ErrNoLeader, ErrNoCatalogLeader, ErrChangeUnknown, ErrAuthUnavailable:
+	case ErrNotReady, ErrNoLeader, ErrNoCatalogLeader, ErrChangeUnknown, ErrOutcomeUnknown, ErrAuthUnavailable:
 		return true
 	default:
 		return e.Reason == "" && (e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded)
@@ -149,6 +149,7 @@ func (e *Error) blamesNode() bool {
 // hadNoEffect reports whether the call has surely changed nothing. Without a reason, ResourceExhausted may be a reset stream.
 func (e *Error) hadNoEffect() bool {
 	return e.Reason == ErrNotReady || e.Reason == ErrNoCatalogLeader || e.Reason == ErrAuthUnavailable ||
+		e.Reason == ErrTransactionConflict || e.Reason == ErrTransactionAborted ||
 		e.Reason != "" && e.Code == codes.ResourceExhausted || e.Code == codes.Unauthenticated
 }
 

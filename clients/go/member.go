@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/kelda-io/kelda/clients/go/internal/outputs"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -18,6 +19,9 @@ type Member struct {
 	client *Client
 	config memberConfig
 }
+
+// work is a handler of any kind. Its outputs are nil unless a transaction must settle the records; then they may be empty.
+type work func(ctx context.Context, records []ConsumedRecord) ([]outputs.Output, error)
 
 // NewMember returns a member of a consumer group. It joins in [Member.Run], and creates the consumer group if there is none.
 // It gets the records of its own topics, which may differ from those of other members. Without topics, it joins an existing
@@ -42,9 +46,11 @@ func (c *Client) NewMember(group string, topics []string, mode Mode, options ...
 //
 // After `go member.Run(ctx, handler)`, where no caller gets the error, [Client.Close] returns it.
 func (m *Member) Run(ctx context.Context, handler Handler) error {
-	var each BatchHandler
+	var each work
 	if handler != nil {
-		each = func(ctx context.Context, records []ConsumedRecord) error { return handler(ctx, records[0]) }
+		each = func(ctx context.Context, records []ConsumedRecord) ([]outputs.Output, error) {
+			return nil, handler(ctx, records[0])
+		}
 	}
 	return m.run(ctx, 1, each, hasCaller())
 }
@@ -52,15 +58,17 @@ func (m *Member) Run(ctx context.Context, handler Handler) error {
 // RunBatch is like [Member.Run], and gives the handler up to recordsMax records at a time: 1 to 10,000. It waits at most 5 ms for
 // a batch to fill.
 func (m *Member) RunBatch(ctx context.Context, recordsMax int, handler BatchHandler) error {
-	var cloning BatchHandler
+	var cloning work
 	if handler != nil {
 		// The handler may keep its slice, and run overwrites its own.
-		cloning = func(ctx context.Context, records []ConsumedRecord) error { return handler(ctx, slices.Clone(records)) }
+		cloning = func(ctx context.Context, records []ConsumedRecord) ([]outputs.Output, error) {
+			return nil, handler(ctx, slices.Clone(records))
+		}
 	}
 	return m.run(ctx, recordsMax, cloning, hasCaller())
 }
 
-func (m *Member) run(ctx context.Context, recordsMax int, handler BatchHandler, isSeen bool) error {
+func (m *Member) run(ctx context.Context, recordsMax int, handler work, isSeen bool) error {
 	limits, err := m.config.sessionLimits()
 	switch {
 	case err != nil:

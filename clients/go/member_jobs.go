@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/kelda-io/kelda/clients/go/internal/outputs"
 	"github.com/kelda-io/kelda/clients/go/internal/session"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
@@ -23,6 +24,7 @@ type result struct {
 	err error
 	// isWatched says whether the handler has asked for its StopContext.
 	isWatched bool
+	outputs   []outputs.Output
 }
 
 // invocation is one call of the handler.
@@ -93,11 +95,15 @@ func (r *memberRun) handle(call *invocation, records []ConsumedRecord) (next *in
 	ctx, span := r.startSpan(call.span, records)
 	call.signal.Context = ctx
 	start := time.Now()
-	guard(func() error { return r.handler(&call.signal, records) }, func(err error) {
+	var returned []outputs.Output
+	guard(func() (err error) {
+		returned, err = r.handler(&call.signal, records)
+		return err
+	}, func(err error) {
 		job.Took = time.Since(start)
 		isWatched := call.signal.fire(context.Canceled)
 		endSpan(span, err)
-		next = r.proceed(result{job, err, isWatched})
+		next = r.proceed(result{job, err, isWatched, returned})
 	})
 	return next
 }
@@ -108,6 +114,10 @@ func (r *memberRun) proceed(ended result) *invocation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.finish(ended)
+	if ended.outputs != nil {
+		// The session keeps it, so its memory is not free for the next job.
+		ended.job = nil
+	}
 	r.startCallback()
 	if now := time.Now(); ended.err != errHandlerExited && r.client.life.Err() == nil && r.link.isAlive(now) {
 		if job := r.session.Continue(ended.job, now); job != nil {
@@ -147,6 +157,10 @@ func (r *memberRun) finish(ended result) {
 	r.running--
 	// The handler may have seen the end of the context before the loop did.
 	r.noteStop()
+	if ended.outputs != nil {
+		r.session.FinishWith(ended.job, ended.outputs)
+		return
+	}
 	verdict := ended.verdict(r.config.isLog())
 	r.session.Finish(ended.job, verdict)
 	isReleased := verdict.Action == keldav1.SettleAction_SETTLE_ACTION_RELEASE

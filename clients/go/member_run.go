@@ -16,7 +16,7 @@ import (
 // memberRun joins the session, which decides, with the link and the handlers. The client uses only stop, abort and done.
 type memberRun struct {
 	*Member
-	handler BatchHandler
+	handler work
 	logger  *slog.Logger
 
 	// mu guards all that changes. The loop holds it unless it waits, and a handler takes it between two jobs.
@@ -35,17 +35,17 @@ type memberRun struct {
 	overrides overrideLog
 
 	handlers sync.WaitGroup
-	// running counts handlers and callbacks.
+	// running counts handlers, callbacks and the transaction.
 	running int
 	// finished wakes the loop after some of them have ended.
 	finished chan struct{}
 	// span is that of the last job.
 	span *spanTemplate
-	// failure is that of the handler or callback that has ended a member in LOG mode.
+	// failure is that of the handler or callback that has ended a member in LOG mode, or that of a transaction.
 	failure error
 }
 
-func (m *Member) newRun(ctx context.Context, limits session.Limits, handler BatchHandler) *memberRun {
+func (m *Member) newRun(ctx context.Context, limits session.Limits, handler work) *memberRun {
 	logger := m.client.logger.With("group", m.config.hello.Group)
 	r := &memberRun{
 		Member:    m,
@@ -150,6 +150,7 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 func (r *memberRun) advance() time.Time {
 	r.noteStop()
 	r.startCallback()
+	r.startTransaction()
 	now := time.Now()
 	wakeAt := r.session.Tick(now)
 	// Without a live stream, another member may own the records by now.

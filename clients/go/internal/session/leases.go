@@ -132,12 +132,18 @@ func (ls *leases) confirm(settlement *keldav1.Settlement, isRefused bool, now ti
 }
 
 func (ls *leases) settle(l *lease, offset int64, verdict Verdict) {
-	// The lease is gone if the session was lost.
-	if ls.held[l.id] != l {
-		return
+	if ls.forget(l, offset) {
+		ls.settlements.push(decision{place: l.place, leaseID: l.id, Verdict: verdict}, offset)
 	}
-	ls.settlements.push(decision{place: l.place, leaseID: l.id, Verdict: verdict}, offset)
+}
+
+// forget extends a record no more. It reports false if its lease has gone with a lost session.
+func (ls *leases) forget(l *lease, offset int64) bool {
+	if ls.held[l.id] != l {
+		return false
+	}
 	if delete(l.offsets, offset); len(l.offsets) == 0 {
 		delete(ls.held, l.id)
 	}
+	return true
 }

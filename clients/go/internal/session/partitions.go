@@ -32,6 +32,8 @@ type owned struct {
 	epoch, topicID uint64
 	// The offsets after the records that have come, that handlers have had, and that are acked or deleted.
 	received, started, done int64
+	// transacted is the offset after the records that transactions have committed.
+	transacted int64
 	// answered is the highest commit that needs no more waiting: it is taken, refused for good, or out of patience.
 	answered int64
 	// uncheckedAt is the time of the first commit in a row that the broker could not check, or zero.
@@ -111,7 +113,21 @@ func (p *partitions) skip(gap *keldav1.GroupGap) {
 	at := place{gap.GetTopic(), gap.GetPartition()}
 	if o := p.owned[at]; o != nil {
 		o.gapFrom, o.gapTo = o.received, gap.GetToOffset()
-		p.commit(at, o, o.done)
+		p.passGap(at, o)
+	}
+}
+
+// transacted takes note that a transaction has committed the records of a job.
+func (p *partitions) transacted(job *Job) {
+	if at, o := job.Items[0].place, job.owned; p.owned[at] == o {
+		o.transacted = job.nextOffset()
+		p.passGap(at, o)
+	}
+}
+
+func (p *partitions) passGap(at place, o *owned) {
+	if reached := max(o.done, o.transacted); o.gapFrom <= reached && reached < o.gapTo {
+		p.commit(at, o, reached)
 	}
 }
 
@@ -203,11 +219,12 @@ func (p *partitions) takeCommits() (offsets []*keldav1.GroupOffset) {
 	return offsets
 }
 
-// revokeDone gives up the revoked partitions that have no running job, no callback to come, and no commit that may have to be repeated.
-func (p *partitions) revokeDone(told map[place]*owned) *keldav1.SubscribeRevokeDone {
+// revokeDone gives up the revoked partitions that have no running job, no callback or transaction to come,
+// and no commit that may have to be repeated.
+func (p *partitions) revokeDone(told map[place]*owned, r *results) *keldav1.SubscribeRevokeDone {
 	var done []*keldav1.AssignedPartition
 	for at, o := range p.revoking {
-		if o.running == nil && told[at] != o && !o.awaitsAnswer() && len(done) < entriesMax {
+		if o.running == nil && told[at] != o && !o.awaitsAnswer() && !r.holds(o) && len(done) < entriesMax {
 			done = append(done, &keldav1.AssignedPartition{Topic: at.topic, Partition: at.partition, Epoch: o.epoch, TopicId: o.topicID})
 			delete(p.revoking, at)
 		}

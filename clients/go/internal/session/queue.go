@@ -9,7 +9,7 @@ const waitMax = 500 * time.Millisecond
 func (s *Session) tickQueue() time.Time {
 	next := s.watchJobs()
 	next = Earliest(next, s.releaseWaiting())
-	if s.isStopped && len(s.backlog.running) == 0 {
+	if s.isStopped && !s.isWorking() {
 		// It leaves after its last confirm, which each extension would put off.
 		return time.Time{}
 	}

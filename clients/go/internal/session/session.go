@@ -47,6 +47,7 @@ type Session struct {
 	backlog    backlog
 	partitions partitions
 	leases     leases
+	results    results
 	credits    credits
 	changes    changes
 	pace       pace
@@ -65,6 +66,7 @@ func New(hello *keldav1.SubscribeHello, limits Limits) *Session {
 	// Credit counts the compressed bytes of batches, and so would not bound the memory.
 	s.hello.Format = keldav1.RecordFormat_RECORD_FORMAT_RECORDS
 	s.backlog = backlog{mode: hello.GetMode(), busy: map[sequence]*Job{}, running: map[*Job]bool{}}
+	s.results.jobsMax = transactionRecords
 	return s
 }
 
@@ -129,6 +131,9 @@ func (s *Session) start(job *Job) *Job {
 	if s.isStopped || s.backlog.waiting == 0 || len(s.backlog.running) >= s.limits.Concurrency || !s.fillsUntil().IsZero() {
 		return nil
 	}
+	if s.results.isFull() {
+		return nil
+	}
 	if job == nil {
 		job = &Job{}
 	}
@@ -184,7 +189,7 @@ func (s *Session) Message() *keldav1.SubscribeRequest {
 		s.sentCount++
 		return s.unconfirmed[s.sentCount-1]
 	}
-	if done := s.partitions.revokeDone(s.changes.told); done != nil {
+	if done := s.partitions.revokeDone(s.changes.told, &s.results); done != nil {
 		return &keldav1.SubscribeRequest{Message: &keldav1.SubscribeRequest_RevokeDone{RevokeDone: done}}
 	}
 	return s.credit()
@@ -212,15 +217,20 @@ func (s *Session) Lose() {
 // NeedsRewind reports whether the session needs a new stream, to get the records of an interrupted job again.
 func (s *Session) NeedsRewind() bool { return s.partitions.needsRewind && !s.isStopped }
 
-// IsDrained reports whether the session has stopped, and all jobs and changes have ended.
+// IsDrained reports whether the session has stopped, and all jobs, transactions and changes have ended.
 func (s *Session) IsDrained() bool {
-	return s.isStopped && len(s.backlog.running) == 0 && len(s.changes.told) == 0
+	return s.isStopped && !s.isWorking() && len(s.changes.told) == 0
 }
 
 // IsFinished reports whether the session is drained, and the broker has confirmed the verdicts of all jobs.
 func (s *Session) IsFinished() bool {
 	return s.IsDrained() && !s.hasVerdicts() && len(s.unconfirmed) == 0 && !s.partitions.awaitAnswers()
 }
+
+// IsStopped reports whether the session starts no more jobs.
+func (s *Session) IsStopped() bool { return s.isStopped }
+
+func (s *Session) isWorking() bool { return len(s.backlog.running)+len(s.results.waiting) > 0 }
 
 func (s *Session) isLog() bool { return s.backlog.isLog() }
 

@@ -57,7 +57,6 @@ func (ss *settlements) take() (taken []*keldav1.Settlement) {
 	return taken
 }
 
-// message joins ascending offsets into ranges.
 func (d decision) message(offsets []int64) *keldav1.Settlement {
 	message := &keldav1.Settlement{Topic: d.topic, Partition: d.partition, LeaseId: d.leaseID, Action: d.Action, Detail: d.Detail}
 	if d.HasDuration {
@@ -66,13 +65,19 @@ func (d decision) message(offsets []int64) *keldav1.Settlement {
 	if d.Action == keldav1.SettleAction_SETTLE_ACTION_NACK {
 		message.BatchFailed = proto.Bool(d.isOfBatch)
 	}
+	message.Ranges = rangesOf(offsets)
+	return message
+}
+
+// rangesOf joins ascending offsets.
+func rangesOf(offsets []int64) (ranges []*keldav1.OffsetRange) {
 	var last *keldav1.OffsetRange
 	for _, offset := range offsets {
 		if last == nil || last.EndOffset < offset {
 			last = &keldav1.OffsetRange{StartOffset: offset}
-			message.Ranges = append(message.Ranges, last)
+			ranges = append(ranges, last)
 		}
 		last.EndOffset = offset + 1
 	}
-	return message
+	return ranges
 }

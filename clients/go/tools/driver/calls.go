@@ -71,6 +71,12 @@ func (d *driver) run(ctx context.Context, r *request) (object, error) {
 		return d.send(ctx, r, named.(*kelda.Producer)), nil
 	case "append":
 		return d.append(ctx, r)
+	case "transact":
+		return d.transact(ctx, r)
+	case "add_job":
+		return d.addJob(ctx, r)
+	case "schedule":
+		return schedule(ctx, d.client.Admin(), r)
 	case "send_and_forget":
 		return nil, sendAndForget(ctx, r, named.(*kelda.Producer))
 	case "send_value":

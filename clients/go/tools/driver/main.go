@@ -30,6 +30,8 @@ type request struct {
 	Servers                        []string
 	Key, Batch, Status             []byte
 	Records                        []record
+	Outputs                        []output
+	Transform                      bool
 	Partitions                     int32
 	Partition                      *int32
 	Offset                         *int64

@@ -53,16 +53,34 @@ func (d *driver) runMember(ctx context.Context, r *request) error {
 		options = append(options, kelda.WithAssignHandler(d.tell(r, "assigned")), kelda.WithRevokeHandler(d.tell(r, "revoked")))
 	}
 	m := d.client.NewMember(r.Group, []string{r.Topic}, mode, options...)
-	if r.BatchRecords != nil {
-		err = m.RunBatch(ctx, *r.BatchRecords, func(ctx context.Context, all []kelda.ConsumedRecord) error { return d.handle(ctx, r, all...) })
-	} else {
-		err = m.Run(ctx, func(ctx context.Context, one kelda.ConsumedRecord) error { return d.handle(ctx, r, one) })
+	batch := func(ctx context.Context, all []kelda.ConsumedRecord) ([]kelda.Output, error) {
+		return d.handle(ctx, r, all...)
+	}
+	single := func(ctx context.Context, one kelda.ConsumedRecord) ([]kelda.Output, error) {
+		return d.handle(ctx, r, one)
+	}
+	switch {
+	case r.Transform && r.BatchRecords != nil:
+		err = m.TransformBatch(ctx, *r.BatchRecords, batch)
+	case r.Transform:
+		err = m.Transform(ctx, single)
+	case r.BatchRecords != nil:
+		err = m.RunBatch(ctx, *r.BatchRecords, withoutOutputs(batch))
+	default:
+		err = m.Run(ctx, withoutOutputs(single))
 	}
 	if errors.Is(err, kelda.ErrClosed) {
 		// This is how Run tells of close_client.
 		return nil
 	}
 	return err
+}
+
+func withoutOutputs[Input any](handler func(context.Context, Input) ([]kelda.Output, error)) func(context.Context, Input) error {
+	return func(ctx context.Context, input Input) error {
+		_, err := handler(ctx, input)
+		return err
+	}
 }
 
 func (d *driver) tell(r *request, event string) kelda.AssignmentHandler {
@@ -76,7 +94,7 @@ func (d *driver) tell(r *request, event string) kelda.AssignmentHandler {
 	}
 }
 
-func (d *driver) handle(ctx context.Context, r *request, consumed ...kelda.ConsumedRecord) error {
+func (d *driver) handle(ctx context.Context, r *request, consumed ...kelda.ConsumedRecord) ([]kelda.Output, error) {
 	d.mu.Lock()
 	d.lastJob++
 	job := d.lastJob
@@ -88,13 +106,13 @@ func (d *driver) handle(ctx context.Context, r *request, consumed ...kelda.Consu
 	failure := errors.New("the runner has failed the record")
 	switch finish := <-finished; {
 	case finish.Outcome == "ack":
-		return nil
+		return finish.outputs(), nil
 	case finish.Outcome == "reject":
-		return kelda.Reject(errors.New("the runner has rejected the record"))
+		return nil, kelda.Reject(errors.New("the runner has rejected the record"))
 	case finish.DelayMs != nil:
-		return kelda.RetryAfter(*duration(finish.DelayMs), failure)
+		return nil, kelda.RetryAfter(*duration(finish.DelayMs), failure)
 	default:
-		return failure
+		return nil, failure
 	}
 }
 

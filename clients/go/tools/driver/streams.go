@@ -58,7 +58,10 @@ func (d *driver) append(ctx context.Context, r *request) (object, error) {
 	for _, record := range r.Records {
 		records = append(records, record.native())
 	}
-	appended, err := d.client.Append(ctx, r.Topic, records, options...)
+	return appendedObject(d.client.Append(ctx, r.Topic, records, options...))
+}
+
+func appendedObject(appended kelda.Appended, err error) (object, error) {
 	var results []object
 	for _, receipt := range appended.Receipts {
 		results = append(results, object{"partition": receipt.Partition, "offset": receipt.Offset})
