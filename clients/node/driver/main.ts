@@ -38,6 +38,7 @@ import { bytes, jsonError, jsonRecord, newRecord, parse, write } from "./json.js
 import { finish, member, members } from "./member.js";
 import { get, type Request } from "./request.js";
 import { closeTableOrWatch, tableOperations } from "./tables.js";
+import { addJob, schedule, transact } from "./transactions.js";
 
 const TYPES = { Header: HeaderSchema, Topic: TopicSchema };
 
@@ -252,6 +253,9 @@ const operations: Record<string, (request: Request) => unknown> = {
   },
   send: (request) => context.with(traceContext(request.traceparent), () => send(request)),
   append: (request) => context.with(traceContext(request.traceparent), () => append(request)),
+  transact: (request) => transact(client, request),
+  add_job: (request) => addJob(client, request),
+  schedule: (request) => schedule(client, request),
   async send_and_forget({ name, records }) {
     for (const record of records) await get(producers, name).enqueue(newRecord(record));
   },

@@ -12,6 +12,7 @@ import {
 } from "@kelda/client";
 import { jsonRecord, write } from "./json.js";
 import { get, type Request } from "./request.js";
+import { outputsOf } from "./transactions.js";
 
 export const members = new Map<string, Member>();
 const jobs = new Map<number, (finish: Request) => void>();
@@ -48,12 +49,15 @@ export async function member(client: Client, request: Request): Promise<void> {
   members.set(request.name, member);
   const run =
     batchRecords === undefined
-      ? member.run((record, context) =>
+      ? member[request.transform ? "transform" : "run"]((record, context) =>
           handle(request, [record], { ...context, attempts: [context] }),
         )
-      : member.runBatches((records, context) => handle(request, records, context), {
-          batchRecords,
-        });
+      : member[request.transform ? "transformBatches" : "runBatches"](
+          (records, context) => handle(request, records, context),
+          {
+            batchRecords,
+          },
+        );
   if (request.unwatched) unwatched.add(run);
   else await run;
 }
@@ -84,7 +88,7 @@ async function handle(
   const { outcome, delay_ms: delayMs } = await finished;
   jobs.delete(job);
   if (outcome === "reject") throw new RejectError("the runner rejects it");
-  if (outcome !== "fail") return;
+  if (outcome !== "fail") return outputsOf(await finished);
   const message = "the runner fails it";
   throw delayMs === undefined ? new Error(message) : new NackError(message, { delayMs });
 }

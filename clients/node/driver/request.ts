@@ -35,6 +35,8 @@ export type Request = Required &
     schema?: "Header" | "Topic";
     servers: string[];
     records: JsonRecord[];
+    outputs?: (JsonRecord & { topic: string; partition?: number })[];
+    transform?: boolean;
   };
 
 export function get<K, V>(map: Map<K, V>, key: K): V {

@@ -10,7 +10,7 @@ import {
 } from "./check/options.js";
 import { checkedRecord } from "./check/record.js";
 import { invalid } from "./errors.js";
-import { ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
+import { type PartitionAck, ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
 import type { CallOptions, Channel } from "./net/channel.js";
 import { type NewRecord, type RecordPosition, toBytes } from "./record.js";
 import type { Traced } from "./tracing.js";
@@ -33,7 +33,7 @@ export interface AppendOptions extends CallOptions {
   expectedOffset?: bigint | undefined;
 }
 
-/** Where the records of an append are. */
+/** Where the records of an append or a transaction are. */
 export interface Appended {
   /** One for each record, in their order. */
   receipts: RecordPosition[];
@@ -62,12 +62,10 @@ export async function append(
   check("the topic", topic, TEXT);
   check("records", records, ["an array", Array.isArray]);
   const settings = strictlyChecked("the options of an append", options, RULES);
-  const { partition, idempotencyKey: key } = settings;
+  const { partition } = settings;
   if (records.length === 0) throw invalid("an append needs at least one record");
   // A key or an offset that is dropped in silence would protect nothing.
-  if (key === undefined ? options.idempotencyKey != null : !isKey(key)) {
-    throw invalid(`idempotencyKey must have 1 to ${KEY_BYTES_MAX} bytes`);
-  }
+  checkIdempotencyKey(options.idempotencyKey);
   if (options.expectedOffset != null) {
     check("expectedOffset", options.expectedOffset, RULES.expectedOffset);
     if (partition === undefined) throw invalid("expectedOffset needs a partition");
@@ -100,17 +98,27 @@ export async function produce(
   const { partitions } = await (idempotencyKey
     ? channel.call(ProduceService.method.produce, request, call)
     : channel.callOnce(ProduceService.method.produce, request, call));
-  const receipts = new Array<RecordPosition>(records.length);
-  for (const { partition, baseOffset = 0n, recordCount, recordIndexes } of partitions) {
-    for (let index = 0; index < recordCount; index++) {
-      receipts[recordIndexes[index] ?? index] = { partition, offset: baseOffset + BigInt(index) };
-    }
-  }
+  const receipts = receiptsOf(partitions, records.length);
   return { receipts, duplicate: partitions.every((it) => it.duplicate) };
 }
 
-function isKey(key: string): boolean {
-  return key !== "" && toBytes(key).length <= KEY_BYTES_MAX;
+/** Gives each record its place in the share of its partition. */
+export function receiptsOf(partitions: PartitionAck[], count: number): RecordPosition[] {
+  const receipts = new Array<RecordPosition>(count);
+  for (const { partition, baseOffset, recordCount, recordIndexes } of partitions) {
+    for (let index = 0; index < recordCount; index++) {
+      const offset = baseOffset === undefined ? -1n : baseOffset + BigInt(index);
+      receipts[recordIndexes[index] ?? index] = { partition, offset };
+    }
+  }
+  return receipts;
+}
+
+export function checkIdempotencyKey(key: unknown): void {
+  if (key === undefined || key === null) return;
+  if (typeof key !== "string" || key === "" || toBytes(key).length > KEY_BYTES_MAX) {
+    throw invalid(`idempotencyKey must have 1 to ${KEY_BYTES_MAX} bytes`);
+  }
 }
 
 export function toMessage({ key, value, headers, timestampMs, deliverAtMs, ttlMs }: NewRecord) {

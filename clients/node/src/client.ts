@@ -4,11 +4,18 @@ import { loadCodecs, unpack } from "./batch/codec.js";
 import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./check/options.js";
 import { withEnvironment } from "./environment.js";
 import { invalid } from "./errors.js";
+import type { AddJobResponse } from "./gen/kelda/v1/job_service_pb.js";
 import { Log, type Logger } from "./log.js";
 import { isAwaitedBy } from "./member/caller.js";
 import { Member } from "./member/member.js";
 import type { MemberOptions } from "./member/options.js";
-import { addresses, Channel, CONNECTION_RULES, type ConnectionOptions } from "./net/channel.js";
+import {
+  addresses,
+  type CallOptions,
+  Channel,
+  CONNECTION_RULES,
+  type ConnectionOptions,
+} from "./net/channel.js";
 import { asksForTls, Connection } from "./net/connection.js";
 import { Scope } from "./net/scope.js";
 import { type TlsOptions, tlsFiles } from "./net/tls-files.js";
@@ -21,6 +28,7 @@ import { KeyValue } from "./tables/key-value.js";
 import { Table } from "./tables/table.js";
 import { Writers } from "./tables/writers.js";
 import { Tracing } from "./tracing.js";
+import { addJob, type Transaction, transact, type UniqueJob } from "./transaction.js";
 
 /** The default of a topic. */
 const HEADERS_MAX = 64;
@@ -114,6 +122,25 @@ export class Client implements AsyncDisposable {
     const tracing = await this.#tracing;
     const trace = tracing && ((record: NewRecord) => tracing.send(topic, record, HEADERS_MAX));
     return append(this.#channel, topic, records, options, trace);
+  }
+
+  /**
+   * Appends records, commits offsets and acks records if all conditions hold: all of it, or none.
+   * Each output gets a receipt, with the offset -1 if the broker no longer knows it. After an unknown
+   * outcome, the call is repeated if it has an idempotency key, a commit or an ack.
+   *
+   * @throws KeldaError ALREADY_SETTLED if an input is done, perhaps by an earlier attempt. After a
+   * retryable error or an abort, the transaction may have committed.
+   */
+  async transact(transaction: Transaction, options?: CallOptions): Promise<Appended> {
+    this.#tracing ??= Tracing.load();
+    return transact(this.#channel, transaction, options, await this.#tracing);
+  }
+
+  /** Appends a job, unless one with its unique key waits or runs. `added` tells which. */
+  async addJob(job: UniqueJob, options?: CallOptions): Promise<AddJobResponse> {
+    this.#tracing ??= Tracing.load();
+    return addJob(this.#channel, job, options, await this.#tracing);
   }
 
   /**

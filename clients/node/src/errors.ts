@@ -138,10 +138,17 @@ export function keyRequired(topic: string): KeldaError {
   });
 }
 
-export function ignored(feature: "schema" | "filter" | "table settings"): KeldaError {
+export function ignored(feature: string): KeldaError {
   const left = feature === "schema" ? "; the topic now exists without it" : "";
   const message = `the broker is too old, and has ignored the ${feature}${left}: upgrade all nodes`;
   return new KeldaError("UNIMPLEMENTED", message);
+}
+
+/** Says what to do if a node lacks the service of a call. */
+export function explained<T>(call: Promise<T>, feature = "call"): Promise<T> {
+  return call.catch((error) => {
+    throw KeldaError.is(error) && error.code === "UNIMPLEMENTED" ? ignored(feature) : error;
+  });
 }
 
 export function protocolError(message: string): KeldaError {

@@ -18,10 +18,12 @@ export {
   type Attempt,
   type BatchContext,
   type BatchHandler,
+  type BatchTransformer,
   type Cause,
   type Handler,
   type HandlerContext,
   NackError,
+  type Transformer,
   type WorkContext,
 } from "./member/handler.js";
 export type { Member } from "./member/member.js";
@@ -38,3 +40,4 @@ export type { Delivery } from "./producer/batch.js";
 export type { ProducerOptions, SendOptions } from "./producer/options.js";
 export type { Producer } from "./producer/producer.js";
 export * from "./shared.js";
+export type { Output, Transaction, UniqueJob } from "./transaction.js";

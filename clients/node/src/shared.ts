@@ -4,6 +4,7 @@ export type { Admin } from "./admin/admin.js";
 export type { Cluster } from "./admin/cluster.js";
 export type { Groups } from "./admin/groups.js";
 export type { Quotas } from "./admin/quotas.js";
+export type { Schedules } from "./admin/schedules.js";
 export { type Schemas, schemaOf } from "./admin/schemas.js";
 export type { Topics } from "./admin/topics.js";
 export type { ClusterEvent } from "./admin/watch.js";

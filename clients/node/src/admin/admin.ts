@@ -2,6 +2,7 @@ import type { Channel } from "../net/channel.js";
 import { Cluster } from "./cluster.js";
 import { Groups } from "./groups.js";
 import { Quotas } from "./quotas.js";
+import { Schedules } from "./schedules.js";
 import { Schemas } from "./schemas.js";
 import { Topics } from "./topics.js";
 
@@ -17,6 +18,8 @@ export class Admin {
   readonly schemas: Schemas;
   /** Consumer groups and their dead letters. */
   readonly groups: Groups;
+  /** Repeating jobs. */
+  readonly schedules: Schedules;
   /** Quotas. */
   readonly quotas: Quotas;
   /** Nodes and the placement of partitions. */
@@ -27,6 +30,7 @@ export class Admin {
     this.topics = new Topics(channel);
     this.schemas = new Schemas(channel);
     this.groups = new Groups(channel);
+    this.schedules = new Schedules(channel);
     this.quotas = new Quotas(channel);
     this.cluster = new Cluster(channel);
   }

@@ -129,6 +129,8 @@ export class Groups {
     }
     const { group } = await this.#channel.call(method.updateGroup, request, options);
     if (filter && !validateOnly && !group?.filter) throw ignored("filter");
+    if (request.priorities?.topics?.length && !group?.priorities) throw ignored("priorities");
+    if (request.keyIntervalMs && !group?.keyIntervalMs) throw ignored("key interval");
     return present(group);
   }
 

@@ -1,4 +1,4 @@
-import { messageOf, RejectError } from "../errors.js";
+import { KeldaError, messageOf, RejectError } from "../errors.js";
 import { SettleAction } from "../gen/kelda/v1/group_pb.js";
 import { Backlog, type Claims } from "./backlog.js";
 import { NackError } from "./handler.js";
@@ -8,6 +8,7 @@ import { Leases, RELEASE, type Verdict } from "./leases.js";
 import type { Notice } from "./options.js";
 import { Partitions } from "./partitions.js";
 import { Prefetch } from "./prefetch.js";
+import { Results } from "./results.js";
 import type { MemberSettings } from "./settings.js";
 import type { Failure, Task } from "./task.js";
 
@@ -15,6 +16,10 @@ import type { Failure, Task } from "./task.js";
 const REVIEW_MS = 100;
 /** Without a delay, the record of a hung handler would come straight back for a free one. */
 const RELEASE_LATER: Verdict = { action: SettleAction.RELEASE, durationMs: 1000n };
+/** The input is no longer this member's. That lasts, so later tasks of its partition fail too. */
+const LOST = ["LEASE_LOST", "STALE_EPOCH", "SESSION_ENDED", "MEMBER_FENCED", "UNKNOWN_GROUP"];
+/** No record is to blame for these. */
+const FATAL = ["PERMISSION_DENIED", "UNAUTHENTICATED", "UNIMPLEMENTED"];
 
 /** Decides when handlers start and should stop, and what their ends mean. It has no I/O and no clock. */
 export class Dispatcher {
@@ -22,6 +27,7 @@ export class Dispatcher {
   readonly handovers: Handovers;
   readonly partitions: Partitions;
   readonly prefetch: Prefetch;
+  readonly results = new Results();
   leases: Leases;
   /** Most records for one call of the handler. */
   batchRecords = 1;
@@ -42,9 +48,14 @@ export class Dispatcher {
     this.leases = new Leases(this.backlog);
   }
 
-  /** Whether it has stopped, and no handler or callback is left. */
+  /** Whether it has stopped, and no handler, callback or transaction is left. */
   get isIdle(): boolean {
-    return this.isStopped && this.backlog.tasks.size === 0 && this.handovers.isIdle;
+    return (
+      this.isStopped &&
+      this.backlog.tasks.size === 0 &&
+      this.handovers.isIdle &&
+      this.results.isEmpty
+    );
   }
 
   /** The records that idle handlers could take now. */
@@ -110,7 +121,7 @@ export class Dispatcher {
 
   /** Returns the next call of the handler that may start now. It never waits to fill a batch. */
   start(now: number): Task | undefined {
-    if (this.isStopped || this.freeRecords <= 0) return undefined;
+    if (this.isStopped || this.freeRecords <= 0 || this.results.isFull) return undefined;
     const isReady = (job: Job) => this.partitions.isReady(job);
     const task = this.backlog.start(this.batchRecords, this.#isLog, isReady, now);
     if (task && this.#isLog) this.partitions.start(task);
@@ -120,6 +131,9 @@ export class Dispatcher {
 
   finish(task: Task, failure: Failure | undefined, now: number): void {
     this.backlog.finish(task);
+    const hasOutputs = !failure && task.outputs !== undefined;
+    if (hasOutputs) this.results.push(task);
+    if (this.results.hasFailed) this.abandonResults();
     if (failure && !task.isAbort(failure)) {
       this.notices.push({ type: "failed", record: task.jobs[0].record, error: failure.error });
     }
@@ -129,8 +143,47 @@ export class Dispatcher {
       return;
     }
     this.prefetch.measure(task, failure !== undefined, now);
+    if (hasOutputs) return;
     const verdict = failure ? verdictOf(task, failure) : { action: SettleAction.ACK };
     for (const job of task.jobs) this.leases.settle(job, verdict);
+  }
+
+  /** Notes that the input of the transaction is settled. */
+  transacted(): void {
+    this.results.grow();
+    for (const job of this.results.take().flatMap((task) => task.jobs)) {
+      this.partitions.transacted(job);
+      this.leases.forget(job);
+    }
+  }
+
+  /** Takes an error of the transaction that the member does not wait out. */
+  refused(error: unknown): void {
+    if (!KeldaError.is(error) || error.retryable || FATAL.includes(error.code)) {
+      this.abandonResults({ error });
+      return;
+    }
+    if (this.results.halve()) return;
+    if (error.reason === "ALREADY_SETTLED") this.transacted();
+    else for (const task of this.results.take()) this.#refuse(task, error);
+  }
+
+  /** Stops, and drops all outputs, also those that are still to come. */
+  abandonResults(failure?: Failure): void {
+    this.stop(failure);
+    this.results.hasFailed = true;
+    for (const { jobs } of this.results.take(Number.POSITIVE_INFINITY)) {
+      for (const job of jobs) this.leases.settle(job, RELEASE);
+    }
+  }
+
+  #refuse(task: Task, error: KeldaError): void {
+    const isLost = LOST.includes(error.reason ?? "");
+    const { record } = task.jobs[0];
+    this.notices.push(isLost ? { type: "refused", error } : { type: "failed", record, error });
+    const verdict = isLost ? RELEASE : verdictOf(task, { error });
+    for (const job of task.jobs) this.leases.settle(job, verdict);
+    if (this.#isLog && !isLost) this.abandonResults({ error });
   }
 }
 

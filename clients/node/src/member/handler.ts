@@ -1,6 +1,7 @@
 import { check, strictlyChecked, TEXT, whole } from "../check/options.js";
 import type { RedeliveryCause } from "../gen/kelda/v1/record_pb.js";
 import type { ConsumedRecord } from "../record.js";
+import type { Output } from "../transaction.js";
 
 const DELAY = whole(0, 366 * 24 * 3600 * 1000);
 
@@ -47,6 +48,18 @@ export type Handler = (record: ConsumedRecord, context: HandlerContext) => unkno
  * for several records of a queue, even a {@link RejectError}, each of them comes again alone.
  */
 export type BatchHandler = (records: ConsumedRecord[], context: BatchContext) => unknown;
+
+/** As a {@link Handler}, but it returns the outputs of its record: `[]` for none. */
+export type Transformer = (
+  record: ConsumedRecord,
+  context: HandlerContext,
+) => readonly Output[] | Promise<readonly Output[]>;
+
+/** As a {@link BatchHandler}, but it returns the outputs of its records. */
+export type BatchTransformer = (
+  records: ConsumedRecord[],
+  context: BatchContext,
+) => readonly Output[] | Promise<readonly Output[]>;
 
 /** Throw it from the handler of a queue to get the record again later. It costs an attempt. */
 export class NackError extends Error {

@@ -7,7 +7,9 @@ import type { Mode } from "./options.js";
 /** A record that a member holds. */
 export interface Job extends Attempt {
   record: ConsumedRecord;
-  /** That of the record, which a handler may change. */
+  /** Those of the record, which a handler may change. */
+  topic: string;
+  partition: number;
   offset: bigint;
   /** Topic and partition; see {@link placeOf}. */
   place: string;
@@ -37,6 +39,8 @@ export function jobsOf(message: GroupRecords, mode: Mode, realm: string, now: nu
     const record = consumed(topic, partition, offset, fields);
     return {
       record,
+      topic,
+      partition,
       offset,
       attempt: Math.max(deliveryCount, 1),
       lastCause: lastCause ? (RedeliveryCause[lastCause] as Cause | undefined) : undefined,

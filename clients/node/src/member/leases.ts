@@ -113,12 +113,18 @@ export class Leases {
     return at;
   }
 
-  settle({ leaseId, offset }: Job, verdict: Verdict): void {
+  settle(job: Job, verdict: Verdict): void {
+    const lease = this.forget(job);
+    if (lease) this.#push(lease, job.offset, verdict);
+  }
+
+  /** Extends a record no more. Returns the lease that held it. */
+  forget({ leaseId, offset }: Job): Lease | undefined {
     const lease = this.#held.get(leaseId);
     // It is gone if the session was lost.
-    if (!lease?.offsets.delete(offset)) return;
+    if (!lease?.offsets.delete(offset)) return undefined;
     if (lease.offsets.size === 0) this.#held.delete(leaseId);
-    this.#push(lease, offset, verdict);
+    return lease;
   }
 
   /** Returns the settlements for one message. */

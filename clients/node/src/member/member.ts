@@ -12,9 +12,10 @@ import { Log, type Logger } from "../log.js";
 import type { Channel } from "../net/channel.js";
 import { Deferred, Scope } from "../net/scope.js";
 import { Tracing } from "../tracing.js";
+import { encodeOutputs, type Output } from "../transaction.js";
 import type { Claims } from "./backlog.js";
 import { isAwaitedBy, newCaller } from "./caller.js";
-import type { BatchHandler, Handler } from "./handler.js";
+import type { BatchHandler, BatchTransformer, Handler, Transformer } from "./handler.js";
 import type { Link } from "./link.js";
 import { Membership } from "./membership.js";
 import { NoticeLog } from "./notices.js";
@@ -90,6 +91,35 @@ export class Member implements AsyncDisposable {
    * then.
    */
   run(handler: Handler, options: RunOptions = {}): Promise<void> {
+    return this.#runEach(handler, options, false);
+  }
+
+  /** As {@link Member.run}, but the handler gets the records that are at hand, without a wait for more. */
+  runBatches(handler: BatchHandler, options: BatchOptions = {}): Promise<void> {
+    return this.#runBatches(handler, options, false);
+  }
+
+  /**
+   * As {@link Member.run}, for a handler that returns its outputs. The member appends them in one
+   * transaction with the ack or the commit of the record, so they are stored exactly once. The handler
+   * itself may still run more than once. Its outputs have at most 16 MiB.
+   *
+   * The next handlers run meanwhile, and share the next transaction. If the broker refuses an output,
+   * such as for its schema or an unknown topic, only its record fails. The member waits out an outage
+   * or a missing grant as it does for its stream.
+   *
+   * @throws KeldaError also UNIMPLEMENTED until all nodes have transactions.
+   */
+  transform(handler: Transformer, options: RunOptions = {}): Promise<void> {
+    return this.#runEach(handler, options, true);
+  }
+
+  /** As {@link Member.transform}, with the batches of {@link Member.runBatches}. */
+  transformBatches(handler: BatchTransformer, options: BatchOptions = {}): Promise<void> {
+    return this.#runBatches(handler, options, true);
+  }
+
+  #runEach(handler: Handler, options: RunOptions, transforms: boolean): Promise<void> {
     return this.#begin(() => {
       check("the handler", handler, FUNCTION);
       const { signal } = checked(
@@ -98,12 +128,11 @@ export class Member implements AsyncDisposable {
         { signal: SIGNAL },
         () => this.#unset,
       );
-      return this.#live((task) => handler(task.jobs[0].record, task.context()), signal);
+      return this.#live((task) => handler(task.jobs[0].record, task.context()), transforms, signal);
     });
   }
 
-  /** As {@link Member.run}, but the handler gets the records that are at hand, without a wait for more. */
-  runBatches(handler: BatchHandler, options: BatchOptions = {}): Promise<void> {
+  #runBatches(handler: BatchHandler, options: BatchOptions, transforms: boolean): Promise<void> {
     return this.#begin(() => {
       check("the handler", handler, FUNCTION);
       const rules = { signal: SIGNAL, batchRecords: whole(1, 10_000) };
@@ -113,7 +142,11 @@ export class Member implements AsyncDisposable {
         rules,
       );
       this.#session.work.batchRecords = batchRecords;
-      return this.#live((task) => handler(recordsOf(task), task.batchContext()), signal);
+      return this.#live(
+        (task) => handler(recordsOf(task), task.batchContext()),
+        transforms,
+        signal,
+      );
     });
   }
 
@@ -170,11 +203,15 @@ export class Member implements AsyncDisposable {
     this.#schedule();
   }
 
-  async #live(handle: Handle, signal: AbortSignal | undefined): Promise<void> {
+  async #live(call: Handle, transforms: boolean, signal: AbortSignal | undefined): Promise<void> {
     const { work, settings } = this.#session;
     const stop = new Scope(undefined, signal);
     stop.onAbort(() => this.#stop());
     const tracing = await Tracing.load();
+    const transform = async (task: Task) => {
+      task.outputs = encodeOutputs((await call(task)) as Output[], tracing);
+    };
+    const handle = transforms ? transform : call;
     this.#handle = tracing
       ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
       : handle;
@@ -185,7 +222,7 @@ export class Member implements AsyncDisposable {
       if (!work.isStopped) await this.#membership.run();
     } catch (error) {
       work.loseSession(performance.now());
-      work.stop({ error });
+      work.abandonResults({ error });
     }
     stop.abort();
     // This tells the last notices. A hung handler must not keep the end out of the log.
@@ -215,6 +252,8 @@ export class Member implements AsyncDisposable {
     if (callback) void this.#callBack(callback);
     if (session.work.isIdle) this.#idle.resolve();
     if (isLeaving || scope.aborted) return;
+    const transaction = session.work.results.seal(session.hello);
+    if (transaction) void this.#membership.transact(transaction);
     const wakeAt = Math.min(
       link ? this.#work(link) : Number.POSITIVE_INFINITY,
       session.work.reviewAt,

@@ -1,16 +1,20 @@
 import { KeldaError } from "../errors.js";
+import type { TransactRequest } from "../gen/kelda/v1/transaction_service_pb.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { blamesNode, isStreamEnd } from "../net/failures.js";
 import type { Node } from "../net/nodes.js";
 import { Scope } from "../net/scope.js";
+import { sendTransaction } from "../transaction.js";
 import { Link } from "./link.js";
 import type { NoticeLog } from "./notices.js";
 import type { Session } from "./session.js";
 
 /** A member without a stream tries so long to leave. Then the session timeout removes it. */
 const LEAVE_MS_MAX = 5000;
+/** After a transaction that has failed with all its retries. */
+const TRANSACTION_PAUSE_MS = 1000;
 
 /** The streams of a member, from its first join until it has left. */
 export class Membership {
@@ -43,6 +47,36 @@ export class Membership {
       if (!this.isLeaving) throw error;
     } finally {
       this.scope.abort();
+    }
+  }
+
+  /** Sends a transaction, and gives its result to the session. It never throws. */
+  async transact(request: TransactRequest): Promise<void> {
+    const { work } = this.session;
+    const call = new AbortController();
+    const unwatch = this.scope.onAbort((reason) => call.abort(reason));
+    try {
+      while (!(await this.#commits(request, call.signal)))
+        await this.scope.sleep(TRANSACTION_PAUSE_MS);
+      work.transacted();
+    } catch (error) {
+      // Otherwise the member ends with the error of its stream.
+      if (!this.scope.aborted) work.refused(error);
+    }
+    unwatch();
+    this.onChange();
+  }
+
+  /** Returns false after an error that the member waits out. */
+  async #commits(request: TransactRequest, signal: AbortSignal): Promise<boolean> {
+    try {
+      await sendTransaction(this.channel, request, { signal });
+      return true;
+    } catch (thrown) {
+      const error = this.#persistence.outlastsRefusals ? this.channel.outlast(thrown) : thrown;
+      if (!KeldaError.is(error) || !error.retryable || this.session.work.isStopped) throw thrown;
+      this.log.delayed(error);
+      return false;
     }
   }
 

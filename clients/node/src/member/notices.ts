@@ -70,6 +70,10 @@ export class NoticeLog {
     this.#remind("unreachable", `cannot join, and keeps trying: ${error.message}`, cause);
   }
 
+  delayed(error: KeldaError): void {
+    this.#remind("delayed", `outputs wait for their commit: ${error.message}`);
+  }
+
   slowClose(): void {
     const advice = "one that waits for this close through a callback waits for itself";
     this.log.write("warn", "closing", `the close waits for handlers; ${advice}`);

@@ -108,7 +108,7 @@ export interface OwnedPartition {
  *
  * - `joined`: it has a stream. Unless it has `resumed`, all earlier partitions and leases are lost.
  * - `disconnected`: its stream has broken, and it opens another.
- * - `failed`: a handler has thrown. Of a batch, `record` is the first.
+ * - `failed`: a handler has thrown, or its outputs were refused. Of a batch, `record` is the first.
  * - `overdue`: a handler has outlasted the extension limit or the revoke timeout.
  * - `refused`: the broker has refused a commit or a settlement, so records may come again.
  * - `gap`: records were deleted before they were processed.

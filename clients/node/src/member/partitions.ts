@@ -4,6 +4,7 @@ import type { AssignedPartition } from "../gen/kelda/v1/subscribe_pb.js";
 import type { Backlog } from "./backlog.js";
 import type { Handovers, Tenure } from "./handovers.js";
 import { type Job, placeOf } from "./job.js";
+import type { Results } from "./results.js";
 import type { Task } from "./task.js";
 
 /** So many entries keep a message below the broker's limit, even with the longest names. */
@@ -16,6 +17,8 @@ interface Owned extends Tenure {
   started: bigint;
   /** The offset after the records that are processed or deleted. */
   done: bigint;
+  /** The offset after the records that transactions have committed. */
+  transacted: bigint;
   /** The highest offset whose commit the broker has stored, or refused for good. */
   confirmed: bigint;
   /** The newest gap, from the `received` of its time on. */
@@ -61,7 +64,7 @@ export class Partitions {
       const isKept =
         old?.assigned.epoch === assigned.epoch && old.assigned.topicId === assigned.topicId;
       if (isKept) lost.delete(place);
-      const offsets = { received: 0n, started: 0n, done: 0n, confirmed: 0n };
+      const offsets = { received: 0n, started: 0n, done: 0n, transacted: 0n, confirmed: 0n };
       const owned = isKept ? old : { assigned, ...offsets, isRunning: false, isLost: false };
       this.#owned.set(place, owned);
       if (!isKept) this.handovers.arrive(owned);
@@ -106,7 +109,15 @@ export class Partitions {
     const owned = this.#owned.get(placeOf(gap));
     if (!owned) return;
     owned.gap = { from: owned.received, to: gap.toOffset };
-    this.#commit(owned, owned.done);
+    this.#passGap(owned);
+  }
+
+  /** Notes that a transaction has committed a record. */
+  transacted({ place, epoch, offset }: Job): void {
+    const owned = this.#inEpoch(place, epoch);
+    if (!owned) return;
+    owned.transacted = offset + 1n;
+    this.#passGap(owned);
   }
 
   /** Takes the broker's answer to the commit of an offset. */
@@ -143,7 +154,7 @@ export class Partitions {
     this.#running.delete(task);
     if (!owned) return;
     owned.isRunning = false;
-    if (owned.isLost) return;
+    if (owned.isLost || (isDone && task.outputs)) return;
     if (isDone) this.#commit(owned, owned.started);
     else this.#takeBack(owned, task);
   }
@@ -157,10 +168,14 @@ export class Partitions {
   }
 
   /** Gives up the revoked partitions whose last job is confirmed. The broker limits that wait. */
-  takeRevoked(): AssignedPartition[] {
+  takeRevoked(results: Results): AssignedPartition[] {
     const idle = take(
       this.#revoking,
-      (it) => !it.isRunning && it.confirmed === it.done && !this.handovers.isPending(it),
+      (it) =>
+        !it.isRunning &&
+        it.confirmed === it.done &&
+        !this.handovers.isPending(it) &&
+        !results.holds(placeOf(it.assigned)),
     );
     return idle.map(({ assigned }) => ({ ...assigned, metadata: "" }));
   }
@@ -186,6 +201,12 @@ export class Partitions {
   #inEpoch(place: string, epoch: bigint | undefined): Owned | undefined {
     const owned = this.#owned.get(place);
     return owned?.assigned.epoch === epoch ? owned : undefined;
+  }
+
+  #passGap(owned: Owned): void {
+    const { gap, done, transacted } = owned;
+    this.#commit(owned, done);
+    if (gap && gap.from <= transacted && transacted < gap.to) this.#commit(owned, transacted);
   }
 
   #commit(owned: Owned, offset: bigint): void {

@@ -125,7 +125,7 @@ export class Session {
       this.#unconfirmed.push(this.#seal());
     }
     if (this.#sentCount < this.#unconfirmed.length) return this.#unconfirmed[this.#sentCount++];
-    const partitions = this.work.partitions.takeRevoked();
+    const partitions = this.work.partitions.takeRevoked(this.work.results);
     return partitions.length > 0 ? { case: "revokeDone", value: { partitions } } : this.#credit();
   }
 

@@ -1,4 +1,5 @@
 import { KeldaError } from "../errors.js";
+import type { Encoded } from "../transaction.js";
 import type { BatchContext, HandlerContext } from "./handler.js";
 import type { Job } from "./job.js";
 
@@ -12,6 +13,8 @@ export class Task {
   /** From then on the handler counts as hung, and other members may run its records. */
   limitAt = Number.POSITIVE_INFINITY;
   isOverdue = false;
+  /** Set once a transformer has returned. */
+  outputs: Encoded[] | undefined;
   #reason: KeldaError | undefined;
   /** It costs more than a fast handler, so only a handler that asks for its signal gets one. */
   #controller: AbortController | undefined;

@@ -7,6 +7,7 @@ const NODE_REASONS = [
   "NO_LEADER",
   "NO_CATALOG_LEADER",
   "CHANGE_UNKNOWN",
+  "OUTCOME_UNKNOWN",
   "AUTH_UNAVAILABLE",
 ];
 /** The codes of Node for a certificate of the server. Those with ERR_SSL are the server's alerts. */
@@ -73,5 +74,6 @@ export function hadNoEffect({ code, reason, cause }: KeldaError): boolean {
   const pushback = cause instanceof ConnectError && cause.metadata.get("grpc-retry-pushback-ms");
   if (pushback === "-1") return false;
   if (code === "RESOURCE_EXHAUSTED" || code === "UNAUTHENTICATED") return true;
+  if (reason === "TRANSACTION_CONFLICT" || reason === "TRANSACTION_ABORTED") return true;
   return reason === "NOT_READY" || reason === "NO_CATALOG_LEADER" || reason === "AUTH_UNAVAILABLE";
 }
