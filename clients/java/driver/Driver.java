@@ -201,6 +201,9 @@ public final class Driver {
       case "describe_table" -> Tables.describe(client, request);
       case "send" -> send(request);
       case "append" -> append(request);
+      case "transact" -> Transactions.transact(client, request);
+      case "add_job" -> Transactions.addJob(client, request);
+      case "schedule" -> Transactions.schedule(client.admin().schedules(), request);
       case "read" -> read(request);
       default -> vector(request);
     };

@@ -5,6 +5,7 @@ import io.kelda.client.Client;
 import io.kelda.client.HandlerContext;
 import io.kelda.client.Member;
 import io.kelda.client.NackException;
+import io.kelda.client.Output;
 import io.kelda.client.RejectException;
 import io.kelda.client.StoredRecord;
 import java.util.List;
@@ -49,6 +50,11 @@ final class Members {
           .onRevoke(it -> announce(id, "revoked", it));
     }
     var batch = Json.integer(request, "batch_records");
+    if (Json.flag(request, "transform")) {
+      return batch.isPresent()
+          ? builder.transformBatch(batch.get(), (all, context) -> handle(id, all, context, true))
+          : builder.transform((it, context) -> handle(id, List.of(it), context, false));
+    }
     return batch.isPresent()
         ? builder.startBatch(batch.get(), (records, context) -> handle(id, records, context, true))
         : builder.startWithContext((it, context) -> handle(id, List.of(it), context, false));
@@ -63,7 +69,7 @@ final class Members {
     out.accept(Json.object("id", id, "event", event, "partitions", numbers));
   }
 
-  private void handle(
+  private List<Output> handle(
       JsonElement id, List<StoredRecord> records, HandlerContext context, boolean isBatch) {
     long job = jobCount.incrementAndGet();
     var outcome = new CompletableFuture<JsonObject>();
@@ -99,7 +105,9 @@ final class Members {
               ? new NackException("the runner said later", delay.get())
               : new IllegalStateException("the runner said fail");
       case "reject" -> throw new RejectException("the runner said reject");
-      default -> {}
+      default -> {
+        return Transactions.outputs(finish);
+      }
     }
   }
 }

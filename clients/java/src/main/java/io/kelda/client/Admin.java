@@ -302,6 +302,11 @@ public final class Admin {
     return Declarations.updateGroup(this, request);
   }
 
+  /** {@return the calls that manage repeating jobs} */
+  public Schedules schedules() {
+    return new Schedules(this);
+  }
+
   /**
    * Deletes a consumer group that has no members.
    *
@@ -472,6 +477,7 @@ public final class Admin {
   static boolean hadNoEffect(KeldaException error) {
     return switch (error.reason()) {
       case ERROR_REASON_NOT_READY, ERROR_REASON_NO_CATALOG_LEADER -> true;
+      case ERROR_REASON_TRANSACTION_CONFLICT, ERROR_REASON_TRANSACTION_ABORTED -> true;
       default -> error.code() == Status.Code.RESOURCE_EXHAUSTED || wasNotAuthenticated(error);
     };
   }

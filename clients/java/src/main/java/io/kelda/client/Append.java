@@ -52,8 +52,7 @@ public final class Append {
    * @return this builder
    */
   public Append idempotencyKey(String key) {
-    Check.range("the bytes of an idempotency key", key.getBytes(UTF_8).length, 1, KEY_BYTES_MAX);
-    request.setIdempotencyKey(key);
+    request.setIdempotencyKey(checkedKey(key));
     return this;
   }
 
@@ -99,7 +98,7 @@ public final class Append {
       traced.add(sent.getHeadersCount() > HEADERS_MAX ? record : sent);
     }
     try {
-      Appended appended = placed(produce(traced, plain), plain.size());
+      Appended appended = placed(produce(traced, plain).getPartitionsList(), plain.size());
       for (int index = 0; index < plain.size(); index++) {
         spanEnds.get(index).complete(appended.receipts().get(index));
       }
@@ -108,6 +107,11 @@ public final class Append {
       spanEnds.forEach(end -> end.completeExceptionally(e));
       throw e;
     }
+  }
+
+  static String checkedKey(String key) {
+    Check.range("the bytes of an idempotency key", key.getBytes(UTF_8).length, 1, KEY_BYTES_MAX);
+    return key;
   }
 
   /** A trace header must not cost the records their delivery. */
@@ -146,22 +150,22 @@ public final class Append {
   }
 
   /** Gives each record its place in the share of its partition. */
-  private static Appended placed(ProduceResponse response, int count) {
+  static Appended placed(List<PartitionAck> shares, int count) {
     var receipts = new Receipt[count];
-    for (PartitionAck share : response.getPartitionsList()) {
+    for (PartitionAck share : shares) {
       for (int place = 0; place < share.getRecordCount(); place++) {
         int index = place < share.getRecordIndexesCount() ? share.getRecordIndexes(place) : place;
         if (index < 0 || index >= count) {
           throw KeldaException.protocol("a response names a record that was not sent");
         }
-        receipts[index] = new Receipt(share.getPartition(), share.getBaseOffset() + place);
+        long offset = share.hasBaseOffset() ? share.getBaseOffset() + place : -1;
+        receipts[index] = new Receipt(share.getPartition(), offset);
       }
     }
     if (Arrays.asList(receipts).contains(null)) {
       throw KeldaException.protocol("a response lacks a record that was sent");
     }
-    boolean isDuplicate =
-        response.getPartitionsList().stream().allMatch(PartitionAck::getDuplicate);
+    boolean isDuplicate = shares.stream().allMatch(PartitionAck::getDuplicate);
     return new Appended(List.of(receipts), isDuplicate);
   }
 }

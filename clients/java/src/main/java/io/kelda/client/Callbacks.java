@@ -3,6 +3,8 @@ package io.kelda.client;
 import io.kelda.client.Backlog.Job;
 import io.kelda.v1.GroupGap;
 import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
@@ -18,11 +20,29 @@ final class Callbacks {
    * be null.
    */
   record Code(
-      BatchHandler handler,
+      Work handler,
       boolean seesSignal,
       Consumer<Gap> onGap,
       Consumer<List<Assignment>> onAssign,
       Consumer<List<Assignment>> onRevoke) {}
+
+  /** A handler of any kind. Only a transformer has outputs. */
+  interface Work {
+    Optional<List<Output>> run(List<StoredRecord> records, HandlerContext context) throws Exception;
+
+    static Work of(BatchHandler handler) {
+      return (records, context) -> {
+        handler.handle(records, context);
+        return Optional.empty();
+      };
+    }
+
+    static Work transforming(Transformer<List<StoredRecord>> handler) {
+      String advice = "a transformer has returned null: return an empty list for no outputs";
+      return (records, context) ->
+          Optional.of(Objects.requireNonNull(handler.transform(records, context), advice));
+    }
+  }
 
   private final String group;
   private final Code code;
@@ -136,10 +156,7 @@ final class Callbacks {
   private boolean handle(Run run, boolean isQueue) {
     List<StoredRecord> records = run.jobs.stream().map(Job::record).toList();
     long start = System.nanoTime();
-    Throwable error =
-        attempt(
-            () ->
-                tracing.process(group, records, () -> code.handler().handle(records, run.context)));
+    Throwable error = attempt(() -> tracing.process(group, records, () -> call(run, records)));
     run.nanos = System.nanoTime() - start;
     if (error == null) {
       return true;
@@ -159,6 +176,11 @@ final class Callbacks {
       report(() -> session.finish(run, error));
     }
     return false;
+  }
+
+  private void call(Run run, List<StoredRecord> records) throws Exception {
+    Optional<List<Output>> outputs = code.handler().run(records, run.context);
+    run.outputs = outputs.map(it -> Outputs.encode(it, tracing)).orElse(null);
   }
 
   private void announce(Handovers.Change change) {

@@ -94,6 +94,24 @@ public final class Client implements AutoCloseable {
   }
 
   /**
+   * {@return a builder of one request that changes several topics and consumer groups atomically}
+   */
+  public Transaction transact() {
+    return new Transaction(admin());
+  }
+
+  /**
+   * {@return a builder of one request that adds a job, unless one with its key waits or runs}
+   *
+   * @param topic the topic that it writes to
+   * @param group the queue that runs the job. It must exist, and read the topic
+   * @param uniqueKey 1 to 1,024 bytes, independent of the key of the record
+   */
+  public UniqueJob addJob(String topic, String group, String uniqueKey) {
+    return new UniqueJob(admin(), topic, group, uniqueKey);
+  }
+
+  /**
    * {@return a builder of a reader}
    *
    * @param topic the topic that it reads

@@ -75,6 +75,12 @@ final class Declarations {
     if (!request.getFilter().isEmpty() && group.getFilter().isEmpty()) {
       throw KeldaException.ignored("filter");
     }
+    if (request.getPriorities().getTopicsCount() > 0 && !group.hasPriorities()) {
+      throw KeldaException.ignored("priorities");
+    }
+    if (request.getKeyIntervalMs() > 0 && !group.hasKeyIntervalMs()) {
+      throw KeldaException.ignored("key interval");
+    }
     return group;
   }
 

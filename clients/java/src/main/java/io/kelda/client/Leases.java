@@ -159,6 +159,19 @@ final class Leases {
     }
   }
 
+  /** Extends a record no more. Returns false if its lease has gone with a lost session. */
+  boolean forget(Job job) {
+    Lease lease = held.get(job.leaseId());
+    if (lease == null || !lease.offsets.remove(job.offset())) {
+      return false;
+    }
+    lease.extended.remove(job.offset());
+    if (lease.offsets.isEmpty()) {
+      held.remove(job.leaseId());
+    }
+    return true;
+  }
+
   /** Takes the broker's answer to a settlement. */
   void confirm(Settlement settlement, boolean isRefused, long now) {
     Lease lease = held.get(settlement.getLeaseId());
@@ -220,14 +233,8 @@ final class Leases {
       byLease.put(last.getLeaseId(), settlements.pollLast());
     }
     for (Job job : jobs) {
-      Lease lease = held.get(job.leaseId());
-      // It is gone if the session was lost.
-      if (lease == null || !lease.offsets.remove(job.offset())) {
+      if (!forget(job)) {
         continue;
-      }
-      lease.extended.remove(job.offset());
-      if (lease.offsets.isEmpty()) {
-        held.remove(job.leaseId());
       }
       addOffset(
           byLease.computeIfAbsent(job.leaseId(), id -> address(verdict.clone(), job.place(), id)),

@@ -1,5 +1,6 @@
 package io.kelda.client;
 
+import io.kelda.client.Callbacks.Work;
 import io.kelda.v1.Boundary;
 import io.kelda.v1.GroupMode;
 import io.kelda.v1.SubscribeHello;
@@ -402,7 +403,7 @@ public final class Member implements AutoCloseable {
      */
     public Member start(Handler handler) {
       Objects.requireNonNull(handler);
-      return launch(1, (records, context) -> handler.handle(records.get(0)), false);
+      return launch(1, Work.of((records, context) -> handler.handle(records.get(0))), false);
     }
 
     /**
@@ -413,7 +414,8 @@ public final class Member implements AutoCloseable {
      */
     public Member startWithContext(ContextHandler handler) {
       Objects.requireNonNull(handler);
-      return launch(1, (records, context) -> handler.handle(records.get(0), context), true);
+      return launch(
+          1, Work.of((records, context) -> handler.handle(records.get(0), context)), true);
     }
 
     /**
@@ -425,7 +427,30 @@ public final class Member implements AutoCloseable {
      */
     public Member startBatch(int recordsMax, BatchHandler handler) {
       Check.range("recordsMax", recordsMax, 1, RECORDS_MAX);
-      return launch(recordsMax, Objects.requireNonNull(handler), true);
+      return launch(recordsMax, Work.of(Objects.requireNonNull(handler)), true);
+    }
+
+    /**
+     * As {@link #start}, for a handler whose outputs are stored exactly once.
+     *
+     * @param handler gets each record
+     * @return the member
+     */
+    public Member transform(Transformer<StoredRecord> handler) {
+      Objects.requireNonNull(handler);
+      return transformBatch(1, (records, context) -> handler.transform(records.get(0), context));
+    }
+
+    /**
+     * As {@link #transform}, with the batches of {@link #startBatch}.
+     *
+     * @param recordsMax most records for one call: 1 to 10,000
+     * @param handler gets the records that have arrived
+     * @return the member
+     */
+    public Member transformBatch(int recordsMax, Transformer<List<StoredRecord>> handler) {
+      Check.range("recordsMax", recordsMax, 1, RECORDS_MAX);
+      return launch(recordsMax, Work.transforming(Objects.requireNonNull(handler)), true);
     }
 
     private long extensionMillis() {
@@ -445,7 +470,7 @@ public final class Member implements AutoCloseable {
           .build();
     }
 
-    private Member launch(int batchRecords, BatchHandler handler, boolean seesSignal) {
+    private Member launch(int batchRecords, Work handler, boolean seesSignal) {
       boolean isQueue =
           hello.getMode() == Mode.QUEUE.wire || hello.getMode() == Mode.QUEUE_BY_KEY.wire;
       if (isQueue && (onAssign != NO_LISTENER || onRevoke != NO_LISTENER)) {

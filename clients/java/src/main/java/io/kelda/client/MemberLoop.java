@@ -32,6 +32,7 @@ final class MemberLoop {
   private final long sessionTimeout;
   private final Session session;
   private final Callbacks callbacks;
+  private final Committer committer;
   private final Log log = new Log(Member.class);
   private final Signal signal = new Signal();
   private final Link<SubscribeRequest, SubscribeResponse> link;
@@ -68,6 +69,7 @@ final class MemberLoop {
     this.session = session;
     this.callbacks =
         new Callbacks(nodes, code, session, signal, () -> isStopping, this::prepareStart);
+    this.committer = new Committer(nodes, session, signal, reconnectTimeout == Clock.NEVER);
     this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now()));
   }
 
@@ -103,6 +105,7 @@ final class MemberLoop {
     } finally {
       link.close();
     }
+    committer.close();
     callbacks.close();
     return session.failure();
   }
@@ -112,6 +115,7 @@ final class MemberLoop {
         Math.min(
             Math.min(giveUpAt, isInDoubt ? Clock.NEVER : lostAt),
             link.isOpen() ? heartbeatAt : Clock.NEVER);
+    due = Math.min(due, committer.wakeAt());
     return Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt()));
   }
 
@@ -154,6 +158,7 @@ final class MemberLoop {
     }
     callbacks.startListener();
     tick();
+    committer.start(Clock.now());
     if (isAlive()) {
       callbacks.startHandlers();
       send(Clock.now());

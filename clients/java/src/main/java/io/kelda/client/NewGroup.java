@@ -4,6 +4,7 @@ import io.kelda.v1.Boundary;
 import io.kelda.v1.CreateGroupRequest;
 import io.kelda.v1.CreateGroupResponse;
 import io.kelda.v1.QueueConfig;
+import io.kelda.v1.TopicPriority;
 import java.time.Duration;
 import java.util.List;
 
@@ -93,6 +94,28 @@ public final class NewGroup {
    */
   public NewGroup config(QueueConfig config) {
     request.mergeConfig(config);
+    return this;
+  }
+
+  /**
+   * Queues: gives a topic a rank or a weight.
+   *
+   * @param priority that of one topic
+   * @return this builder
+   */
+  public NewGroup priority(TopicPriority priority) {
+    request.getPrioritiesBuilder().addTopics(priority);
+    return this;
+  }
+
+  /**
+   * QUEUE_BY_KEY: limits the rate of each key.
+   *
+   * @param interval the time between the deliveries of one key, at most a day
+   * @return this builder
+   */
+  public NewGroup keyInterval(Duration interval) {
+    request.setKeyIntervalMs(Clock.intMillis(interval));
     return this;
   }
 

@@ -58,6 +58,15 @@ final class OpenTelemetryTracing extends Tracing {
             span.end();
           });
     }
+    return inject(record, span);
+  }
+
+  @Override
+  LogRecord propagate(LogRecord record) {
+    return Span.current().getSpanContext().isValid() ? inject(record, Span.current()) : record;
+  }
+
+  private static LogRecord inject(LogRecord record, Span span) {
     if (HEADERS.get(record, "traceparent") != null) {
       return record;
     }

@@ -27,6 +27,9 @@ final class Partitions {
     /** Offset after the records that are done or deleted. */
     long done;
 
+    /** Offset after the records that transactions have committed. */
+    long transacted;
+
     /** The highest commit that the broker has stored, or has refused for good. */
     long confirmed;
 
@@ -135,7 +138,16 @@ final class Partitions {
     if (it != null) {
       it.gapFrom = it.received;
       it.gapTo = gap.getToOffset();
-      commit(place, it, it.done);
+      passGap(place, it);
+    }
+  }
+
+  /** Notes that a transaction has committed the records of a run. */
+  void transacted(Run run) {
+    if (owns(run.place(), run.context.epoch())) {
+      Owned it = owned.get(run.place());
+      it.transacted = run.endOffset();
+      passGap(run.place(), it);
     }
   }
 
@@ -179,7 +191,9 @@ final class Partitions {
     }
     it.isRunning = false;
     if (isDone) {
-      commit(run.place(), it, run.endOffset());
+      if (run.outputs == null) {
+        commit(run.place(), it, run.endOffset());
+      }
       return false;
     }
     it.started = run.offset();
@@ -207,13 +221,14 @@ final class Partitions {
   }
 
   /**
-   * Gives up revoked partitions that have no running job or listener, and no commit that may be
-   * repeated.
+   * Gives up revoked partitions that have no running job, listener or transaction, and no commit
+   * that may be repeated.
    */
-  List<AssignedPartition> takeRevoked() {
+  List<AssignedPartition> takeRevoked(Results results) {
     List<Place> places =
         revoking.stream()
             .filter(place -> owned.get(place).isSettled() && !handovers.holds(place))
+            .filter(place -> !results.holds(place))
             .limit(Session.ENTRIES_MAX)
             .toList();
     places.forEach(revoking::remove);
@@ -229,6 +244,13 @@ final class Partitions {
   private boolean owns(Place place, long epoch) {
     Owned it = owned.get(place);
     return it != null && it.assigned.getEpoch() == epoch;
+  }
+
+  private void passGap(Place place, Owned it) {
+    long reached = Math.max(it.done, it.transacted);
+    if (reached >= it.gapFrom && reached < it.gapTo) {
+      commit(place, it, reached);
+    }
   }
 
   private void commit(Place place, Owned it, long offset) {

@@ -20,6 +20,9 @@ final class Run {
 
   long nanos;
 
+  /** Null until a transformer has returned. */
+  List<Outputs.Encoded> outputs;
+
   Run(List<Job> jobs, long now) {
     this.jobs = jobs;
     this.startedAt = now;

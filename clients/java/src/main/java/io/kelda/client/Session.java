@@ -44,6 +44,7 @@ final class Session {
   private final Capacity capacity;
   private final Backlog backlog = new Backlog();
   private final Handovers handovers = new Handovers(backlog);
+  private final Results results = new Results();
   private final Prefetch prefetch;
   private Partitions partitions = new Partitions(backlog, handovers);
   private Leases leases;
@@ -63,6 +64,9 @@ final class Session {
   private boolean isStopping;
   private boolean needsReplay;
   private Throwable failure;
+
+  /** After a failure, a later commit would pass records whose outputs are not stored. */
+  private boolean dropsResults;
 
   Session(SubscribeHello hello, Capacity capacity) {
     // Credit counts the compressed bytes of batches, and so would not bound the memory.
@@ -148,6 +152,7 @@ final class Session {
   Run start(long now) {
     if (isStopping
         || needsReplay
+        || results.isFull()
         || handovers.isRunning()
         || backlog.running() >= capacity.concurrency()) {
       return null;
@@ -162,6 +167,7 @@ final class Session {
   /** A handler has returned, or has thrown {@code error}. */
   void finish(Run run, Throwable error) {
     backlog.finish(run);
+    boolean hasOutputs = error == null && run.outputs != null;
     if (isLog()) {
       needsReplay |= partitions.finish(run, error == null);
       if (error != null && !run.hasYielded) {
@@ -169,7 +175,46 @@ final class Session {
       }
     } else {
       prefetch.measure(run, error == null);
-      leases.finish(run, error);
+      if (!hasOutputs) {
+        leases.finish(run, error);
+      }
+    }
+    if (hasOutputs) {
+      results.push(run);
+    }
+    if (dropsResults) {
+      abandonResults();
+    }
+  }
+
+  Results results() {
+    return results;
+  }
+
+  /** The input of so many of the oldest results is settled. */
+  void transacted(int count) {
+    for (int index = 0; index < count; index++) {
+      Run run = results.pop();
+      partitions.transacted(run);
+      run.jobs.forEach(leases::forget);
+    }
+  }
+
+  /** Drops the oldest result, at no cost of an attempt. */
+  void releaseResult() {
+    leases.release(results.pop().jobs);
+  }
+
+  /** Queues: drops the oldest result as a failed attempt. */
+  void nackResult(KeldaException error) {
+    leases.finish(results.pop(), error);
+  }
+
+  /** Drops all outputs, also those that are still to come. */
+  void abandonResults() {
+    dropsResults = true;
+    while (!results.isEmpty()) {
+      releaseResult();
     }
   }
 
@@ -199,7 +244,7 @@ final class Session {
     if (sentCount < unconfirmed.size()) {
       return unconfirmed.get(sentCount++);
     }
-    List<AssignedPartition> revoked = partitions.takeRevoked();
+    List<AssignedPartition> revoked = partitions.takeRevoked(results);
     if (revoked.isEmpty()) {
       return credit();
     }
@@ -224,9 +269,9 @@ final class Session {
     return isStopping;
   }
 
-  /** Whether it has stopped, and no handler or listener runs. */
+  /** Whether it has stopped, and no handler, listener or transaction runs. */
   boolean isLeaving() {
-    return isStopping && backlog.running() == 0 && !handovers.isRunning();
+    return isStopping && backlog.running() == 0 && results.isEmpty() && !handovers.isRunning();
   }
 
   /** Whether it is leaving, and the broker has confirmed the outcomes of all jobs. */

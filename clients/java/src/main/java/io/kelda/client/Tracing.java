@@ -21,6 +21,11 @@ class Tracing {
     return record;
   }
 
+  /** The record with the current trace, and without a span of its own. */
+  LogRecord propagate(LogRecord record) {
+    return record;
+  }
+
   /** Calls a handler. */
   void process(String group, List<StoredRecord> records, Work work) throws Exception {
     work.run();

@@ -50,6 +50,7 @@ class AppendTest {
     var response = ProduceResponse.newBuilder();
     response.addPartitionsBuilder().setBaseOffset(4).setRecordCount(1).addRecordIndexes(1);
     response.addPartitionsBuilder().setPartition(2).setRecordCount(1).addRecordIndexes(0);
+    response.getPartitionsBuilder(1).setBaseOffset(0);
     response.getPartitionsBuilderList().forEach(share -> share.setDuplicate(true));
     second.send(response.build());
     second.finish();

@@ -54,6 +54,24 @@ class MemberTest {
   }
 
   @Test
+  void aBrokerWithoutTransactionsEndsATransformerAndCostsNoAttempt() throws Exception {
+    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
+        var client = Client.builder(broker.address()).build()) {
+      Member member = client.member("g", "t").transform((record, context) -> List.of());
+      var stream = broker.accept();
+      deliver(stream, 1);
+      SubscribeRequest request = stream.take();
+      while (!request.hasSettle()) {
+        request = stream.take();
+      }
+      assertEquals(
+          SettleAction.SETTLE_ACTION_RELEASE, request.getSettle().getSettlements(0).getAction());
+      stream.fail(FENCED);
+      assertEquals(Status.Code.UNIMPLEMENTED, failure(member.ended()).code());
+    }
+  }
+
+  @Test
   void handlersThatCloseEachOthersMemberDoNotDeadlock() throws Exception {
     try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
         var client = Client.builder(broker.address()).build()) {

@@ -1,0 +1,22 @@
+package io.kelda.client;
+
+import java.util.Objects;
+
+/**
+ * A record for a topic, in a transaction.
+ *
+ * @param topic it must exist
+ * @param record it may name its partition
+ */
+public record Output(String topic, ProducerRecord record) {
+  /**
+   * Refuses null.
+   *
+   * @param topic the topic
+   * @param record the record
+   */
+  public Output {
+    Objects.requireNonNull(topic);
+    Objects.requireNonNull(record);
+  }
+}
