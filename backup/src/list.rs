@@ -40,6 +40,8 @@ pub struct Summary {
     pub damaged_group_partitions: Vec<i32>,
     /// Whether its consumer groups are those of the backup before it.
     pub groups_unavailable: bool,
+    /// Whether it may have only a part of some transaction.
+    pub may_tear_transactions: bool,
     /// Those that a restore cannot read before they are thawed.
     pub archived_objects: usize,
 }
@@ -132,6 +134,7 @@ impl Summary {
             gaps: manifest.gaps.clone(),
             damaged_group_partitions: manifest.damaged_group_partitions.clone(),
             groups_unavailable: manifest.groups_unavailable,
+            may_tear_transactions: manifest.may_tear_transactions(true),
             archived_objects: 0,
         }
     }

@@ -8,11 +8,13 @@ mod groups;
 pub(crate) mod log;
 mod partition;
 mod reuse;
+mod schedules;
 mod schemas;
 mod topics;
+mod transactions;
 mod upload;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use chrono::DateTime;
 use kelda_client::Client;
@@ -66,6 +68,8 @@ pub struct Created {
     pub gone_back_topics: Vec<String>,
     /// Segments of the last backup that this one does not share, because the bucket has archived them.
     pub replaced_archived_objects: usize,
+    /// Whether the schedules are those of the previous backup, since the cluster could not list them.
+    pub schedules_unavailable: bool,
 }
 
 /// What all steps of one run share.
@@ -151,8 +155,10 @@ impl Run<'_> {
         let quotas = quotas.map_err(Error::cannot("list the quotas"))?;
         let stored = quotas.into_iter().filter(|it| !it.from_configuration);
         manifest.quotas = stored.filter_map(|it| it.quota.map(Encoded)).collect();
+        let began = Instant::now();
         groups::copy(self, &earlier, &mut manifest).await?;
-        let skipped_topics = topics::copy(self, &earlier, &mut manifest).await?;
+        let skipped_topics = topics::copy(self, &earlier, &mut manifest, began).await?;
+        let schedules_unavailable = schedules::copy(self, &earlier, &mut manifest).await?;
 
         // Without the lock, a prune may have deleted segments that the manifest names.
         lock.confirm().await?;
@@ -171,6 +177,7 @@ impl Run<'_> {
             other_cluster_backup,
             gone_back_topics: earlier.gone_back(&manifest),
             replaced_archived_objects: earlier.archived(&manifest),
+            schedules_unavailable,
         })
     }
 }

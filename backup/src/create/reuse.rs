@@ -27,6 +27,8 @@ pub(super) struct Earlier {
     pub(super) newest: Option<Origin>,
     /// The id and the consumer groups of this cluster's newest manifest that covers the selection.
     pub(super) groups: (String, Vec<Group>),
+    /// The schedules of that manifest.
+    pub(super) schedules: Vec<kelda_proto::v1::Schedule>,
 }
 
 /// What tells the cluster of a backup.
@@ -74,6 +76,7 @@ impl Earlier {
                 }
             }
             if is_own && (manifest.selection.is_empty() || manifest.selection == new.selection) {
+                earlier.schedules = manifest.schedules.into_iter().map(|it| it.0).collect();
                 earlier.groups = (manifest.id, manifest.groups);
                 break;
             }

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
+    time::Instant,
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -16,7 +17,7 @@ use super::{
     log::{self, Log},
     partition,
     reuse::Earlier,
-    schemas,
+    schemas, transactions,
 };
 use crate::{
     Error,
@@ -42,9 +43,11 @@ pub(super) async fn copy(
     run: &Run<'_>,
     earlier: &Earlier,
     manifest: &mut Manifest,
+    groups_began: Instant,
 ) -> Result<Vec<String>, Error> {
     let chosen = choose(run, manifest).await?;
     let planned = plan(run, &chosen).await?;
+    manifest.transactions = transactions::since(run.client, groups_began).await;
     let logs = planned
         .iter()
         .flat_map(|(topic, all)| (0..).zip(all).map(move |it| (*topic, it)));

@@ -37,6 +37,8 @@ pub(crate) struct Manifest {
     pub(crate) descriptor_sets: BTreeMap<String, Encoded<Bytes>>,
     pub(crate) groups: Vec<Group>,
     pub(crate) quotas: Vec<Encoded<v1::Quota>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) schedules: Vec<Encoded<v1::Schedule>>,
     /// Tokens and grants.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) access: Vec<Encoded<v1::AccessExport>>,
@@ -45,6 +47,9 @@ pub(crate) struct Manifest {
     pub(crate) damaged_group_partitions: Vec<i32>,
     /// Whether the consumer groups are those of the previous backup, since a partition of `__groups` was unavailable.
     pub(crate) groups_unavailable: bool,
+    /// None before format 5, or if the cluster is not known to use transactions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions: Option<Transactions>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,6 +74,14 @@ pub(crate) struct Partition {
     /// The id of the backup since which the log has lost records only at its start. Empty before format 4.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) since: String,
+}
+
+/// What transactions did while a backup read the consumer groups and the ends of the partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Transactions {
+    Quiet,
+    Committing,
 }
 
 /// Records that a backup lacks.
@@ -135,7 +148,9 @@ impl Manifest {
         let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
         let mut tokens = self.access.iter().flat_map(|it| &it.0.tokens);
         if partitions.clone().any(|it| it.compacted_offset() > 0)
+            || self.transactions.is_some()
             || tokens.any(|it| !it.scram_keys.is_empty())
+            || !self.schedules.is_empty()
         {
             5
         } else if self.cluster.is_some() || partitions.any(|it| !it.since.is_empty()) {
@@ -169,6 +184,13 @@ impl Manifest {
             return Err(Damage::Malformed.of(&object));
         }
         Ok(manifest)
+    }
+
+    /// Whether a restore of all of it, or of less, may have only a part of some transaction.
+    pub(crate) fn may_tear_transactions(&self, takes_all: bool) -> bool {
+        let is_whole = takes_all && self.selection.is_empty() && self.is_complete();
+        self.transactions
+            .is_some_and(|it| it == Transactions::Committing || !is_whole)
     }
 
     /// False only if both clusters are known, and differ.

@@ -6,6 +6,7 @@ mod earlier;
 mod groups;
 mod partition;
 mod plan;
+mod schedules;
 mod send;
 
 use std::{
@@ -75,6 +76,9 @@ pub struct Restored {
     /// Those of them whose objects are damaged.
     pub damaged_groups: Vec<String>,
     pub quotas: usize,
+    pub schedules: usize,
+    /// Schedules that ran before and are paused now, as `TOPIC/NAME`: their topic has a new name, or they have a new creator.
+    pub paused_schedules: Vec<String>,
     pub tokens: usize,
     pub grants: usize,
     /// Why the tokens and grants of the backup were left out.
@@ -89,6 +93,8 @@ pub struct Restored {
     pub damaged_group_partitions: Vec<i32>,
     /// Whether the backup has the consumer groups of the one before it.
     pub groups_unavailable: bool,
+    /// Whether the cluster may have only a part of some transaction.
+    pub may_tear_transactions: bool,
     /// The id of the newest backup that has another topic of the name, or the topics of another cluster, or any if this one has none.
     #[serde(skip)]
     pub alternative: Option<String>,
@@ -211,6 +217,9 @@ impl Run<'_> {
         let begun = BTreeSet::from_iter(existing.iter().map(|it| it.id));
         let resumed = targets.iter().filter(|it| begun.contains(&it.topic.id));
         earlier::add_gaps(self, resumed.chain(&finished).collect(), &mut restored).await?;
+        let asks_all = self.options.topic.is_none() && self.options.until_ms.is_none();
+        let has_all = asks_all && restored.is_complete() && restored.skipped_groups.is_empty();
+        restored.may_tear_transactions = self.manifest.may_tear_transactions(has_all);
         Ok(restored)
     }
 
@@ -224,6 +233,7 @@ impl Run<'_> {
         if restored.access_skipped.is_none() {
             self.import_access(restored).await?;
         }
+        schedules::put(self, targets, restored).await?;
         // A queue may need its dead letters as soon as its topic opens.
         let mut topics = Vec::from_iter(&restored.topics);
         topics.sort_by_key(|it| !it.name.ends_with(DEAD_LETTER_SUFFIX));

@@ -15,13 +15,13 @@ use crate::{
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Back up the topics, records, consumer groups, quotas, tokens and grants of a running cluster
+/// Back up the topics, records, consumer groups, schedules, quotas, tokens and grants of a running cluster
 ///
 /// It copies only the records that the location lacks, so it also resumes a run that was killed. If retention overtakes it, or
 /// records are damaged, it saves the rest and exits with 6.
 ///
 /// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused),
-/// other_cluster_backup, gone_back_topics, replaced_archived_objects.
+/// other_cluster_backup, gone_back_topics, replaced_archived_objects, schedules_unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -74,6 +74,7 @@ impl Create {
 
         let backup = &created.backup;
         warn_of_last_backups(&created);
+        view::warn_of_transactions("backup", backup.may_tear_transactions);
         view::warn_of_gaps(&backup.gaps);
         view::warn_of_groups(&backup.damaged_group_partitions, backup.groups_unavailable);
         access::warn_after_create(&client, &created).await;
@@ -116,6 +117,11 @@ fn warn_of_last_backups(created: &Created) {
             "warning: the bucket has archived {} of the previous backup, so this one has copied their records again: see docs/run/backup.md#archived-objects",
             counted(created.replaced_archived_objects, "object")
         ));
+    }
+    if created.schedules_unavailable {
+        write_stderr(
+            "warning: the schedules are unavailable, so the backup has those of the previous one",
+        );
     }
     for topic in &created.gone_back_topics {
         write_stderr(&format!(

@@ -13,7 +13,8 @@ use crate::{
 ///
 /// JSON: [{id, start_time, cluster, selection, topics, topic_ids, groups, records, size_bytes, complete, gaps [{topic,
 /// partition, start_offset, end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants,
-/// archived_objects}]. The cluster is the cluster_digest of cluster status, or null. A gap excludes its end_offset. Its cause
+/// may_tear_transactions, archived_objects}].
+/// The cluster is the cluster_digest of cluster status, or null. A gap excludes its end_offset. Its cause
 /// is missed, overtaken, settled, damaged, damaged_before or unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct List {

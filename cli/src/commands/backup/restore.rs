@@ -20,7 +20,7 @@ use crate::{
 ///
 /// JSON: backup, topics [{name, id, replication_factor, records, end_offsets, stale_nodes}], finished_before, groups,
 /// skipped_groups, damaged_groups, quotas, copied_bytes, gaps, damaged_group_partitions, groups_unavailable, skipped_topics,
-/// tokens, grants, access_skipped (null, auth_off, not_chosen or in_use).
+/// schedules, paused_schedules, tokens, grants, access_skipped (null, auth_off, not_chosen or in_use), may_tear_transactions.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(crate) struct Restore {
     /// Backup to restore [default: the newest that has the topic, or of a cluster that had topics; with --until, the first after that time]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
-    /// Only this topic, with its consumer groups and quotas
+    /// Only this topic, with its consumer groups, schedules and quotas
     #[arg(long)]
     topic: Option<String>,
     /// New name of the topic
@@ -89,6 +89,8 @@ impl Restore {
             silent::warn_after_create(&topic.name, &topic.stale_nodes);
         }
         access::warn_after_restore(&restored, options.access);
+        view::warn_of_transactions("restore", restored.may_tear_transactions);
+        note_schedules(&restored);
         view::warn_of_gaps(&restored.gaps);
         view::warn_of_groups(
             &restored.damaged_group_partitions,
@@ -121,6 +123,20 @@ impl Restore {
         let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
         let message = format!("the restore is finished, but incomplete: {advice}");
         Err(Failure::new(Exit::Damaged, message))
+    }
+}
+
+fn note_schedules(restored: &Restored) {
+    if restored.schedules > 0 {
+        let count = counted(restored.schedules, "schedule");
+        write_stderr(&format!(
+            "note: restored {count}; the ticks since the backup get no jobs"
+        ));
+    }
+    for schedule in &restored.paused_schedules {
+        write_stderr(&format!(
+            "warning: schedule {schedule} is paused, since it has a new topic or would use your rights: check it, then run kelda schedule resume"
+        ));
     }
 }
 

@@ -55,6 +55,14 @@ pub(super) fn warn_of_gaps(gaps: &[Gap]) {
     }
 }
 
+pub(super) fn warn_of_transactions(subject: &str, may_tear: bool) {
+    if may_tear {
+        write_stderr(&format!(
+            "warning: the {subject} may have only a part of some transactions: see docs/run/backup.md#transactions"
+        ));
+    }
+}
+
 /// Says which consumer groups a backup lacks.
 pub(super) fn warn_of_groups(damaged_partitions: &[i32], were_unavailable: bool) {
     if were_unavailable {
