@@ -1,0 +1,106 @@
+//! Stages end although their home is damaged, and a commit ends although its topic is deleted.
+
+use std::fs;
+
+use futures::future::join;
+use kelda_proto::v1::transaction_service_client::TransactionServiceClient;
+use support::record;
+
+use super::*;
+
+/// Flips a bit wherever the volumes of a stopped node have this text.
+fn damage(directory: &Path, text: &str) {
+    for file in fs::read_dir(directory).unwrap().flatten() {
+        if file.file_name().to_string_lossy().starts_with("volume-") {
+            let mut bytes = fs::read(file.path()).unwrap();
+            for at in 0..bytes.len() {
+                bytes[at] ^= u8::from(bytes[at..].starts_with(text.as_bytes()));
+            }
+            fs::write(file.path(), bytes).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_command_that_the_error_names_replaces_a_damaged_home_and_frees_its_locks() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || TestNode::start(config(Some(directory.path())));
+    let node = start().await;
+    let log = node.create_topic("log", 1).await;
+    let send = async |node: &TestNode, key: &str| {
+        let request = v1::TransactRequest {
+            idempotency_key: key.to_owned(),
+            ..appending([append("log", 0, &[key])])
+        };
+        transact(&node.channel, request).await
+    };
+    for key in ["spared", "unlucky"] {
+        send(&node, key).await.unwrap();
+    }
+    // A repeat waits until the outcome is stored, which alone has the id as text.
+    let id = send(&node, "unlucky").await.unwrap().transaction_id;
+    node.node.shutdown().await;
+    damage(directory.path(), &id);
+
+    let node = start().await;
+    let error = send(&node, "unlucky").await.unwrap_err();
+    let home = &refused(Err::<(), _>(error.clone()), ErrorReason::CorruptData)["partition"];
+    let mut lock = Share::new(&log, 1, record("aborted"), true);
+    lock.0.transaction.as_mut().unwrap().home = home.parse().unwrap();
+    lock.stage(&node).await.unwrap();
+
+    let mut quoted = error.message().split('`');
+    let named = quoted
+        .find_map(|it| it.strip_prefix("kelda cluster "))
+        .unwrap();
+    let recover = format!("cluster {named} --yes");
+    let said = kelda(&node, directory.path(), &recover).await;
+    assert!(
+        said.contains("recovered 1 partition") && said.contains("torn"),
+        "{said}"
+    );
+    assert_eq!(kelda(&node, directory.path(), &recover).await, "");
+    assert_eq!(node.produce_values("log", &["plain"]).await, 2);
+    assert!(send(&node, "spared").await.unwrap().duplicate);
+    assert!(!send(&node, "unlucky").await.unwrap().duplicate);
+}
+
+#[tokio::test]
+async fn a_commit_that_waits_is_listed_and_counts_as_torn_when_its_topic_is_deleted() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("left", 1).await;
+    let right = node.create_topic("right", 1).await;
+    let lock = Share::new(&right, 1, record("aborted"), true);
+    lock.stage(&node).await.unwrap();
+    let deleting = async {
+        eventually("one share is visible", async || {
+            node.values("left", 0, 0).await.pop()
+        })
+        .await;
+        let mut service = TransactionServiceClient::new(node.channel.clone());
+        let listed = service
+            .list_transactions(v1::ListTransactionsRequest::default())
+            .await;
+        let delete = v1::DeleteTopicRequest {
+            name: right.name.clone(),
+            topic_id: None,
+        };
+        node.topics().delete_topic(delete).await.unwrap();
+        listed.unwrap().into_inner().transactions.remove(0)
+    };
+    let request = appending(["left", "right"].map(|it| append(it, 0, &["v"])));
+    let (response, listed) = join(transact(&node.channel, request), deleting).await;
+    let response = response.unwrap();
+    assert_eq!(listed.transaction_id, response.transaction_id);
+    assert_eq!(listed.state(), v1::TransactionState::Committing);
+    assert_eq!(listed.topics, ["left", "right"]);
+    let offsets = response
+        .appends
+        .iter()
+        .map(|it| it.partitions[0].base_offset);
+    assert!(offsets.eq([Some(0), None]), "{response:?}");
+    assert_eq!(
+        node.metric("kelda_transactions_torn_total").await,
+        Some(1.0)
+    );
+}

@@ -1,0 +1,131 @@
+//! Who waits for an open stage, and who does not.
+
+use std::{pin::pin, time::Duration};
+
+use futures::future::join;
+use support::record;
+use tokio::time::timeout;
+
+use super::*;
+
+/// No call shows that another one waits, so this gives it time to end.
+async fn assert_waits(call: impl Future<Output: Debug>) {
+    timeout(Duration::from_millis(300), call).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_stage_without_locks_blocks_nobody_and_each_step_may_be_repeated() {
+    let node = TestNode::ephemeral().await;
+    let share = Share::new(
+        &node.create_topic("log", 1).await,
+        1,
+        record("staged"),
+        false,
+    );
+    let stage = share.stage(&node).await.unwrap();
+    assert_eq!(node.produce_values("log", &["plain"]).await, 0);
+    let ordered = v1::TransactRequest {
+        ordered: true,
+        ..appending([append("log", 0, &["other"])])
+    };
+    transact(&node.channel, ordered).await.unwrap();
+    assert_eq!(share.stage(&node).await, Ok(stage));
+    for _ in 0..2 {
+        assert_eq!(share.publish(&node, stage).await, Some(2));
+    }
+    share.discard(&node).await;
+    assert_eq!(node.values("log", 0, 0).await, ["plain", "other", "staged"]);
+}
+
+#[tokio::test]
+async fn a_locked_key_holds_up_only_its_own_gets_and_writes_also_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = TestNode::start(config(Some(directory.path()))).await;
+    let table = create_table(&node.channel, 1).await;
+    let revision = put(&node.channel, "a", "old", None).await.unwrap();
+    let share = Share::new(&table, 1, keyed("a", "new"), false);
+    let stage = share.stage(&node).await.unwrap();
+    let node = node.restart(config(Some(directory.path()))).await;
+    let channel = &node.channel;
+
+    put(channel, "b", "put", None).await.unwrap();
+    let rival = Share::new(&table, 2, keyed("a", "rival"), false);
+    assert_eq!(
+        rival.stage(&node).await,
+        Err(ErrorReason::TransactionConflict)
+    );
+    assert_eq!(share.stage(&node).await, Ok(stage));
+    let mut reading = pin!(get(channel, "a"));
+    let mut writing = pin!(put(channel, "a", "late", Some(revision)));
+    join(assert_waits(&mut reading), assert_waits(&mut writing)).await;
+    transact(channel, appending([write("b", "committed")]))
+        .await
+        .unwrap();
+    assert_eq!(get(channel, "b").await.0, "committed");
+
+    assert_eq!(share.publish(&node, stage).await, Some(3));
+    assert_eq!(reading.await, ("new".to_owned(), 3));
+    refused(writing.await, ErrorReason::RevisionMismatch);
+}
+
+#[tokio::test]
+async fn produces_and_publishes_that_wait_for_the_end_come_before_the_next_lock() {
+    let node = TestNode::ephemeral().await;
+    let log = node.create_topic("log", 1).await;
+    let (first, next) = (
+        Share::new(&log, 1, record("first"), true),
+        Share::new(&log, 2, record("next"), true),
+    );
+    let free = Share::new(&log, 3, record("free"), false);
+    first.stage(&node).await.unwrap();
+    let mut publishing = pin!(free.publish(&node, free.stage(&node).await.unwrap()));
+    let mut producing = pin!(node.produce_values("log", &["plain"]));
+    join(assert_waits(&mut publishing), assert_waits(&mut producing)).await;
+    assert!(node.values("log", 0, 0).await.is_empty());
+
+    first.discard(&node).await;
+    assert_eq!(producing.await, 0);
+    assert_eq!(
+        next.stage(&node).await,
+        Err(ErrorReason::TransactionConflict)
+    );
+    assert_eq!(publishing.await, Some(1));
+    next.stage(&node).await.unwrap();
+}
+
+#[tokio::test]
+async fn calls_give_up_on_a_lock_whose_home_is_silent_but_the_stage_stays() {
+    let node = TestNode::ephemeral().await;
+    let channel = &node.channel;
+    let share = Share::new(
+        &create_table(channel, 1).await,
+        1,
+        keyed("a", "staged"),
+        false,
+    );
+    let stage = share.stage(&node).await.unwrap();
+    let rival = transact(channel, appending([write("a", "rival")]));
+    let (plain, rival) = join(put(channel, "a", "plain", None), rival).await;
+    refused(plain, ErrorReason::TransactionConflict);
+    assert_eq!(
+        refused(rival, ErrorReason::TransactionConflict)["item"],
+        "appends[0]"
+    );
+    assert_eq!(share.publish(&node, stage).await, Some(0));
+}
+
+#[tokio::test]
+async fn a_stage_that_its_home_does_not_know_is_dropped_without_any_call() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start(config(Some(directory.path()))).await;
+    let mut share = Share::new(&node.create_topic("log", 1).await, 1, record("late"), true);
+    share.0.transaction.as_mut().unwrap().home = 0;
+    for restarts in [false, true] {
+        share.stage(&node).await.unwrap();
+        if restarts {
+            node = node.restart(config(Some(directory.path()))).await;
+        }
+        until_metric(&node, "kelda_partition_stages", 0.0).await;
+    }
+    assert_eq!(node.produce_values("log", &["plain"]).await, 0);
+}
