@@ -12,6 +12,7 @@ mod batch;
 mod catalog;
 mod copy;
 mod error;
+mod homes;
 mod offsets;
 mod records;
 pub mod recover;
@@ -19,6 +20,7 @@ mod report;
 mod saved;
 mod schemas;
 mod source;
+mod staged;
 mod survey;
 mod table;
 mod target;
@@ -26,6 +28,8 @@ mod target;
 pub use batch::Batch;
 pub use error::Error;
 pub use records::{Piece, Records};
-pub use report::{Cause, FileReport, GroupsReport, OffsetRange, PartitionReport, Report};
+pub use report::{
+    Cause, FileReport, GroupsReport, OffsetRange, PartitionReport, Report, TransactionsReport,
+};
 pub use source::Source;
 pub use survey::{check, salvage};

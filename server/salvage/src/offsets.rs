@@ -5,7 +5,7 @@
 //!
 //! 1. its offset row;
 //! 2. the partition's machine, if it has applied every entry since a saved state;
-//! 3. the end of the batch before it, if it has no session, idempotency key or condition that could have refused it;
+//! 3. the end of the batch before it, if it has no session, idempotency key, condition or lock that could have refused it;
 //! 4. the same end, if all batches up to the next offset row exactly fill the offsets in between.
 //!
 //! A sound batch that may have been accepted, but has no such proof, is *unplaced*.
@@ -13,12 +13,11 @@
 use std::collections::VecDeque;
 
 use kelda_machine::{
-    partition::{Partition, idempotency::ROW_PREFIX},
+    partition::{Partition, idempotency, stages},
     times,
 };
 use kelda_proto::internal::v1::{
-    BatchHeader, IdempotencyState, PartitionCommand, PartitionSnapshot, PartitionState,
-    SessionState,
+    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, SessionState,
     partition_command::{Append, Command},
 };
 use kelda_storage::{
@@ -26,7 +25,7 @@ use kelda_storage::{
     salvage::{FoundEntry, Log},
 };
 use kelda_types::{LogIndex, Offset, OffsetRow};
-use prost::Message as _;
+use prost::Message;
 
 use crate::{
     Batch, Error,
@@ -50,9 +49,12 @@ pub(crate) struct Walk {
     pub(crate) unplaced: Vec<(u64, Batch)>,
     /// Whether no batch can have been accepted since `end`.
     is_anchored: bool,
+    /// Whether a transaction may have locked the partition.
+    has_stages: bool,
     append_time_ms: i64,
     next_index: u64,
-    machine: Option<Partition>,
+    /// `None` after damage.
+    pub(crate) machine: Option<Partition>,
     /// The applied state, until the walk reaches it. All accepted batches before it had offset rows.
     applied: Option<Saved<PartitionState>>,
     /// The next offset rows, and where those after them begin; `None` at the end.
@@ -103,14 +105,13 @@ impl Walk {
                 Some(SessionState::decode(row.clone()).ok().map(|it| (id, it)))
             });
             let sessions: Option<Vec<_>> = sessions.collect();
-            let rows = log.state.state_rows.iter();
-            let keys: Option<Vec<_>> = rows
-                .filter(|(key, _)| key.starts_with(ROW_PREFIX))
-                .map(|(_, row)| IdempotencyState::decode(row.clone()).ok())
-                .collect();
             self.machine = sessions
                 .and_then(|it| Partition::restore(applied.machine, it).ok())
-                .and_then(|it| it.with_idempotency_keys(keys?).ok());
+                .and_then(|it| {
+                    it.with_idempotency_keys(state_rows(log, idempotency::ROW_PREFIX)?)
+                        .ok()
+                })
+                .and_then(|it| it.with_stages(state_rows(log, stages::ROW_PREFIX)?).ok());
         }
     }
 
@@ -118,6 +119,7 @@ impl Walk {
         self.end = state.next_offset.cast_unsigned();
         self.log_start = self.log_start.max(state.log_start_offset.cast_unsigned());
         self.append_time_ms = state.append_time_ms;
+        self.has_stages |= state.staging.is_some();
         (self.next_index, self.is_anchored) = (next_index, true);
         (self.rows, self.rows_from) = (VecDeque::new(), Some(Offset(self.end)));
     }
@@ -127,7 +129,7 @@ impl Walk {
         self.is_anchored && ends_before(log, self.next_index)
     }
 
-    /// The sound batches of the next readable entry; `None` at the end of the log.
+    /// The sound batches of the next readable entry; `None` at the end of the log. Published ones still lack their bytes.
     pub(crate) fn step(&mut self, log: &Log<'_>) -> Result<Option<Vec<Batch>>, Error> {
         self.unplaced.clear();
         let entry = log.entry_from(LogIndex(self.next_index))?;
@@ -159,7 +161,7 @@ impl Walk {
         match command.command {
             Some(Command::Append(append)) => {
                 return self
-                    .place(log, entry, append, &replayed.unwrap_or_default())
+                    .place(log, &entry, append, &replayed.unwrap_or_default())
                     .map(Some);
             }
             Some(Command::Trim(trim)) => {
@@ -185,7 +187,7 @@ impl Walk {
     fn place(
         &mut self,
         log: &Log<'_>,
-        entry: FoundEntry,
+        entry: &FoundEntry,
         append: Append,
         replayed: &[OffsetRow],
     ) -> Result<Vec<Batch>, Error> {
@@ -193,7 +195,12 @@ impl Walk {
         let mut replayed = replayed.iter().copied().peekable();
         let mut time_ms = times::next(self.append_time_ms, append.append_time_ms);
         self.append_time_ms = time_ms;
-        for ((number, header), part) in (0..).zip(append.batches).zip(entry.parts) {
+        self.has_stages |= !append.steps.is_empty();
+        for (number, header) in appended(append) {
+            let part = match header.source {
+                Some(_) => Some(Part::default()),
+                None => entry.parts.get(number as usize).cloned().flatten(),
+            };
             let at = (entry.head.id.index.0, number);
             let stored = self.take_row(log, |row| position(row) == at)?;
             let replayed = replayed.next_if(|row| row.part == number);
@@ -268,7 +275,8 @@ impl Walk {
         {
             return Ok(false);
         }
-        let may_be_refused = header.session.is_some()
+        let may_be_refused = self.has_stages
+            || header.session.is_some()
             || header.idempotency.is_some()
             || header.checked_end_offset.is_some();
         if self.is_anchored && may_be_refused && at >= self.counted_until {
@@ -309,6 +317,22 @@ impl Walk {
     }
 }
 
+/// `None` if any is damaged.
+fn state_rows<M: Message + Default>(log: &Log<'_>, prefix: &[u8]) -> Option<Vec<M>> {
+    let rows = log.state.state_rows.iter();
+    rows.filter(|(key, _)| key.starts_with(prefix))
+        .map(|(_, row)| M::decode(row.clone()).ok())
+        .collect()
+}
+
+/// The batches that may take offsets, with the numbers of their parts. Staged ones take none.
+fn appended(append: Append) -> impl Iterator<Item = (u32, BatchHeader)> {
+    let is_plain = append.steps.is_empty();
+    (0..)
+        .zip(append.batches)
+        .filter(move |(_, it)| is_plain || it.source.is_some())
+}
+
 fn position(row: &OffsetRow) -> Position {
     (row.index.0, row.part)
 }
@@ -323,7 +347,7 @@ fn count(log: &Log<'_>, from: Position, to: Position) -> Result<Option<u64>, Err
         };
         let command: PartitionCommand = command(&entry).unwrap_or_default();
         if let Some(Command::Append(append)) = command.command {
-            let batches = (0..).zip(&append.batches);
+            let batches = appended(append);
             let within = batches.filter(|(part, _)| (from..to).contains(&(index, *part)));
             records += within
                 .map(|(_, it)| u64::from(it.record_count))

@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
+use kelda_machine::partition::Partition;
+use kelda_proto::internal::v1::TransactionId;
 use kelda_storage::salvage::Log;
 
-use crate::{Batch, Cause, Error, OffsetRange, base::Base, offsets::Walk};
+use crate::{Batch, Cause, Error, OffsetRange, base::Base, offsets::Walk, staged::Staged};
 
 /// Offsets that are left out after a log whose end is lost: a volume of the default size would need seven records in each byte.
 pub(crate) const GAP_RECORDS: u32 = 2_000_000_000;
@@ -14,6 +16,9 @@ pub struct Records<'a> {
     log: Log<'a>,
     pub(crate) base: Base,
     walk: Walk,
+    /// The batches of the walk's last step. An unplaced one has an offset that it lies below.
+    found: VecDeque<(Option<u64>, Batch)>,
+    staged: Staged,
     log_start: u64,
     /// The offset after the last piece.
     end: u64,
@@ -49,6 +54,8 @@ impl<'a> Records<'a> {
         Ok(Self {
             base,
             walk: Walk::new(&log),
+            found: VecDeque::new(),
+            staged: Staged::default(),
             log,
             log_start,
             end: log_start,
@@ -70,6 +77,7 @@ impl<'a> Records<'a> {
         self.base.carries.clear();
         Self {
             walk: Walk::new(&self.log),
+            found: VecDeque::new(),
             end: 0,
             pieces: VecDeque::new(),
             is_done: false,
@@ -103,18 +111,40 @@ impl<'a> Records<'a> {
         Ok(self.pieces.pop_front())
     }
 
+    /// After the last piece: the transactions that are known to have an open stage.
+    pub(crate) fn open_stages(&self) -> impl Iterator<Item = TransactionId> {
+        self.walk
+            .machine
+            .iter()
+            .flat_map(Partition::stages)
+            .map(|it| it.transaction)
+    }
+
     pub(crate) fn has_met_damage(&self) -> bool {
         self.walk.has_met_damage || !self.log.has_metadata
     }
 
+    /// Takes one batch, since those of one publish may not fit into memory together.
     fn step(&mut self) -> Result<(), Error> {
+        let Some((limit, batch)) = self.found.pop_front() else {
+            return self.walk_on();
+        };
+        match (self.staged.resolve(&self.log, batch)?, limit) {
+            (Some(batch), Some(limit)) => self.push_unplaced(limit, batch),
+            (Some(batch), None) => self.push_placed(batch)?,
+            (None, _) => {}
+        }
+        Ok(())
+    }
+
+    fn walk_on(&mut self) -> Result<(), Error> {
         let batches = self.walk.step(&self.log)?;
-        self.take_unplaced();
+        let unplaced = self.walk.unplaced.drain(..);
+        self.found
+            .extend(unplaced.map(|(limit, it)| (Some(limit), it)));
         match batches {
             _ if self.gives_unplaced => self.is_done = batches.is_none(),
-            Some(batches) => batches
-                .into_iter()
-                .try_for_each(|it| self.push_placed(it))?,
+            Some(batches) => self.found.extend(batches.into_iter().map(|it| (None, it))),
             None => self.finish(),
         }
         Ok(())
@@ -142,17 +172,15 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    fn take_unplaced(&mut self) {
-        for (limit, mut batch) in std::mem::take(&mut self.walk.unplaced) {
-            // It was trimmed or compacted.
-            if limit <= self.log_start.max(self.base.end) {
-                continue;
-            }
-            batch.base_offset = self.unplaced_records;
-            self.unplaced_records = batch.end_offset();
-            if self.gives_unplaced {
-                self.push(batch);
-            }
+    fn push_unplaced(&mut self, limit: u64, mut batch: Batch) {
+        let is_superseded = limit <= self.log_start.max(self.base.end);
+        if is_superseded || batch.header.lost {
+            return;
+        }
+        batch.base_offset = self.unplaced_records;
+        self.unplaced_records = batch.end_offset();
+        if self.gives_unplaced {
+            self.push(batch);
         }
     }
 

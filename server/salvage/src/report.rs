@@ -21,6 +21,17 @@ pub struct Report {
     pub partitions: Vec<PartitionReport>,
     /// The partitions of `__groups` that have lost anything.
     pub consumer_groups: Vec<GroupsReport>,
+    /// Transactions and schedules.
+    pub transactions: TransactionsReport,
+}
+
+/// What a new cluster may lack of transactions and schedules.
+#[derive(Debug, Default, Serialize)]
+pub struct TransactionsReport {
+    /// Whether it may have only a part of some transaction.
+    pub may_tear: bool,
+    /// The partitions of `__transactions~state` that have lost entries, or have no replica here. Their schedules may be missing.
+    pub incomplete_partitions: Vec<u32>,
 }
 
 /// A damaged file.

@@ -1,12 +1,15 @@
 //! Reads everything once. `salvage` is a `check` that also writes what it reads.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
-use kelda_proto::internal::v1::{CatalogPartition, CatalogState, MachineKind};
+use kelda_proto::{
+    GROUPS_TOPIC, TRANSACTIONS_TOPIC,
+    internal::v1::{CatalogPartition, CatalogState, MachineKind, TransactionId},
+};
 
 use crate::{
     Cause, Error, GroupsReport, PartitionReport, Piece, Records, Report, Source, catalog,
-    copy::PartitionCopy, records::GAP_RECORDS, table, target::Target,
+    copy::PartitionCopy, homes::Home, records::GAP_RECORDS, table, target::Target,
 };
 
 /// Verifies every record and every consumer group. Calls `progress` with the bytes of each batch.
@@ -15,6 +18,7 @@ pub fn check(source: &Source, progress: &mut dyn FnMut(u64)) -> Result<Report, E
         source,
         target: None,
         catalog: CatalogState::default(),
+        staged: BTreeSet::new(),
         progress,
     }
     .run()
@@ -34,6 +38,7 @@ pub fn salvage(
         source,
         target: Some(&target),
         catalog: source.catalog.clone(),
+        staged: BTreeSet::new(),
         progress,
     };
     let report = survey.run()?;
@@ -44,11 +49,24 @@ pub fn salvage(
     target.finish().map(|()| report)
 }
 
+/// The partitions of a table, with their numbers.
+fn partitions_of<'a>(
+    source: &'a Source,
+    topic: &'a str,
+) -> impl Iterator<Item = (u32, &'a CatalogPartition)> {
+    let topics = source.catalog.topics.iter();
+    topics
+        .filter(move |it| it.name == topic && it.machine() == MachineKind::Table)
+        .flat_map(|it| (0..).zip(&it.partitions))
+}
+
 struct Survey<'a> {
     source: &'a Source,
     target: Option<&'a Target>,
     /// That of the target.
     catalog: CatalogState,
+    /// The transactions that have an open stage anywhere.
+    staged: BTreeSet<TransactionId>,
     progress: &'a mut dyn FnMut(u64),
 }
 
@@ -69,28 +87,53 @@ impl Survey<'_> {
                 });
             }
         }
+        self.homes(&mut report)?;
         report.files = self.source.damaged_files();
         let (partitions, tables) = (&report.partitions, &report.consumer_groups);
         let mut ranges = partitions.iter().flat_map(|it| &it.ranges);
-        report.lost = report.catalog_damaged
+        report.lost |= report.catalog_damaged
             || tables.iter().any(|it| it.has_replica)
             || ranges.any(|it| it.cause.is_loss());
         report.damaged =
             report.lost || !report.files.is_empty() || partitions.iter().any(|it| it.damaged);
         // Replicas on other nodes are no damage, but the new cluster lacks them.
-        report.lost |= self.target.is_some() && !tables.is_empty();
+        report.lost |=
+            self.target.is_some() && (!tables.is_empty() || report.transactions.may_tear);
+        let has_homes = partitions_of(self.source, TRANSACTIONS_TOPIC)
+            .next()
+            .is_some();
+        report.transactions.may_tear |= has_homes && report.lost;
         Ok(report)
     }
 
-    fn tables(&self, reports: &mut Vec<GroupsReport>) -> Result<(), Error> {
-        let topics = self.source.catalog.topics.iter();
-        let topics = topics.filter(|it| it.machine() == MachineKind::Table);
-        for (number, partition) in topics.flat_map(|it| (0..).zip(&it.partitions)) {
+    /// Runs after all stages are found.
+    fn homes(&self, report: &mut Report) -> Result<(), Error> {
+        for (number, partition) in partitions_of(self.source, TRANSACTIONS_TOPIC) {
             let log = self.source.log(partition)?;
-            let (table, losses) = match &log {
+            let home = Home::read(&log)?;
+            report.lost |= log.is_some() && !home.is_whole;
+            let found = &mut report.transactions;
+            found
+                .incomplete_partitions
+                .extend((!home.is_whole).then_some(number));
+            // A replica among several may lag behind by other entries in each partition.
+            found.may_tear |= !home.is_whole
+                || home.has_decided(&self.staged)
+                || self.source.has_other_replicas(partition);
+            self.target
+                .map_or(Ok(()), |it| home.write(it, partition, Some))?;
+        }
+        Ok(())
+    }
+
+    fn tables(&mut self, reports: &mut Vec<GroupsReport>) -> Result<(), Error> {
+        for (number, partition) in partitions_of(self.source, GROUPS_TOPIC) {
+            let log = self.source.log(partition)?;
+            let (mut table, losses) = match &log {
                 Some(log) => table::recover(log)?,
                 None => (Default::default(), Some(GroupsReport::default())),
             };
+            table::drop_stages(&mut table, &mut self.staged);
             reports.extend(losses.map(|losses| GroupsReport {
                 partition: number,
                 has_replica: log.is_some(),
@@ -121,6 +164,8 @@ impl Survey<'_> {
             self.count(&piece, &mut report);
             copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
         }
+        self.staged
+            .extend(records.iter().flat_map(Records::open_stages));
         report.damaged |= records.as_ref().is_some_and(Records::has_met_damage);
         if let Some(records) = records.filter(|it| it.unplaced_records() > 0) {
             let name = self.source.unplaced_topic(partition);

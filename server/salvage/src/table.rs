@@ -6,7 +6,9 @@ use kelda_machine::{
     consumer_group::{ConsumerGroup, Now},
     table::Table,
 };
-use kelda_proto::internal::v1::{GroupRow, TableRow, TableSnapshot, TableWrite, group_row::Row};
+use kelda_proto::internal::v1::{
+    GroupRow, TableRow, TableSnapshot, TableWrite, TransactionId, group_row::Row,
+};
 use kelda_storage::salvage::Log;
 use kelda_types::LogIndex;
 use prost::Message as _;
@@ -16,8 +18,8 @@ use crate::{
     saved::{Saved, command, ends_before},
 };
 
-/// Applies every readable entry. Returns the rows, and a report if anything is lost.
-pub(crate) fn recover(log: &Log<'_>) -> Result<(TableSnapshot, Option<GroupsReport>), Error> {
+/// Applies every readable entry. Returns the rows, and whether no entry is lost.
+pub(crate) fn replay(log: &Log<'_>) -> Result<(TableSnapshot, bool), Error> {
     let saved = [Saved::snapshot(log), Saved::applied(log)]
         .into_iter()
         .flatten();
@@ -32,8 +34,13 @@ pub(crate) fn recover(log: &Log<'_>) -> Result<(TableSnapshot, Option<GroupsRepo
             let _ = table.apply(&write);
         }
     }
-    let mut snapshot = table.snapshot();
-    if is_whole && ends_before(log, next) {
+    Ok((table.snapshot(), is_whole && ends_before(log, next)))
+}
+
+/// Returns the rows of the consumer groups, and a report if anything is lost.
+pub(crate) fn recover(log: &Log<'_>) -> Result<(TableSnapshot, Option<GroupsReport>), Error> {
+    let (mut snapshot, is_whole) = replay(log)?;
+    if is_whole {
         return Ok((snapshot, None));
     }
     let mut report = GroupsReport::default();
@@ -56,6 +63,19 @@ pub(crate) fn recover(log: &Log<'_>) -> Result<(TableSnapshot, Option<GroupsRepo
     Ok((snapshot, Some(report)))
 }
 
+/// Drops the stages of consumer groups, so that their inputs are processed again. Adds their transactions to `staged`.
+pub(crate) fn drop_stages(table: &mut TableSnapshot, staged: &mut BTreeSet<TransactionId>) {
+    for group in &mut table.writes {
+        group.rows.retain(|row| match decode(row) {
+            Some(Row::Stage(stage)) => {
+                staged.extend(stage.transaction);
+                false
+            }
+            _ => true,
+        });
+    }
+}
+
 /// Removes references to rows that a lost entry has written. A row refers only to rows before it.
 fn drop_dangling(group: &mut TableWrite) {
     let (mut topics, mut members) = (BTreeSet::new(), BTreeSet::new());
@@ -74,6 +94,7 @@ fn drop_dangling(group: &mut TableWrite) {
                 }
             }
             Some(Row::Chunk(it)) => return partitions.contains(&(it.topic_id, it.partition)),
+            Some(Row::Stage(_)) => return false,
             _ => {}
         }
         true

@@ -9,7 +9,7 @@ use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::{Client, Error};
 use kelda_proto::{
-    GROUPS_TOPIC,
+    GROUPS_TOPIC, TRANSACTIONS_TOPIC,
     v1::{ListLostPartitionsRequest, LostPartition, watch_cluster_response::Event},
 };
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ const AT_ONCE: usize = 16;
 ///
 /// Use it only for nodes that are lost for good, and make sure that they do not run. If they come back, they delete their
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
-/// run it again.
+/// run it again. It also replaces a damaged partition of __transactions~state, whose nodes keep running.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.
@@ -64,6 +64,11 @@ impl RecoverPartitions {
         self.output
             .output
             .print(&lost, |lost| table(lost, &names))?;
+        if !lost.is_empty() {
+            write_stderr(
+                "a transaction that loses its part in these partitions is torn: its other appends and acks stay",
+            );
+        }
         if self.dry_run || lost.is_empty() {
             return Ok(());
         }
@@ -85,7 +90,7 @@ impl RecoverPartitions {
             ));
         }
         write_stderr(&format!(
-            "recovered {count}; remove the lost nodes with kelda cluster remove NODE --force"
+            "recovered {count}; remove any dead nodes with kelda cluster remove NODE --force"
         ));
         if lost.iter().any(|it| it.kept_end_offset.is_some()) {
             write_stderr(
@@ -104,7 +109,7 @@ fn ask(count: &str) -> Result<(), Failure> {
         ));
     }
     match confirmed(&format!(
-        "The lost nodes must not be running. Accept the loss, and recover {count}?"
+        "The silent nodes must not be running. Accept the loss, and recover {count}?"
     ))? {
         true => Ok(()),
         false => Err(Failure::failed("nothing was changed")),
@@ -151,11 +156,15 @@ fn table(lost: &[LostPartition], names: &NodeNames) -> String {
 }
 
 fn at_stake(lost: &LostPartition) -> String {
-    match (lost.topic == GROUPS_TOPIC, lost.survivor_id) {
-        (true, None) => "ALL its consumer groups".to_owned(),
-        (true, Some(_)) => "the newest changes of its consumer groups".to_owned(),
-        (false, None) => "ALL records".to_owned(),
-        (false, Some(_)) => {
+    match (lost.topic.as_str(), lost.survivor_id) {
+        (TRANSACTIONS_TOPIC, None) => "ALL its schedules and unfinished transactions".to_owned(),
+        (TRANSACTIONS_TOPIC, Some(_)) => {
+            "its newest transactions and changes of schedules".to_owned()
+        }
+        (GROUPS_TOPIC, None) => "ALL its consumer groups".to_owned(),
+        (GROUPS_TOPIC, Some(_)) => "the newest changes of its consumer groups".to_owned(),
+        (_, None) => "ALL records".to_owned(),
+        (_, Some(_)) => {
             let since = lost
                 .kept_append_time_ms
                 .map(|it| format!(", appended after {}", time(it)));

@@ -14,8 +14,8 @@ use crate::{
 ///
 /// JSON: damaged, lost, node_name, catalog_damaged, files [{path, problem}], partitions [{topic, partition, has_replica,
 /// log_start_offset, end_offset, records, damaged, ranges [{start_offset, end_offset, cause}], unplaced_records,
-/// unplaced_topic}], consumer_groups [{partition, has_replica, kept, lost}]. A range excludes its end_offset. Its cause is
-/// lost, unknown_end, lost_before or recoverable.
+/// unplaced_topic}], consumer_groups [{partition, has_replica, kept, lost}], transactions {may_tear, incomplete_partitions}.
+/// A range excludes its end_offset. Its cause is lost, unknown_end, lost_before or recoverable.
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(flatten)]

@@ -15,7 +15,7 @@ use kelda_server::{
     storage::Writers,
 };
 pub(super) use progress::Progress;
-pub(super) use view::{located, range};
+pub(super) use view::{located, range, transactions};
 
 use crate::{commands::broker, failure::Failure};
 

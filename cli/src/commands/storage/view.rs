@@ -1,7 +1,7 @@
 //! A report for people: a line for each problem, and a summary.
 
-use kelda_proto::GROUPS_TOPIC;
-use kelda_salvage::{Cause, GroupsReport, OffsetRange, Report};
+use kelda_proto::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use kelda_salvage::{Cause, GroupsReport, OffsetRange, Report, TransactionsReport};
 
 use crate::output::counted;
 
@@ -31,6 +31,7 @@ pub(super) fn text(report: &Report) -> String {
     }
     let tables = report.consumer_groups.iter();
     lines.extend(tables.map(|it| located(GROUPS_TOPIC, it.partition, &groups(it))));
+    lines.extend(transactions(&report.transactions));
     let partitions = report.partitions.iter();
     let readable: u64 = partitions.map(|it| it.records + it.unplaced_records).sum();
     let ranges = report.partitions.iter().flat_map(|it| &it.ranges);
@@ -48,6 +49,15 @@ pub(super) fn text(report: &Report) -> String {
         counted(readable, "readable record")
     ));
     lines.join("\n")
+}
+
+pub(crate) fn transactions(report: &TransactionsReport) -> impl Iterator<Item = String> {
+    const INCOMPLETE: &str = "its schedules may be missing or older";
+    const TORN: &str = "a new cluster from this data may have torn transactions: some of their appends and acks, without the others";
+    let homes = report.incomplete_partitions.iter();
+    homes
+        .map(|it| located(TRANSACTIONS_TOPIC, *it, INCOMPLETE))
+        .chain(report.may_tear.then(|| TORN.to_owned()))
 }
 
 pub(crate) fn located(topic: &str, partition: u32, problem: &str) -> String {

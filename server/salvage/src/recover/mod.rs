@@ -13,13 +13,17 @@ mod topics;
 use std::path::{Path, PathBuf};
 
 use kelda_machine::succession::successor_id;
-use kelda_proto::internal::v1::MachineKind;
+use kelda_proto::{
+    TRANSACTIONS_TOPIC,
+    internal::v1::{CatalogTopic, MachineKind},
+};
 use kelda_storage::{OpenError, Writers, read_marker, retire};
 pub use plan::{DirectoryPlan, GroupsPlan, Origin, PartitionPlan, Plan, Rewind, Risk};
 use topics::Topics;
 
 use crate::{
-    Error, Source,
+    Error, Source, TransactionsReport,
+    homes::Home,
     target::{Target, random},
 };
 
@@ -138,6 +142,10 @@ impl Recovery {
         }
         let import = groups::Import::new(&self.topics, &plan.partitions);
         for topic in tables {
+            if topic.name == TRANSACTIONS_TOPIC {
+                plan.transactions = self.homes(topic, target)?;
+                continue;
+            }
             for (number, placed) in (0..).zip(&topic.partitions) {
                 let replicas = self.topics.replicas(&self.sources, topic, placed)?;
                 plan.consumer_groups.push(GroupsPlan {
@@ -151,6 +159,29 @@ impl Recovery {
         plan.directories = self.sources.iter().map(DirectoryPlan::of).collect();
         plan.sum_up();
         Ok(plan)
+    }
+
+    fn homes(
+        &self,
+        topic: &CatalogTopic,
+        target: Option<&Target>,
+    ) -> Result<TransactionsReport, Error> {
+        let new_id = |id: u64| {
+            let old = self.topics.old.iter().find(|it| it.id == id)?;
+            Some(self.topics.new.topic(&old.name)?.id.0)
+        };
+        let mut incomplete_partitions = Vec::new();
+        for (number, placed) in (0..).zip(&topic.partitions) {
+            let replicas = self.topics.replicas(&self.sources, topic, placed)?;
+            let home = Home::read(replicas.ranked.iter().map(|it| &it.log))?;
+            incomplete_partitions.extend((!home.is_whole).then_some(number));
+            target.map_or(Ok(()), |it| home.write(it, placed, new_id))?;
+        }
+        // Nothing shows that the directories are of one moment.
+        Ok(TransactionsReport {
+            may_tear: true,
+            incomplete_partitions,
+        })
     }
 }
 

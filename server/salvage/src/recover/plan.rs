@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{FileReport, OffsetRange, Source};
+use crate::{FileReport, OffsetRange, Source, TransactionsReport};
 
 /// For the metadata, the write-ahead log, and the room that writing leaves free.
 const BASE_BYTES: u64 = 96 << 20;
@@ -28,6 +28,8 @@ pub struct Plan {
     pub partitions: Vec<PartitionPlan>,
     /// Every partition of `__groups`.
     pub consumer_groups: Vec<GroupsPlan>,
+    /// Transactions and schedules.
+    pub transactions: TransactionsReport,
 }
 
 /// An old directory.
@@ -144,6 +146,7 @@ impl Plan {
             || tables
                 .iter()
                 .any(|it| !it.lost.is_empty() || !it.rewinds.is_empty())
+            || !self.transactions.incomplete_partitions.is_empty()
             || !self.unnamed_topics.is_empty();
     }
 }

@@ -28,7 +28,8 @@ use crate::{
 /// nodes then join. Records keep their offsets, and topics get new ids. Once it has succeeded, no node starts on the old
 /// directories. The exit code is 6 if it has done its work, but something is known to be lost.
 ///
-/// JSON: lost, node_name, needed_bytes, directories, catalog, omitted_topics, unnamed_topics, partitions, consumer_groups.
+/// JSON: lost, node_name, needed_bytes, directories, catalog, omitted_topics, unnamed_topics, partitions, consumer_groups,
+/// transactions.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Data directory of each old node; join the directories of a node that has several with commas

@@ -4,7 +4,7 @@ use kelda_proto::GROUPS_TOPIC;
 use kelda_salvage::recover::{GroupsPlan, Origin, PartitionPlan, Plan, Risk};
 
 use crate::{
-    commands::storage::{located, range},
+    commands::storage::{located, range, transactions},
     output::{Table, counted},
     parse::{size, time},
 };
@@ -136,6 +136,7 @@ fn losses(plan: &Plan) -> Vec<String> {
         }
     }
     lines.extend(plan.consumer_groups.iter().flat_map(group_losses));
+    lines.extend(transactions(&plan.transactions));
     lines
 }
 
