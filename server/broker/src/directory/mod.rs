@@ -205,9 +205,10 @@ impl TopicHandle {
     pub(crate) fn partition(&self, number: PartitionNumber) -> Result<&Arc<Partition>, Error> {
         let topic = &self.topic.name;
         self.slot(number)?.as_ref().map_err(|reason| match reason {
-            NotOpen::Corrupt(_)
-                if !self.topic.has_records() && topic == kelda_proto::GROUPS_TOPIC =>
-            {
+            NotOpen::Corrupt(_) if topic == kelda_proto::TRANSACTIONS_TOPIC => {
+                crate::TransactionError::HomeDamaged { partition: number }.into()
+            }
+            NotOpen::Corrupt(_) if !self.topic.has_records() => {
                 Error::GroupsDamaged { partition: number }
             }
             NotOpen::Corrupt(damage) => Error::CorruptData {

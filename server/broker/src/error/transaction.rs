@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kelda_admission::reply::Reply;
-use kelda_proto::v1::ErrorReason;
+use kelda_proto::{TRANSACTIONS_TOPIC, v1::ErrorReason};
+use kelda_types::PartitionNumber;
 
 use super::Error;
 
@@ -32,6 +33,10 @@ pub enum TransactionError {
     TooManyKeys,
     #[error("there is no open Kafka transaction {id}: see kelda transaction list")]
     Unknown { id: String },
+    #[error(
+        "partition {partition} of topic {TRANSACTIONS_TOPIC} is damaged, so its transactions and schedules cannot go on: `kelda storage salvage` on the stopped node keeps the schedules that can be read (see docs/run/recovery.md); `kelda cluster recover-partitions --topic {TRANSACTIONS_TOPIC}` gives up what is damaged"
+    )]
+    HomeDamaged { partition: PartitionNumber },
 }
 
 fn advice(is_repeatable: bool) -> &'static str {
@@ -50,6 +55,7 @@ impl TransactionError {
             Self::TooLarge { .. } => ErrorReason::TransactionTooLarge,
             Self::TooManyKeys => ErrorReason::TooManyIdempotencyKeys,
             Self::Unknown { .. } => ErrorReason::UnknownTransaction,
+            Self::HomeDamaged { .. } => ErrorReason::CorruptData,
         }
     }
 
@@ -65,6 +71,9 @@ impl TransactionError {
             Self::TooLarge { limit, .. } => reply.with("limit", limit),
             Self::TooManyKeys => reply.with_quota("idempotency keys"),
             Self::Unknown { .. } => reply,
+            Self::HomeDamaged { partition } => reply
+                .with("topic", &TRANSACTIONS_TOPIC)
+                .with("partition", partition),
         }
     }
 }

@@ -54,6 +54,7 @@ pub(crate) struct Homes {
     lookup: Arc<TopicLookup>,
     router: Arc<Router>,
     topic: TableTopic,
+    topics: Arc<TopicAdmin>,
     next: AtomicU32,
 }
 
@@ -66,7 +67,8 @@ impl Homes {
         topics: Arc<TopicAdmin>,
     ) -> Self {
         Self {
-            topic: TableTopic::new(TRANSACTIONS_TOPIC, Arc::clone(&lookup), topics),
+            topic: TableTopic::new(TRANSACTIONS_TOPIC, Arc::clone(&lookup), Arc::clone(&topics)),
+            topics,
             next: AtomicU32::default(),
             lookup,
             router,
@@ -83,9 +85,23 @@ impl Homes {
 
     /// Makes a call that is safe to carry out twice.
     pub(crate) async fn call(&self, home: PartitionNumber, call: Call) -> Answered {
-        self.router
-            .call_leader(&(), &self.routed(home, call))
-            .await?
+        self.send(&self.routed(home, call)).await
+    }
+
+    /// Says so if the home has no leader because of damage: trying again does not help then.
+    fn send<'a>(&'a self, routed: &'a Routed) -> BoxFuture<'a, Answered> {
+        Box::pin(async move {
+            let sent = self.router.call_leader(&(), routed).await;
+            if let Err(Error::NoLeader { partition, .. }) = sent
+                && self
+                    .topics
+                    .is_beyond_repair(TRANSACTIONS_TOPIC, partition)
+                    .await
+            {
+                return Err(TransactionError::HomeDamaged { partition }.into());
+            }
+            sent?
+        })
     }
 
     /// Runs a transaction at most once. After any error but an unknown outcome, nothing has happened.
@@ -98,7 +114,7 @@ impl Homes {
             .as_ref()
             .map_or_else(|| self.nearest(), |key| home_of(&key.hash));
         let routed = self.routed(home, Call::Run(plan));
-        match self.router.call_leader(&(), &routed).await.flatten() {
+        match self.send(&routed).await {
             Ok(Some(Answer::Outcome(response))) => Ok(response),
             Err(error)
                 if error.reason() != ErrorReason::OutcomeUnknown

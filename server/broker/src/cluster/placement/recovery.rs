@@ -5,10 +5,11 @@
 use kelda_consensus::ChangeError;
 use kelda_machine::{
     catalog::{Catalog, Partition, Rejection, Topic, TopicRange},
-    recovery::assess,
+    recovery::{Loss, assess},
 };
 use kelda_proto::{
-    internal::v1::catalog_command::{Command, RecoverPartition},
+    TRANSACTIONS_TOPIC,
+    internal::v1::catalog_command::{Command, RecoverPartition, ResetPartition},
     v1,
 };
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
@@ -96,7 +97,10 @@ impl Placement {
         let node = loss
             .survivor_id
             .map(NodeId)
-            .or_else(|| survey.home_for(placed.group));
+            .or_else(|| survey.node_for(placed.group));
+        if node.is_none() && topic == TRANSACTIONS_TOPIC {
+            return self.reset_home(placed.group, request.partition).await;
+        }
         let node = node.ok_or(Error::NotEnoughNodes {
             replication_factor: 1,
             nodes: 0,
@@ -118,6 +122,18 @@ impl Placement {
         tracing::warn!(topic, partition = request.partition, %node, node_name = %self.name(node), empty, kept_end_offset = loss.kept_end_offset, "a partition was forced to go on without its majority: acknowledged writes may be lost");
         catalog::wait_for_version(&self.catalog, changed.version).await
     }
+
+    /// Every live node has a damaged replica, so the home starts over in a new Raft group. It has no offsets to keep.
+    async fn reset_home(&self, group: RaftGroupId, partition: i32) -> Result<(), Error> {
+        let reset = Command::ResetPartition(ResetPartition { group: group.0 });
+        let changed = catalog::commit(&self.catalog, reset).await?;
+        tracing::warn!(
+            topic = TRANSACTIONS_TOPIC,
+            partition,
+            "damaged partition was reset: its schedules are deleted, and its unfinished transactions may be torn"
+        );
+        catalog::wait_for_version(&self.catalog, changed.version).await
+    }
 }
 
 impl Survey {
@@ -125,7 +141,15 @@ impl Survey {
         let (name, number) = self.catalog.partition_of_group(id)?;
         let topic = self.catalog.topic(name)?;
         let (placed, replicas) = (topic.partition(number)?, self.replicas.get(&id)?);
-        let loss = assess(placed, &self.live, replicas)?;
+        let loss = assess(placed, &self.live, replicas).or_else(|| {
+            // Other partitions without a readable copy are left for a salvage. A home cannot wait: it holds locks in sound topics.
+            let is_ruined = placed.replicas.iter().all(|it| replicas.contains_key(it))
+                && replicas.values().all(|it| it.damaged && it.last.is_none());
+            (name == TRANSACTIONS_TOPIC && is_ruined).then(|| Loss {
+                lost: replicas.keys().copied().collect(),
+                survivor: None,
+            })
+        })?;
         let kept = loss
             .survivor
             .and_then(|node| replicas.get(&node))
@@ -143,7 +167,7 @@ impl Survey {
     }
 
     /// A node for a partition that starts empty. The balancer evens them out later.
-    fn home_for(&self, id: RaftGroupId) -> Option<NodeId> {
+    fn node_for(&self, id: RaftGroupId) -> Option<NodeId> {
         let replicas = self.replicas.get(&id)?;
         let sound = self
             .live
