@@ -10,20 +10,28 @@ use tonic_types::StatusExt as _;
 use super::{if_end, keyed, node, offsets, refused};
 use crate::fixtures::{append, appending, transact};
 
+/// Records that go where their keys say. Each has its index as key and value.
+fn spread(topic: &str, count: i32) -> v1::TransactAppend {
+    let records = (0..count).map(|it| v1::LogRecord {
+        key: Some(it.to_string().into()),
+        ..record(&it.to_string())
+    });
+    v1::TransactAppend {
+        partition: None,
+        records: records.collect(),
+        ..append(topic, 0, &[])
+    }
+}
+
 #[tokio::test]
 async fn each_append_hears_where_its_records_are() {
     let node = node().await;
     node.produce_values("a", &["before"]).await;
-    let records = (0..20).map(|it: i32| v1::LogRecord {
-        key: Some(it.to_string().into()),
-        ..record(&it.to_string())
-    });
-    let spread = v1::TransactAppend {
-        partition: None,
-        records: records.collect(),
-        ..append("b", 0, &[])
-    };
-    let request = appending([append("a", 0, &["x", "y"]), spread, append("a", 0, &["z"])]);
+    let request = appending([
+        append("a", 0, &["x", "y"]),
+        spread("b", 20),
+        append("a", 0, &["z"]),
+    ]);
     let response = transact(&node.channel, request).await.unwrap();
     assert_eq!(offsets(&response), [1, 0, 0, 3]);
     assert_eq!(node.values("a", 0, 1).await, ["x", "y", "z"]);
@@ -111,7 +119,14 @@ async fn a_transaction_may_reach_its_limits_but_not_pass_them() {
             ..Default::default()
         }
     };
-    for request in [many(1025), wide(257), acking(17, 1), acking(1, 20_001)] {
+    let scattered = keyed("k", appending(vec![spread("wide", 110); 1024]));
+    for request in [
+        scattered,
+        many(1025),
+        wide(257),
+        acking(17, 1),
+        acking(1, 20_001),
+    ] {
         refused(
             transact(&node.channel, request).await,
             ErrorReason::TransactionTooLarge,

@@ -68,4 +68,7 @@ async fn a_quota_takes_a_transaction_as_a_whole_and_refuses_the_next() {
         "appends[1]",
     );
     assert_eq!(node.values("a", 0, 0).await, ["x"]);
+    // A condition reads, so a quota on writes does not concern it.
+    let checking = if_end("b", 100, appending([append("a", 0, &["y"])]));
+    transact(&node.channel, checking).await.unwrap();
 }

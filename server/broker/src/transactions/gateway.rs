@@ -1,9 +1,6 @@
 //! Turns a client's request into a plan. Grants, limits, quotas and schemas are checked here, before anything is staged.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::BoxFuture;
 use kelda_admission::{Client, auth::Authorizer};
@@ -21,8 +18,9 @@ use tokio::task::coop::consume_budget;
 
 use super::{Homes, key};
 use crate::{
-    Acks, ConsumerGroups, Content, Error, Produce, Producer, Proof, Throttle, TransactionError,
-    Visibility, directory::lookup::TopicLookup, may, produce::shares::Shares, readiness::Readiness,
+    Acks, ConsumerGroups, Content, Cost, Error, Produce, Producer, Proof, Throttle,
+    TransactionError, Visibility, directory::lookup::TopicLookup, may, produce::shares::Shares,
+    readiness::Readiness,
 };
 
 /// The transactions of the cluster, as this node serves them.
@@ -64,11 +62,12 @@ impl Transactions {
         amend: impl FnOnce(&mut TransactionPlan) + Send,
     ) -> Result<TransactResponse, Error> {
         let permitted = self.permit(caller, request).await?;
-        let (key, permitted) = key::of(caller, permitted, salt, &self.lookup).await?;
+        let (key, permitted) = key::of(caller, permitted, salt).await?;
         let outcome = match (self.plan(caller, throttle, client, permitted).await, key) {
             (Ok(mut plan), key) => {
                 amend(&mut plan);
-                self.homes.run(TransactionPlan { key, ..plan }).await
+                plan.key = key.map(|it| key::widened(it, &plan, &self.lookup));
+                self.homes.run(plan).await
             }
             // An earlier attempt may have committed before the schema or the topic changed.
             (Err(error), Some(key)) if !error.retryable() => {
@@ -220,20 +219,18 @@ fn produce(append: TransactAppend) -> Result<Produce, Error> {
 /// Counts one request to each topic, and the records only when all have passed. Otherwise the first append of a large
 /// transaction would use up the quota that the second needs, at every attempt.
 fn admit(throttle: &Throttle, Permitted { appends, rest }: &Permitted) -> Result<(), Error> {
-    let mut topics = BTreeMap::new();
+    let mut topics = BTreeSet::new();
     for (index, append) in appends.iter().enumerate() {
-        topics.entry(&append.topic).or_insert(("appends", index));
+        if topics.insert(&append.topic) {
+            let admitted = throttle.admit_append(&append.topic, 0, false);
+            admitted.map_err(|it| at("appends", index)(throttle.refusal(it)))?;
+        }
     }
     for (index, condition) in rest.conditions.iter().enumerate() {
-        topics
-            .entry(&condition.topic)
-            .or_insert(("conditions", index));
-    }
-    for (topic, (list, index)) in topics {
-        let admitted = throttle.admit_append(topic, 0, false);
-        admitted
-            .map_err(|it| throttle.refusal(it))
-            .map_err(at(list, index))?;
+        if topics.insert(&condition.topic) {
+            let admitted = throttle.admit(&condition.topic, Cost::FirstRead);
+            admitted.map_err(at("conditions", index))?;
+        }
     }
     for append in appends {
         throttle.settle_append(&append.topic, Amount::default(), &append.content);

@@ -2,7 +2,7 @@
 
 use kelda_admission::auth::Authorizer;
 use kelda_proto::{
-    internal::v1::TransactionKey,
+    internal::v1::{TransactionKey, TransactionPlan},
     limits::{IDEMPOTENCY_KEY_BYTES_MAX, IDEMPOTENCY_WINDOW_MS},
 };
 use kelda_types::access::Principal;
@@ -24,7 +24,6 @@ pub(super) async fn of(
     caller: &Authorizer,
     request: Permitted,
     salt: &[u8],
-    lookup: &TopicLookup,
 ) -> Result<(Option<TransactionKey>, Permitted), Error> {
     let (key, appends) = (request.rest.idempotency_key.as_bytes(), &request.appends);
     if key.is_empty() {
@@ -46,7 +45,7 @@ pub(super) async fn of(
             .into(),
         fingerprint: 0,
         owner: hasher(&[principal]).finish()[0],
-        window_ms: window_ms(&request, lookup),
+        window_ms: IDEMPOTENCY_WINDOW_MS,
     };
     let is_large =
         appends.len() > INLINE_APPENDS_MAX || appends.iter().any(|it| takes_long(&it.content));
@@ -62,15 +61,19 @@ pub(super) async fn of(
     }
 }
 
-fn window_ms(request: &Permitted, lookup: &TopicLookup) -> i64 {
+/// Gives a key the longest window of the topics that get records. Before the plan is made, this node may not know a new topic.
+pub(super) fn widened(
+    key: TransactionKey,
+    plan: &TransactionPlan,
+    lookup: &TopicLookup,
+) -> TransactionKey {
     let directory = lookup.directory();
-    let topics = request
-        .appends
-        .iter()
-        .filter_map(|it| directory.topic(&it.topic).ok());
-    topics
+    let written = plan.partitions.iter().filter(|it| !it.batches.is_empty());
+    let window_ms = written
+        .filter_map(|it| directory.topic(&it.place.as_ref()?.topic).ok())
         .map(|it| it.config.idempotency_window_ms)
-        .fold(IDEMPOTENCY_WINDOW_MS, i64::max)
+        .fold(key.window_ms, i64::max);
+    TransactionKey { window_ms, ..key }
 }
 
 fn hasher(fields: &[&[u8]]) -> Hasher {

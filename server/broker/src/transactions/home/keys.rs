@@ -25,6 +25,10 @@ use crate::{Error, TransactionError, tenure::ASK_AGAIN};
 
 /// The row of an outcome has about so many bytes beside its results.
 const ROW_BYTES: usize = 128;
+/// A result grows by at most this for each of its partitions when it gets its offset and its append time.
+const GROWTH_BYTES: usize = 16;
+/// Largest outcome. One beyond the budget of a principal would be told to try again for ever.
+const OUTCOME_BYTES_MAX: usize = 2 << 20;
 /// Keys stay so much longer than their window, since the clock of the next leader may be ahead.
 const GRACE_MS: i64 = IDEMPOTENCY_WINDOW_MS / 4;
 /// Expired keys are deleted together, at most this often.
@@ -89,7 +93,13 @@ impl KeyStore {
 impl Claim {
     /// Takes the space for the outcome before anything is staged.
     pub(super) fn reserve(&mut self, appends: &[TransactAppendResult]) -> Result<(), Error> {
-        let (bytes, mut space) = (row_bytes(appends), self.tenure.keys.space.locked());
+        let acks: usize = appends.iter().map(|it| it.partitions.len()).sum();
+        let bytes = row_bytes(appends) + acks * GROWTH_BYTES;
+        if bytes > OUTCOME_BYTES_MAX {
+            let (what, limit) = ("bytes of results for an idempotency key", OUTCOME_BYTES_MAX);
+            return Err(TransactionError::TooLarge { what, limit }.into());
+        }
+        let mut space = self.tenure.keys.space.locked();
         if !space.has_room(self.key.owner, bytes) {
             return Err(TransactionError::TooManyKeys.into());
         }

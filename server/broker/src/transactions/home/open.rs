@@ -85,7 +85,10 @@ impl Drop for Open {
         };
         let mut running = tenure.running.locked();
         if running.abort(self.id) {
-            tenure.host.metrics.aborted.fetch_add(1, Relaxed);
+            // At the end of a tenure, the next one may adopt it.
+            if !tenure.ended.is_cancelled() {
+                tenure.host.metrics.aborted.fetch_add(1, Relaxed);
+            }
         } else if running.step(self.id).is_some() {
             // Nobody drives it any more, as after a panic. The next tenure finds out from the rows whether it has committed.
             tenure.ended.cancel();
