@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// How long one attempt waits for its answer.
-const ATTEMPT: Duration = Duration::from_secs(3);
+pub(crate) const ATTEMPT: Duration = Duration::from_secs(3);
 /// How long a client repeats a send.
 const GIVE_UP: Duration = Duration::from_secs(12);
 /// Most values of a send.
@@ -84,6 +84,23 @@ fn has_session(log: &ClientLog) -> bool {
     log.client().is_multiple_of(2)
 }
 
+/// The bytes of a batch with these values.
+pub(crate) fn part_of(values: &[Value], random: &mut Random) -> Part {
+    let mut text: String = values.iter().map(|value| format!("{value}\n")).collect();
+    // Some take several pages.
+    let padding = if random.chance(10) {
+        9000
+    } else {
+        random.below(200)
+    };
+    text.extend(std::iter::repeat_n('-', padding as usize));
+    let bytes = Bytes::from(text);
+    Part {
+        crc32c: crc32c(&bytes),
+        bytes,
+    }
+}
+
 /// A batch that can be sent several times.
 struct Batch {
     header: BatchHeader,
@@ -92,15 +109,6 @@ struct Batch {
 
 impl Batch {
     fn new(log: &ClientLog, sequence: i64, values: &[Value], random: &mut Random) -> Self {
-        let mut text: String = values.iter().map(|value| format!("{value}\n")).collect();
-        // Some take several pages.
-        let padding = if random.chance(10) {
-            9000
-        } else {
-            random.below(200)
-        };
-        text.extend(std::iter::repeat_n('-', padding as usize));
-        let bytes = Bytes::from(text);
         Self {
             header: BatchHeader {
                 record_count: values.len() as u32,
@@ -113,10 +121,7 @@ impl Batch {
                 }),
                 ..BatchHeader::default()
             },
-            part: Part {
-                crc32c: crc32c(&bytes),
-                bytes,
-            },
+            part: part_of(values, random),
         }
     }
 
@@ -282,7 +287,7 @@ pub(crate) async fn read(
         return Ok(batches);
     }
     let from = batches.last().map_or(offsets.start, |it| it.offsets.end);
-    let read = partition.store().read_batches(from, offsets.end, bytes_max);
+    let read = partition.read_batches(from, offsets.end, bytes_max);
     for BatchRead { row, part, .. } in read.await? {
         if crc32c(&part.bytes) != part.crc32c {
             world.violation(format!("damaged records are served at {}", row.base_offset));

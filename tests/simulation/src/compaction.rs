@@ -92,9 +92,7 @@ async fn finish_pass(partition: &PartitionGroup) -> Option<()> {
 }
 
 async fn appended(partition: &PartitionGroup, offset: Offset) -> Option<Source> {
-    let read = partition
-        .store()
-        .read_batches(offset, Offset(offset.0 + 1), 0);
+    let read = partition.read_batches(offset, Offset(offset.0 + 1), 0);
     let batch = read.await.ok()?.pop()?;
     let replaced = LogRecord {
         key: Some(Bytes::new()),

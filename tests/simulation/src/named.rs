@@ -104,6 +104,22 @@ fn compaction_loses_no_record_to_a_purge_or_a_snapshot() {
     assert!(outcomes.iter().any(|it| it.installs_cut > 0));
 }
 
+#[test]
+fn staged_records_outlast_purges_and_snapshots_and_show_only_when_published() {
+    let outcomes = Vec::from_iter((1..=10).map(|seed| holds(seed, Faults::Transactions)));
+    assert!(outcomes.iter().all(|it| it.counts.publishes > 0));
+    assert!(
+        outcomes
+            .iter()
+            .any(|it| it.counts.purges > 0 && it.counts.passes > 0)
+    );
+    assert!(
+        outcomes
+            .iter()
+            .any(|it| it.counts.purges > 0 && it.counts.passes == 0)
+    );
+}
+
 /// Seeds within which a planted mistake must be found.
 const SEEDS: u64 = 40;
 

@@ -255,17 +255,22 @@ async fn live(world: Arc<World>, life: Arc<Life>) {
         tokio::spawn(retain);
         let keep = keeper::keep_partition(Arc::clone(&world), Arc::clone(&life), placed.number);
         tokio::spawn(keep);
-        if let Some(open) = life.partition(placed.number).filter(|_| world.compacts()) {
+        if let Some(open) = life
+            .partition(placed.number)
+            .filter(|_| world.has_indirect_records())
+        {
             tokio::spawn(compaction::verify(
                 Arc::clone(&world),
                 Arc::clone(&life),
                 open.clone(),
             ));
-            tokio::spawn(compaction::compact(
-                Arc::clone(&world),
-                Arc::clone(&life),
-                open,
-            ));
+            if world.compacts() {
+                tokio::spawn(compaction::compact(
+                    Arc::clone(&world),
+                    Arc::clone(&life),
+                    open,
+                ));
+            }
         }
     }
     healing::replace_damaged(&world, &life, &partitions).await;

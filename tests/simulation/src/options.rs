@@ -39,6 +39,7 @@ impl Options {
             match (name.as_str(), value.as_str()) {
                 ("--faults", "mixed") => faults = Faults::Mixed,
                 ("--faults", "compaction") => faults = Faults::Compaction,
+                ("--faults", "transactions") => faults = Faults::Transactions,
                 ("--faults", "power") => faults = Faults::Power,
                 ("--faults", "sync") => faults = Faults::Sync,
                 ("--faults", "busy") => faults = Faults::Busy,

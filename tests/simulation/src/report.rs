@@ -95,6 +95,7 @@ impl Report {
             ("member_changes", self.sum(|it| it.counts.member_changes)),
             ("purges", self.sum(|it| it.counts.purges)),
             ("passes", self.sum(|it| it.counts.passes)),
+            ("publishes", self.sum(|it| it.counts.publishes)),
             ("installs_cut", self.sum(|it| it.installs_cut)),
             ("damaged_rows", self.sum(|it| it.counts.damaged_rows)),
             ("ruined_replicas", self.sum(|it| it.counts.ruined_replicas)),
@@ -123,6 +124,7 @@ impl Report {
         match self.faults {
             Faults::Mixed => "mixed",
             Faults::Compaction => "compaction",
+            Faults::Transactions => "transactions",
             Faults::Power => "power",
             Faults::Sync => "sync",
             Faults::Busy => "busy",

@@ -33,6 +33,7 @@ use crate::{
     node::{Life, TOPIC},
     panics,
     schedule::{Faults, Schedule},
+    transactions,
     watchdog::Watchdog,
     world::{Counts, Plan, World},
 };
@@ -124,7 +125,7 @@ async fn life_of_a_cluster(world: &Arc<World>) {
         | Faults::Rows
         | Faults::Storm => (3, 3),
         Faults::Large => (large::NODES, 3),
-        Faults::Mixed | Faults::Compaction => [
+        Faults::Mixed | Faults::Compaction | Faults::Transactions => [
             (1, 1),
             (3, 3),
             (3, 3),
@@ -139,7 +140,9 @@ async fn life_of_a_cluster(world: &Arc<World>) {
         return world.violation("no cluster was formed".to_owned());
     }
     let mut clients = Vec::new();
-    for salt in 0..4 {
+    // Without plain producers, a stage can be open in a partition that has no records.
+    let has_producers = !world.transacts() || random.chance(60);
+    for salt in (0..4).filter(|salt| has_producers || salt % 2 == 1) {
         let own = Random::new(world.seed.wrapping_mul(31) ^ (salt << 53));
         let pause_ms = 100 + random.below(500);
         // A producer and a consumer each.
@@ -149,6 +152,16 @@ async fn life_of_a_cluster(world: &Arc<World>) {
             0 => tokio::spawn(client::produce(world, partition, own, pause_ms)),
             _ => tokio::spawn(client::consume(world, partition, own, pause_ms)),
         });
+    }
+    if world.transacts() {
+        for open_ms in [300, 3000, 8000] {
+            let own = Random::new(world.seed.wrapping_mul(37) ^ (open_ms << 40));
+            clients.push(tokio::spawn(transactions::transact(
+                Arc::clone(world),
+                own,
+                open_ms,
+            )));
+        }
     }
     Schedule::new(world, Random::new(world.seed ^ (1 << 54)))
         .run(world.plan.faults)
@@ -186,7 +199,11 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
         return false;
     }
     // Other runs stay at the first version, with which their named seeds were found.
-    let protocol = if world.compacts() { PROTOCOL } else { 0 };
+    let protocol = if world.has_indirect_records() {
+        PROTOCOL
+    } else {
+        0
+    };
     for node in &all {
         let register = RegisterNode {
             name: format!("node{node}"),
@@ -196,7 +213,7 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
         };
         change(world, Command::RegisterNode(register)).await;
     }
-    if world.compacts() {
+    if world.has_indirect_records() {
         change(world, Command::RaiseProtocol(RaiseProtocol { protocol })).await;
     }
     for node in &all[1..] {
@@ -357,8 +374,11 @@ async fn dump(world: &World, life: &Life, partition: i32) -> Result<Dump, Error>
     };
     if let Some(partition) = life.partition(partition) {
         let PartitionView { log_start, end, .. } = partition.view();
+        if partition.view().stages.open > 0 {
+            world.violation(format!("{} has a stage that is left over", life.node));
+        }
         dump.start = number(log_start);
-        let from = if world.compacts() {
+        let from = if world.has_indirect_records() {
             log_start
         } else {
             Offset(0)

@@ -22,6 +22,8 @@ pub(crate) enum Faults {
     Mixed,
     /// The same, while the leaders compact their logs.
     Compaction,
+    /// The same, while transactions are open. Half of the runs compact.
+    Transactions,
     /// Power cuts of all nodes at once.
     Power,
     /// Syncs that fail, each with a restart on the same page cache, and a power cut soon after.
@@ -42,7 +44,13 @@ impl Faults {
     /// Partitions that a run with them has.
     pub(crate) fn partitions(self) -> i32 {
         match self {
-            Self::Mixed | Self::Compaction | Self::Power | Self::Sync | Self::Busy | Self::Far => 1,
+            Self::Mixed
+            | Self::Compaction
+            | Self::Transactions
+            | Self::Power
+            | Self::Sync
+            | Self::Busy
+            | Self::Far => 1,
             // Damage in one must not touch the other.
             Self::Rows => 2,
             // For each survivor several times as many as it may elect leaders for at a time.
@@ -102,7 +110,7 @@ impl Schedule {
                     return storm::strike(&self.world).await;
                 }
                 Faults::Large => return large::strike(&self.world).await,
-                Faults::Mixed | Faults::Compaction => self.something().await,
+                Faults::Mixed | Faults::Compaction | Faults::Transactions => self.something().await,
             }
         }
     }

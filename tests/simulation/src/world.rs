@@ -48,6 +48,8 @@ pub(crate) struct Counts {
     pub(crate) purges: u64,
     /// Passes of compaction that were finished.
     pub(crate) passes: u64,
+    /// Stages that were published.
+    pub(crate) publishes: u64,
     /// Rows that were damaged.
     pub(crate) damaged_rows: u64,
     /// Replicas whose volumes were ruined.
@@ -135,8 +137,11 @@ impl World {
         Arc::new(Self {
             seed,
             plan,
-            retains: matches!(plan.faults, Faults::Mixed | Faults::Compaction)
-                && random(1 << 55).chance(20),
+            retains: match plan.faults {
+                Faults::Mixed | Faults::Compaction => random(1 << 55).chance(20),
+                Faults::Transactions => random(1 << 55).chance(60),
+                _ => false,
+            },
             network: Network::new(trace.clone(), random(1 << 50), turns.clone()),
             turns,
             trace,
@@ -153,12 +158,21 @@ impl World {
     }
 
     pub(crate) fn compacts(&self) -> bool {
-        self.plan.faults == Faults::Compaction
+        self.plan.faults == Faults::Compaction || self.transacts() && self.seed.is_multiple_of(2)
+    }
+
+    pub(crate) fn transacts(&self) -> bool {
+        self.plan.faults == Faults::Transactions
+    }
+
+    /// Whether some records are in other entries than those that gave them their offsets. That needs protocol version 3.
+    pub(crate) fn has_indirect_records(&self) -> bool {
+        self.compacts() || self.transacts()
     }
 
     /// Whether logs lose their front, so that a late replica needs a snapshot.
     pub(crate) fn purges(&self) -> bool {
-        self.retains || self.compacts()
+        self.retains || self.has_indirect_records()
     }
 
     pub(crate) fn invariants(&self) -> MutexGuard<'_, Invariants> {
