@@ -17,14 +17,14 @@ T ?=
 S ?=
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka" or "kill-leader wipe": see tests/chaos/main.rs.
+# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka", "transactions" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
 # The commit of a new release, for `make record-release`.
 COMMIT ?=
 
 # Seconds that each fuzz target runs.
 export FUZZ_SECONDS ?= 10
-# How many seeds the simulation runs, with which faults (mixed, power, busy, far, rows, storm or large), and from which seed on.
+# How many seeds the simulation runs, with which faults (mixed, compaction, transactions, power, busy, far, rows, storm or large), and from which seed on.
 export SEEDS ?= 50
 export FAULTS ?= mixed
 export FROM ?= 1

@@ -97,6 +97,13 @@ COMPARISONS = (
         },
     ),
     Case(
+        "transactions",
+        "`Transact` through Kelda's Go library, beside Kafka's transactions through franz-go, with values of 1 KiB and "
+        "an fsync before each ack. [README.md](README.md#transactions) has the method.",
+        also=".",
+        systems=("Kelda", "Kafka", "earlier build"),
+    ),
+    Case(
         "regression",
         "The figures that tuning must not make worse, in turns with an earlier broker under the same client. A gain "
         "above 1 is an improvement. The node is killed right after a write to each partition.",
@@ -393,6 +400,14 @@ FAULTS = (
         "a recovery includes a session of 4 s, a lease of 1.5 s, or the wait for a "
         "producer. Members ask for a record every 50 ms, so no gap is shorter.",
         grids=(r"^(?P<row>.+?): (?P<column>(?!longest gap).+) \[",),
+    ),
+    Case(
+        "chaos-transactions",
+        "Faults in three nodes during transfers between accounts, ordered appends, and a pipeline of two queues and a "
+        "log. The faults from `kill-home` on hit single transactions at chosen steps. A violation is an aborted read, "
+        "a torn or doubled transaction, a cycle, a wrong sum, an input without exactly one result, or a stage that is "
+        "left over. The clients compete, and some send false conditions, so many calls are refused.",
+        grids=(BY_COLON,),
     ),
     Case(
         "simulation",

@@ -113,6 +113,8 @@ def parse(case: str, whole: Json) -> Result:
         return Result([whole], _chaos(whole))
     if case == "chaos-kafka":
         return Result([whole], _chaos_kafka(whole))
+    if case == "chaos-transactions":
+        return Result([whole], _chaos_transactions(whole))
     if case == "chaos-groups":
         return Result([whole], _chaos_groups(whole))
     if case in ("simulation", "simulation-large"):
@@ -177,6 +179,12 @@ def _chaos_kafka(whole: Json) -> list[Figure]:
     gaps = {kind["fault"]: kind["gap_seconds"]["max"] for kind in whole["kinds"]}
     goal = _at_most(KAFKA_GAP_SECONDS_MAX)
     return counts + [Figure(f"{fault}: longest gap", "s", gap, goal) for fault, gap in gaps.items() if gap is not None]
+
+
+def _chaos_transactions(whole: Json) -> list[Figure]:
+    figures = [Figure("violations", "", len(whole["faults"]), _at_most(0))]
+    counts = ("rounds", "committed", "refused", "unknown")
+    return figures + [Figure(f"{kind['fault']}: {name}", "", kind[name]) for kind in whole["kinds"] for name in counts]
 
 
 def _chaos_groups(whole: Json) -> list[Figure]:

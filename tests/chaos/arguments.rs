@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 
-use support::{faults::Kind, group_faults::Kind as GroupKind};
+use support::{
+    faults::Kind, group_faults::Kind as GroupKind, transaction_faults::Kind as TransactionKind,
+};
 
 /// The clients of a run. Each choice has a report of its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,7 @@ pub(crate) struct Arguments {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) kafka_kinds: Vec<Kind>,
     pub(crate) group_kinds: Vec<GroupKind>,
+    pub(crate) transaction_kinds: Vec<TransactionKind>,
     /// Where the report goes.
     pub(crate) results: PathBuf,
     /// As they were given.
@@ -35,6 +38,7 @@ impl Arguments {
             kinds: Vec::new(),
             kafka_kinds: Vec::new(),
             group_kinds: Vec::new(),
+            transaction_kinds: Vec::new(),
             results: PathBuf::from("bench/results"),
             given: given.join(" "),
             scale: 1.0,
@@ -53,6 +57,10 @@ impl Arguments {
                 "groups" => arguments.group_kinds.extend(GroupKind::ALL),
                 "kafka" => arguments.kafka_kinds.extend(Kind::WITH_KAFKA),
                 name if name.starts_with("kafka-") => arguments.kafka_kinds.push(kafka_kind(name)?),
+                "transactions" => arguments.transaction_kinds.extend(TransactionKind::ALL),
+                name if name.starts_with("transactions-") => {
+                    arguments.transaction_kinds.push(transaction_kind(name)?);
+                }
                 name => match GroupKind::ALL.into_iter().find(|kind| kind.name() == name) {
                     Some(kind) => arguments.group_kinds.push(kind),
                     None => arguments.kinds.push(kind(name)?),
@@ -62,7 +70,9 @@ impl Arguments {
         if arguments.kinds.is_empty()
             && arguments.group_kinds.is_empty()
             && arguments.kafka_kinds.is_empty()
+            && arguments.transaction_kinds.is_empty()
         {
+            arguments.transaction_kinds = TransactionKind::ALL.to_vec();
             arguments.kafka_kinds = Kind::WITH_KAFKA.to_vec();
             arguments.group_kinds = GroupKind::ALL.to_vec();
             arguments.kinds = Kind::ALL.to_vec();
@@ -95,6 +105,13 @@ fn kafka_kind(name: &str) -> anyhow::Result<Kind> {
     let names = Kind::WITH_KAFKA.map(Kind::name).join(", ");
     let kind = Kind::WITH_KAFKA.into_iter().find(is_named);
     kind.with_context(|| format!("{name} is no kind of fault: kafka- goes before {names}"))
+}
+
+fn transaction_kind(name: &str) -> anyhow::Result<TransactionKind> {
+    let is_named = |kind: &TransactionKind| name.strip_prefix("transactions-") == Some(kind.name());
+    let names = TransactionKind::ALL.map(TransactionKind::name).join(", ");
+    let kind = TransactionKind::ALL.into_iter().find(is_named);
+    kind.with_context(|| format!("{name} is no kind of fault: transactions- goes before {names}"))
 }
 
 fn kind(name: &str) -> anyhow::Result<Kind> {

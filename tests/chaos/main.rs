@@ -4,6 +4,7 @@
 //! they say, times the factor. Exit code 1 means that something was lost, or that a fault was never really there.
 //! The word `groups` stands for all faults of consumer groups, which have a report of their own.
 //! So has `kafka`, which adds Kafka's clients to the load and needs Go; `kafka-KIND` is one of its faults.
+//! `transactions` and `transactions-KIND` do the same for the faults of transactions.
 
 /// As the benchmarks describe it.
 #[path = "../../bench/src/machine.rs"]
@@ -13,6 +14,7 @@ mod arguments;
 mod groups;
 mod report;
 mod tally;
+mod transactions;
 
 use std::{panic::AssertUnwindSafe, process::ExitCode, time::Instant};
 
@@ -35,6 +37,8 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse(std::env::args().skip(1))?;
     let machine = machine::describe(&std::env::temp_dir())?;
     let groups_hold = arguments.group_kinds.is_empty() || groups::run(&machine, &arguments)?;
+    let transactions_hold =
+        arguments.transaction_kinds.is_empty() || transactions::run(&machine, &arguments).await?;
     let mut logs_hold = true;
     for (clients, kinds) in [
         (Clients::Grpc, &arguments.kinds),
@@ -51,7 +55,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         }
         logs_hold &= report.faults().is_empty();
     }
-    Ok(if groups_hold && logs_hold {
+    Ok(if groups_hold && transactions_hold && logs_hold {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

@@ -21,6 +21,8 @@ pub mod refusals;
 pub mod releases;
 pub mod rot;
 pub mod secure;
+pub mod transaction_faults;
+pub mod transcript;
 pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

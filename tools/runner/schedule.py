@@ -21,7 +21,16 @@ SKIPPED = "\nskipped: "
 # Most tests need a small part of a core, and take one slot.
 SLOTS_PER_CORE = 4
 # The tests with this in their path put nodes under load. They take more slots, and start first.
-HEAVY = ("beside::", "cancelled::", "crashes::killed::", "moving::", "quiet::", "storage_files::", "survival::")
+HEAVY = (
+    "beside::",
+    "cancelled::",
+    "crashes::killed::",
+    "faults::transfers_",
+    "moving::",
+    "quiet::",
+    "storage_files::",
+    "survival::",
+)
 HEAVY_SLOTS = 2
 # Linux allows a process this many open files by default, and macOS only 256.
 OPEN_FILES_MIN = 1024

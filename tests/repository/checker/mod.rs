@@ -10,3 +10,4 @@ mod places;
 mod planted;
 mod recording;
 mod script;
+mod transactions;

@@ -12,7 +12,7 @@ use kelda_proto::{
     },
 };
 use prost::Message as _;
-use tonic::Request;
+use tonic::{Request, transport::Channel};
 
 use super::{Cluster, Node, workload};
 use crate::wait::eventually;
@@ -105,21 +105,13 @@ impl Cluster {
             time_ms: 0,
             command: Some(command.clone()),
         };
-        let mut request = Request::new(ChangeCatalogRequest {
-            command: command.encode_to_vec().into(),
-        });
-        let id = id.to_string();
-        for (name, value) in [
-            ("kelda-cluster", &node.cluster_id()),
-            ("kelda-age", &"0".to_owned()),
-            ("kelda-from", &id),
-            ("kelda-to", &id),
-        ] {
-            let value = value.parse().expect("text of headers");
-            request.metadata_mut().insert(name, value);
-        }
-        let address = node.peer_address().expect("it has one");
-        let mut service = PeerServiceClient::new(workload::channel(address));
+        let request = node.peer_request(
+            id,
+            ChangeCatalogRequest {
+                command: command.encode_to_vec().into(),
+            },
+        );
+        let mut service = node.peer_service();
         let answer = service.change_catalog(request).await.ok()?.into_inner();
         // Carried out before, by an attempt whose answer was lost, is refused now; tests make no other mistakes.
         (!answer.not_leader && !answer.indefinite).then_some(())
@@ -127,6 +119,27 @@ impl Cluster {
 }
 
 impl Node {
+    /// The service that other nodes call.
+    pub fn peer_service(&self) -> PeerServiceClient<Channel> {
+        PeerServiceClient::new(workload::channel(self.peer_address().expect("it has one")))
+    }
+
+    /// A request to that service. `id` is the node's own.
+    pub fn peer_request<T>(&self, id: u64, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let id = id.to_string();
+        for (name, value) in [
+            ("kelda-cluster", &self.cluster_id()),
+            ("kelda-age", &"0".to_owned()),
+            ("kelda-from", &id),
+            ("kelda-to", &id),
+        ] {
+            let value = value.parse().expect("text of headers");
+            request.metadata_mut().insert(name, value);
+        }
+        request
+    }
+
     /// How many replicas it has deleted since it was first started.
     pub fn replicas_deleted(&self) -> usize {
         self.log().matches(DELETED).count()
