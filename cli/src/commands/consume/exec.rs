@@ -4,16 +4,17 @@ use std::{
     ffi::OsStr,
     io,
     os::unix::{ffi::OsStrExt as _, process::ExitStatusExt as _},
-    process::{Command, ExitStatus},
+    process::{Command, ExitStatus, Stdio},
     time::Duration,
 };
 
-use kelda_client::{Job, JobContext, Verdict};
+use kelda_client::{Job, JobContext, Output, Verdict};
 use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
 use super::{
     group::{Ack, GroupOptions},
+    outputs::OutputTopic,
     startable::{self, Startable},
     view::cause_name,
     watchdog::Watchdog,
@@ -33,6 +34,7 @@ pub(super) struct Exec {
     time_limit: Duration,
     attempts: Attempts,
     startable: Startable,
+    output: Option<OutputTopic>,
     watchdog: Watchdog,
 }
 
@@ -42,6 +44,7 @@ impl Exec {
         options: &GroupOptions,
         membership: &Membership,
         attempts: Attempts,
+        output: Option<OutputTopic>,
     ) -> io::Result<Self> {
         Ok(Self {
             command: command.to_owned(),
@@ -50,6 +53,7 @@ impl Exec {
             time_limit: options.exec_time_limit(membership),
             attempts,
             startable: Startable::default(),
+            output,
             watchdog: Watchdog::start()?,
         })
     }
@@ -61,30 +65,43 @@ impl Exec {
         context: &JobContext,
         input: Vec<u8>,
         control: &Control,
-    ) -> io::Result<Verdict> {
-        let mut running = self
-            .watchdog
-            .run(&self.command, input, |it| export(it, job, context))?;
+    ) -> io::Result<Result<Vec<Output>, Verdict>> {
+        let mut running = self.watchdog.run(&self.command, input, |shell| {
+            export(shell, job, context);
+            if self.output.is_some() {
+                shell.stdout(Stdio::piped());
+            }
+        })?;
         let ended = tokio::select! {
             // They only wait. A command that has ended keeps its result.
             biased;
-            status = running.wait() => Ok(status?),
+            ended = running.wait() => Ok(ended?),
             () = control.killed() => Err(Verdict::Stop),
             _ = context.lost() => Err(Verdict::nack("a kill, since another member may have its records")),
             () = sleep(self.time_limit) => Err(Verdict::nack(format!("a kill after --exec-timeout {:?}", self.time_limit))),
         };
-        let verdict = match ended {
-            Ok(status) => {
+        let result = match ended {
+            Ok((status, printed)) => {
                 drop(running);
-                self.judge(status, job, context).await?
+                let outputs = match &self.output {
+                    Some(topic) => topic.records(job, &printed),
+                    None => Ok(Vec::new()),
+                };
+                match self.judge(status, job, context).await? {
+                    Verdict::Ack => outputs,
+                    // A command that prints too much dies of its closed pipe, which does not tell the cause.
+                    verdict => outputs.and(Err(verdict)),
+                }
             }
             Err(verdict) => {
                 running.kill().await;
-                verdict
+                Err(verdict)
             }
         };
-        self.attempts.note(job, context, &verdict).await;
-        Ok(verdict)
+        if let Err(verdict) = &result {
+            self.attempts.note(job, context, verdict).await;
+        }
+        Ok(result)
     }
 
     async fn judge(

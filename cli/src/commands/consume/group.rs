@@ -45,7 +45,7 @@ pub(super) struct GroupOptions {
     pub(super) ack: Option<Ack>,
     /// Give a command up to this many records of one partition; after a failure, a queue retries them one by one [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    batch: Option<u16>,
+    pub(super) batch: Option<u16>,
     /// Run up to this many commands at a time; the order of the mode still holds [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=256))]
     concurrency: Option<u16>,

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use kelda_client::{Job, JobContext, Verdict};
+use kelda_client::{Job, JobContext, Output, Verdict};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -33,22 +33,24 @@ impl Handler {
         }
     }
 
-    pub(super) async fn handle(self: Arc<Self>, job: Job, context: JobContext) -> Verdict {
+    /// Returns the outputs of a job that is done, and otherwise its verdict.
+    pub(super) async fn handle(
+        self: Arc<Self>,
+        job: Job,
+        context: JobContext,
+    ) -> Result<Vec<Output>, Verdict> {
         let text = self.text(&job, &context);
-        let text = match self.control.with_schema(&context, text).await {
-            Ok(text) => text,
-            Err(verdict) => return verdict,
-        };
+        let text = self.control.with_schema(&context, text).await?;
         let Some(exec) = &self.exec else {
             return match print(text).await {
-                Ok(()) => Verdict::Ack,
+                Ok(()) => Ok(Vec::new()),
                 // Like `head`, which has what it wanted.
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => Verdict::Stop,
-                Err(error) => self.control.stop(error, "cannot write to standard output"),
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(Verdict::Stop),
+                Err(error) => Err(self.control.stop(error, "cannot write to standard output")),
             };
         };
-        let verdict = exec.run(&job, &context, text, &self.control).await;
-        verdict.unwrap_or_else(|error| self.control.stop(error, "cannot run the command"))
+        let result = exec.run(&job, &context, text, &self.control).await;
+        result.map_err(|error| self.control.stop(error, "cannot run the command"))?
     }
 
     async fn text(&self, job: &Job, context: &JobContext) -> Result<Vec<u8>, Failure> {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use kelda_client::Client;
+use futures::FutureExt as _;
+use kelda_client::{Client, Verdict};
 use kelda_proto::v1::SubscribeHello;
 
-use super::{Consume, Form, decoder::Decoder, exec::Exec, handler::Handler};
+use super::{Consume, Form, decoder::Decoder, exec::Exec, handler::Handler, outputs::OutputTopic};
 use crate::{
     commands::worker::{Attempts, Work, Worker},
     failure::Failure,
@@ -18,12 +19,17 @@ impl Consume {
         group: &str,
         form: Form,
         decoder: Decoder,
+        output: Option<OutputTopic>,
         outlasts_refusals: bool,
     ) -> Result<(), Failure> {
+        if let Some(output) = &output {
+            Box::pin(output.check(client)).await?;
+        }
+        let transforms = output.is_some();
         let attempts = Attempts::new(client.groups(), group);
         let exec = self.member.exec.as_deref();
         let exec = exec
-            .map(|command| Exec::new(command, &self.member, &self.membership, attempts))
+            .map(|command| Exec::new(command, &self.member, &self.membership, attempts, output))
             .transpose()
             .map_err(|error| Failure::from(error).context("cannot run the command"))?;
         let worker = Worker {
@@ -41,6 +47,10 @@ impl Consume {
         };
         let handler = Arc::new(Handler::new(form, decoder, exec));
         let handle = |job, context| Arc::clone(&handler).handle(job, context);
+        if transforms {
+            return Box::pin(worker.transform(&handler.control, handle)).await;
+        }
+        let handle = |job, context| handle(job, context).map(|it| it.err().unwrap_or(Verdict::Ack));
         Box::pin(worker.run(&handler.control, handle)).await
     }
 }

@@ -7,6 +7,7 @@ mod group;
 mod handler;
 mod last;
 mod member;
+mod outputs;
 mod startable;
 pub(super) mod view;
 mod watchdog;
@@ -30,6 +31,7 @@ use self::{
     decoder::{Decoder, ValueOptions, Version},
     form::Form,
     group::GroupOptions,
+    outputs::OutputOptions,
     writer::Writer,
 };
 use crate::{
@@ -41,7 +43,7 @@ use crate::{
     },
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
-    output::{OutputOption, closed_stdout, write_stderr},
+    output::{Output, closed_stdout, write_stderr},
     parse::{
         format::{Format, Located},
         start::start,
@@ -52,7 +54,8 @@ const EXAMPLES: &str = "\
 Examples:
   kelda consume orders --last 10 --follow
   kelda consume orders --from 10m --filter 'value.total > 100' -o json
-  kelda consume orders --group billing --mode queue --follow --exec ./bill.sh";
+  kelda consume orders --group billing --mode queue --follow --exec ./bill.sh
+  kelda consume orders --group pricing --mode queue --exec ./price.sh --output invoices";
 
 /// Read records of a topic; by default, all that it holds
 ///
@@ -113,7 +116,7 @@ pub(crate) struct Consume {
     #[arg(long, value_name = "ID")]
     topic_id: Option<u64>,
     #[command(flatten)]
-    output: OutputOption,
+    output: OutputOptions,
     #[command(flatten)]
     member: GroupOptions,
     #[command(flatten)]
@@ -134,7 +137,8 @@ enum OutOfRange {
 
 impl Consume {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        let form = self.form()?;
+        let (output, output_topic) = self.output.resolve(&self.member)?;
+        let form = self.form(output)?;
         if let Some(group) = self.member.group.as_ref().filter(|_| self.skip_damaged) {
             let message = format!(
                 "--skip-damaged is a setting of the whole consumer group: run kelda group alter {group} --skip-damaged"
@@ -157,7 +161,8 @@ impl Consume {
                 );
             }
             let outlasts = self.follow && !options.is_timeout_given;
-            return Box::pin(self.run_member(&client, group, form, decoder, outlasts)).await;
+            let member = self.run_member(&client, group, form, decoder, output_topic, outlasts);
+            return Box::pin(member).await;
         }
         let mut consumer = Box::pin(self.open(&client)).await.map_err(with_advice)?;
         let mut writer = Writer::new();
@@ -186,10 +191,9 @@ impl Consume {
         client.consume(request).await
     }
 
-    fn form(&self) -> Result<Form, Failure> {
+    fn form(&self, output: Output) -> Result<Form, Failure> {
         let for_terminal = self.member.exec.is_none() && io::stdout().is_terminal();
-        let (output, format) = (self.output.output, self.format.clone());
-        Form::new(output, format, Format::default(), for_terminal)
+        Form::new(output, self.format.clone(), Format::default(), for_terminal)
     }
 
     fn request(&self) -> ConsumeRequest {

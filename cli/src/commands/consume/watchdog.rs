@@ -4,17 +4,21 @@
 //! process knows the running commands, and kills them when its input ends.
 
 use std::{
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     os::unix::process::CommandExt as _,
-    process::{ChildStdin, Command, ExitStatus, Stdio},
+    process::{Child, ChildStdin, Command, ExitStatus, Stdio},
+    thread,
     time::Duration,
 };
 
+use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     task::{JoinHandle, spawn_blocking},
     time::timeout,
 };
+
+use super::outputs::PRINTED_BYTES_MAX;
 
 /// Reads lines of a verb and a process id. It follows children too, since tools such as `timeout` leave the process group.
 const SCRIPT: &str = r#"
@@ -47,7 +51,7 @@ pub(super) struct Watchdog(ChildStdin);
 pub(super) struct Running<'a> {
     watchdog: &'a Watchdog,
     leader: Pid,
-    status: JoinHandle<io::Result<ExitStatus>>,
+    status: JoinHandle<io::Result<(ExitStatus, Bytes)>>,
 }
 
 impl Watchdog {
@@ -75,12 +79,8 @@ impl Watchdog {
             io::Error::other("its watchdog process has ended: start the worker again")
         })?;
         let status = spawn_blocking(move || {
-            let stdin = child.stdin.as_mut().expect("it is piped");
-            // A command need not read its input.
-            let _ = stdin
-                .write_all(b"\n")
-                .and_then(|()| stdin.write_all(&input));
-            child.wait()
+            let printed = exchange(&mut child, &input);
+            Ok((child.wait()?, printed?))
         });
         Ok(Running {
             watchdog: self,
@@ -95,8 +95,8 @@ impl Watchdog {
 }
 
 impl Running<'_> {
-    /// Safe to cancel.
-    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
+    /// Returns its status, and its standard output if that is piped. Safe to cancel.
+    pub(super) async fn wait(&mut self) -> io::Result<(ExitStatus, Bytes)> {
         (&mut self.status).await?
     }
 
@@ -120,6 +120,26 @@ impl Drop for Running<'_> {
         // If the watchdog has ended, the next command reports that.
         let _ = self.watchdog.tell("remove", self.leader);
     }
+}
+
+/// Writes the input, and reads piped output up to one byte beyond its limit.
+fn exchange(child: &mut Child, input: &[u8]) -> io::Result<Bytes> {
+    let mut stdin = child.stdin.take().expect("it is piped");
+    let mut feed = move || {
+        // A command need not read its input.
+        let _ = stdin.write_all(b"\n").and_then(|()| stdin.write_all(input));
+    };
+    let mut printed = Vec::new();
+    match child.stdout.take() {
+        // Both at once, since a filter reads no further while its output is full.
+        Some(stdout) => thread::scope(|scope| {
+            thread::Builder::new().spawn_scoped(scope, feed)?;
+            let mut limited = stdout.take(PRINTED_BYTES_MAX as u64 + 1);
+            limited.read_to_end(&mut printed).map(drop)
+        })?,
+        None => feed(),
+    }
+    Ok(printed.into())
 }
 
 fn shell(script: &str) -> Command {

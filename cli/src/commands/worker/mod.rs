@@ -10,11 +10,14 @@ use std::{
     cell::Cell,
     collections::HashMap,
     io,
+    pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use kelda_client::{Client, Job, JobContext, MemberOptions, Notice, Verdict};
+use kelda_client::{
+    Client, Error, Job, JobContext, Member, MemberOptions, Notice, Output, Verdict,
+};
 use kelda_proto::v1::{ErrorReason, StallReason, SubscribeHello};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -38,6 +41,8 @@ const NOTE_PAUSE: Duration = Duration::from_secs(60);
 const NOTES_MAX: usize = 100;
 /// How long the member may take to return the records of killed handlers, and to leave.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
+
+type Shutdown<'a> = Pin<&'a mut dyn Future<Output = ()>>;
 
 pub(crate) struct Worker<'a> {
     pub(crate) client: &'a Client,
@@ -67,6 +72,31 @@ impl Worker<'_> {
     where
         F: Future<Output = Verdict> + Send + 'static,
     {
+        let run =
+            async |member: Member, shutdown: Shutdown<'_>| member.run_with(handler, shutdown).await;
+        self.supervise(control, run).await
+    }
+
+    /// As [`Worker::run`], for a handler whose outputs are committed with its records.
+    pub(crate) async fn transform<F>(
+        self,
+        control: &Control,
+        handler: impl FnMut(Job, JobContext) -> F,
+    ) -> Result<(), Failure>
+    where
+        F: Future<Output = Result<Vec<Output>, Verdict>> + Send + 'static,
+    {
+        let run = async |member: Member, shutdown: Shutdown<'_>| {
+            member.transform(handler, shutdown).await
+        };
+        self.supervise(control, run).await
+    }
+
+    async fn supervise(
+        self,
+        control: &Control,
+        run: impl AsyncFnOnce(Member, Shutdown<'_>) -> Result<(), Error>,
+    ) -> Result<(), Failure> {
         let (client, follows, work) = (self.client, self.follows, self.work);
         let (group, topics) = (self.hello.group.clone(), self.hello.topics.clone());
         for topic in topics.iter().flat_map(|it| &it.names) {
@@ -99,7 +129,8 @@ impl Worker<'_> {
         if !follows {
             member = member.reconnect_timeout(client.options().call_timeout);
         }
-        let member = member.run_with(handler, shutdown);
+        let shutdown: Shutdown<'_> = pin!(shutdown);
+        let member = run(member, shutdown);
         let killed = async {
             two_signals(&signalled, &is_interrupted, work).await?;
             if !prints {
@@ -117,7 +148,7 @@ impl Worker<'_> {
         if is_interrupted.get() {
             return Err(Failure::new(Exit::Interrupted, "interrupted"));
         }
-        outcome.into_inner()
+        outcome.replace(Ok(()))
     }
 }
 

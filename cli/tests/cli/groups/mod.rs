@@ -6,6 +6,7 @@ mod declared;
 mod losses;
 mod members;
 mod operators;
+mod outputs;
 mod reset_partition;
 
 use serde_json::Value;
