@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn each_producer_gets_its_own_id_and_transactions_are_refused() {
+async fn each_producer_gets_its_own_id_and_an_empty_transactional_id_is_refused() {
     let (_node, mut kafka) = node().await;
     let mut request = InitProducerIdRequest::default();
     let (one, other) = (
@@ -12,9 +12,10 @@ async fn each_producer_gets_its_own_id_and_transactions_are_refused() {
     );
     assert_eq!((one.error_code, one.producer_epoch), (ErrorCode::NONE, 0));
     assert!(one.producer_id >= 0 && one.producer_id != other.producer_id);
-    request.transactional_id = Some("payments".to_owned());
+    request.transactional_id = Some(String::new());
+    request.transaction_timeout_ms = 60_000;
     let code = kafka.call(request).await.error_code;
-    assert_eq!(code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    assert_eq!(code, ErrorCode::INVALID_REQUEST);
 }
 
 #[tokio::test]

@@ -33,6 +33,10 @@ pub(super) fn row(api: Api) -> (Option<Operation>, Option<Operation>, &'static s
             (None, Some(Consume), "UNKNOWN_MEMBER_ID")
         }
         Api::OffsetCommit => (Some(Consume), Some(Consume), "NONE"),
+        Api::AddPartitionsToTxn => (Some(Produce), None, "INVALID_PRODUCER_ID_MAPPING"),
+        Api::AddOffsetsToTxn => (None, Some(Consume), "INVALID_PRODUCER_ID_MAPPING"),
+        Api::TxnOffsetCommit => (Some(Consume), Some(Consume), "INVALID_PRODUCER_ID_MAPPING"),
+        Api::EndTxn => (None, None, "INVALID_PRODUCER_ID_MAPPING"),
         Api::OffsetFetch => (Some(Describe), Some(Describe), "NONE"),
         Api::OffsetDelete => (Some(Describe), Some(Manage), "NONE"),
         Api::DeleteGroups => (None, Some(Manage), "NONE"),

@@ -69,6 +69,14 @@ pub(super) fn request(api: Api, topic: &str, group: &str) -> Request {
             name: name, partitions: vec![OffsetDeleteRequestPartition::default()])]).into(),
         Api::DescribeGroups => message!(DescribeGroupsRequest, groups: vec![group]).into(),
         Api::DeleteGroups => message!(DeleteGroupsRequest, groups: vec![group]).into(),
+
+        Api::AddPartitionsToTxn => message!(AddPartitionsToTxnRequest, transactional_id: member,
+            topics: vec![message!(AddPartitionsToTxnRequestTopic, name: name, partitions: vec![0])]).into(),
+        Api::AddOffsetsToTxn => message!(AddOffsetsToTxnRequest, transactional_id: member, group_id: group).into(),
+        Api::TxnOffsetCommit => message!(TxnOffsetCommitRequest, transactional_id: member, group_id: group,
+            topics: vec![message!(TxnOffsetCommitRequestTopic, name: name,
+            partitions: vec![TxnOffsetCommitRequestPartition::default()])]).into(),
+        Api::EndTxn => message!(EndTxnRequest, transactional_id: member).into(),
     }
 }
 

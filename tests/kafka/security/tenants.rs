@@ -132,3 +132,30 @@ async fn an_assignment_gives_a_consumer_group_no_topic_of_another_tenant() {
         "{described}"
     );
 }
+
+#[tokio::test]
+async fn a_transactional_id_belongs_to_its_principal() {
+    let node = node().await;
+    let (mut ours, mut theirs) = (tenant(&node, "ours").await, tenant(&node, "theirs").await);
+    let init = InitProducerIdRequest {
+        transactional_id: Some("same".to_owned()),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let (own, other) = (ours.call(init.clone()).await, theirs.call(init).await);
+    assert_eq!((own.producer_epoch, other.producer_epoch), (0, 0));
+    let add = |group: &str| AddOffsetsToTxnRequest {
+        transactional_id: "same".to_owned(),
+        producer_id: own.producer_id,
+        producer_epoch: 0,
+        group_id: group.to_owned(),
+    };
+    assert_eq!(
+        ours.call(add("ours.group")).await.error_code,
+        ErrorCode::NONE
+    );
+    assert_eq!(
+        theirs.call(add("theirs.group")).await.error_code,
+        ErrorCode::INVALID_PRODUCER_ID_MAPPING
+    );
+}
