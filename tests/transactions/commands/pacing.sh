@@ -19,7 +19,7 @@ kelda group describe mail | grep -E '^(priorities|key interval)' | tr -s ' '
 # The second record of a key lets a lower rank pass.
 echo 'c=news' | kelda produce bulk --key-separator = >/dev/null 2>&1
 printf 'a=first\na=second\n' | kelda produce urgent --key-separator = >/dev/null 2>&1
-kelda consume bulk urgent --group mail --follow --max 2 2>/dev/null
+kelda consume --group mail --follow --max 2 2>/dev/null
 #> first
 #> news
 kelda group alter mail --key-interval 0s --rank urgnet=1
@@ -27,6 +27,8 @@ kelda group alter mail --key-interval 0s --rank urgnet=1
 #> altered consumer group mail
 kelda consume urgent --group mail --follow --max 1 2>/dev/null
 #> second
+kelda group describe mail | grep '^priorities' | tr -s ' '
+#> priorities: bulk rank -1, urgent weight 2, urgnet rank 1
 
 kelda group alter mail --weight urgent=0 2>&1 | grep -o 'must be .*0'
 #> must be 1 to 1000

@@ -68,6 +68,7 @@ impl Alter {
             names: self.topics,
             prefix: self.topic_prefix.unwrap_or_default(),
         };
+        let priorities = self.pacing.merged(client, &self.group).await?;
         let request = UpdateGroupRequest {
             group: self.group,
             topics: (topics != GroupTopics::default()).then_some(topics),
@@ -77,7 +78,7 @@ impl Alter {
             filter: self.filter.or(self.no_filter.then(String::new)),
             undeclare: self.undeclare,
             validate_only: false,
-            priorities: self.pacing.priorities(),
+            priorities,
             key_interval_ms: self.pacing.key_interval,
         };
         if request.topics.is_none()

@@ -3,22 +3,25 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use kelda_client::Client;
 use kelda_proto::v1::{ConsumerGroup, QueuePriorities, TopicPriority};
 
 use super::selects;
-use crate::{commands::options::milliseconds, output::write_stderr};
+use crate::{
+    commands::options::milliseconds, failure::Failure, output::write_stderr, parse::duration::human,
+};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Priorities and rates of a queue")]
 pub(super) struct PacingOptions {
-    /// Serve this topic before those of a lower rank; may be repeated. With --weight, it replaces all priorities [default: 0]
+    /// Serve this topic before those of a lower rank; may be repeated [default: 0]
     #[arg(long, value_name = "TOPIC=N", value_delimiter = ',', value_parser = pair)]
     rank: Vec<(String, i32)>,
     /// Give this topic N shares of the deliveries among the topics of its rank; may be repeated [default: 1]
     #[arg(long, value_name = "TOPIC=N", value_delimiter = ',', value_parser = pair)]
     weight: Vec<(String, i32)>,
-    /// Remove all ranks and weights
-    #[arg(long, conflicts_with_all = ["rank", "weight"])]
+    /// Remove all ranks and weights that this command does not name
+    #[arg(long)]
     no_priorities: bool,
     /// In mode queue-by-key, pause this long between two records of a key; 0s: no pause
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
@@ -29,6 +32,30 @@ impl PacingOptions {
     pub(super) fn priorities(&self) -> Option<QueuePriorities> {
         let given = priorities(self.rank.clone(), self.weight.clone());
         (self.no_priorities || !given.topics.is_empty()).then_some(given)
+    }
+
+    /// The priorities of an existing queue with these changes, if there are any. The broker replaces them as a whole.
+    pub(super) async fn merged(
+        &self,
+        client: &Client,
+        group: &str,
+    ) -> Result<Option<QueuePriorities>, Failure> {
+        if self.no_priorities || self.priorities().is_none() {
+            return Ok(self.priorities());
+        }
+        let stored = client.groups().describe(group).await?.group;
+        let old = stored
+            .and_then(|it| it.priorities)
+            .unwrap_or_default()
+            .topics;
+        let ranks = old.iter().map(|it| (it.topic.clone(), it.rank));
+        let weights = old
+            .iter()
+            .filter_map(|it| Some((it.topic.clone(), it.weight?)));
+        Ok(Some(priorities(
+            ranks.chain(self.rank.clone()),
+            weights.chain(self.weight.clone()),
+        )))
     }
 
     /// The priority of a misspelled topic would do nothing, in silence.
@@ -69,6 +96,19 @@ pub(crate) fn priorities(
     QueuePriorities {
         topics: topics.collect(),
     }
+}
+
+/// The lines of `group describe` for those settings that a queue has.
+pub(super) fn facts(group: &ConsumerGroup) -> impl Iterator<Item = (&'static str, String)> {
+    let priorities = group
+        .priorities
+        .iter()
+        .map(|it| ("priorities", shown_priorities(it)));
+    priorities.chain(
+        group
+            .key_interval_ms
+            .map(|it| ("key interval", human(it.into()))),
+    )
 }
 
 /// One line for people.

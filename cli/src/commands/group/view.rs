@@ -72,17 +72,7 @@ pub(super) fn description(
             ("total dead letters", counts.dead_letters.to_string()),
             ("total expired", counts.expired.to_string()),
         ]);
-        facts.extend(
-            group
-                .priorities
-                .as_ref()
-                .map(|it| ("priorities", super::shown_priorities(it))),
-        );
-        facts.extend(
-            group
-                .key_interval_ms
-                .map(|it| ("key interval", human(it.into()))),
-        );
+        facts.extend(super::pacing::facts(&group));
         queue_partitions(&described.partitions)
     };
     facts.push(("total skipped", counts.skipped.to_string()));

@@ -14,7 +14,7 @@ use crate::{
         file::values::mode_name,
         model::{Group, HIDDEN, Setting, Settings},
     },
-    commands::group::shown_priorities,
+    commands::group::{selects, shown_priorities},
     failure::Exit,
     parse::duration::human,
 };
@@ -61,6 +61,12 @@ impl Planner<'_> {
     }
 
     fn note_unknown_topics(&mut self, name: &str, group: &Group) {
+        let ranked = group.priorities.topics.iter().map(|it| &it.topic);
+        for topic in ranked.filter(|it| !selects(&group.topics, it)) {
+            self.plan.notes.push(format!(
+                "consumer group {name} has a priority for topic {topic}, which it does not read"
+            ));
+        }
         let (wanted, stored) = (&self.wanted.topics, &self.cluster.topics);
         for topic in &group.topics.names {
             if !wanted.contains_key(topic) && !stored.contains_key(topic) {
