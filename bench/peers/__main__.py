@@ -12,12 +12,19 @@ import libraries
 import report
 import runner
 import table_parts
+import transaction_parts
 from loads import LOADS, SYSTEMS
 from programs import CLIENTS, HERE, TARGET
-from servers import KAFKA_SETTINGS, KAFKA_TABLE_SETTINGS, Servers
+from servers import KAFKA_SETTINGS, KAFKA_TABLE_SETTINGS, KAFKA_TRANSACTION_SETTINGS, Servers
 
 # The data of one run is deleted before the next. No broker here writes faster than this.
 BYTES_PER_SECOND_MAX = 2e9
+# The cases that have parts, with their settings of Kafka.
+IN_PARTS = {
+    "tables": (table_parts.PARTS, KAFKA_TABLE_SETTINGS),
+    "kafka": (kafka_parts.PARTS, KAFKA_SETTINGS),
+    "transactions": (transaction_parts.PARTS, KAFKA_TRANSACTION_SETTINGS),
+}
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -32,8 +39,8 @@ def parse_arguments() -> argparse.Namespace:
         nargs="*",
         help="measure the client libraries of these languages, or of all, in place of the cases",
     )
-    kind.add_argument("--tables", choices=table_parts.PARTS, nargs="*", help="measure these parts of tables, or all")
-    kind.add_argument("--kafka", choices=kafka_parts.PARTS, nargs="*", help="the same for the Kafka port")
+    for name, (parts, _) in IN_PARTS.items():
+        kind.add_argument(f"--{name}", choices=parts, nargs="*", help=f"measure these parts of the case {name}, or all")
     parser.add_argument("--keys", type=int, default=1_000_000, help="of a table (default: 1,000,000)")
     parser.add_argument("--earlier", type=Path, metavar="BINARY", help="the build beside which the part plain runs")
     parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
@@ -52,11 +59,12 @@ def parse_arguments() -> argparse.Namespace:
     if not arguments.disk.is_dir() or shutil.disk_usage(arguments.disk).free < needed:
         parser.error(f"--disk must be a directory with {needed / 1e9:.0f} GB of free space")
     systems = arguments.system or SYSTEMS
-    if arguments.tables is not None or arguments.kafka is not None:
-        parts = table_parts.PARTS if arguments.kafka is None else kafka_parts.PARTS
-        arguments.turns = {it: parts[it] for it in parts if it in (arguments.tables or arguments.kafka or parts)}
+    arguments.in_parts = next((name for name in IN_PARTS if getattr(arguments, name) is not None), None)
+    if arguments.in_parts:
+        parts, _ = IN_PARTS[arguments.in_parts]
+        arguments.turns = {it: parts[it] for it in parts if it in (getattr(arguments, arguments.in_parts) or parts)}
         if arguments.system or not 1000 <= arguments.keys <= 2_000_000:
-            parser.error("--tables and --kafka take no --system, and 1,000 to 2,000,000 --keys")
+            parser.error(f"--{arguments.in_parts} takes no --system, and 1,000 to 2,000,000 --keys")
         if "plain" in arguments.turns and not (arguments.earlier and arguments.earlier.is_file()):
             parser.error("the part plain needs a release build as --earlier; or name the other parts")
     elif arguments.libraries is None:
@@ -79,10 +87,8 @@ def main() -> int:
     # Unwinding ends the brokers and deletes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     run, kafka_settings = runner.run, KAFKA_SETTINGS
-    if arguments.tables is not None:
-        run, kafka_settings = table_parts.run, KAFKA_TABLE_SETTINGS
-    elif arguments.kafka is not None:
-        run = table_parts.run
+    if arguments.in_parts:
+        run, kafka_settings = table_parts.run, IN_PARTS[arguments.in_parts][1]
     elif arguments.libraries is not None:
         # The libraries are also measured with Kafka's defaults, so there only a topic asks for the fsync.
         run, kafka_settings = libraries.run, ""

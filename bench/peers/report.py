@@ -29,6 +29,7 @@ PINS = {
         "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
     },
     "kafka": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
+    "transactions": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
     "clients": {
         **KAFKA_PIN,
         "Makefile": r"(nats-server)/v2@v([\d.]+)",
@@ -126,11 +127,10 @@ def describe_machine(disk):
 
 
 def write(arguments, storage_format, figures, faults):
-    """Replaces peers.json or clients.json, or the measured parts of tables.json or kafka.json."""
-    choices = {"tables": arguments.tables, "kafka": arguments.kafka, "clients": arguments.libraries}
-    name = next((name for name, chosen in choices.items() if chosen is not None), "peers")
+    """Replaces peers.json or clients.json, or the measured parts of another case."""
+    name = arguments.in_parts or ("peers" if arguments.libraries is None else "clients")
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "tables", "kafka", "system"):
+    for option in ("case", "libraries", "tables", "kafka", "transactions", "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
     if name == "tables":
@@ -152,6 +152,6 @@ def write(arguments, storage_format, figures, faults):
     directory = Path(arguments.results)
     directory.mkdir(parents=True, exist_ok=True)
     file = directory / f"{name}.json"
-    if name in ("tables", "kafka") and file.exists():
+    if arguments.in_parts and file.exists():
         whole["earlier"] = earlier_runs(json.loads(file.read_text()), arguments.turns)
     file.write_text(json.dumps(whole, indent=2) + "\n")

@@ -32,6 +32,12 @@ socket.receive.buffer.bytes=-1
 """
 # By default the cleaner looks for work every 15 s.
 KAFKA_TABLE_SETTINGS = f"{KAFKA_SETTINGS}log.cleaner.backoff.ms=50\n"
+# By default a produce that meets the end of the last transaction waits for 20 ms.
+KAFKA_TRANSACTION_SETTINGS = f"""{KAFKA_SETTINGS}
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+add.partitions.to.txn.retry.backoff.ms=1
+"""
 
 Command = list[str | Path]
 

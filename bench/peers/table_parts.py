@@ -139,14 +139,14 @@ def scale(rig: Rig) -> Measures:
             yield measure(f"{row}, growth with {GROWTH} times the keys", "x", [large / small], at_most=GROWTH)
 
 
-def plain(rig: Rig, row: str = "5. plain topic", goal: float = 0.97) -> Measures:
+def plain(rig: Rig, row: str = "5. plain topic", goal: float = 0.97, loads: dict[str, str] = PLAIN_LOADS) -> Measures:
     binaries = {"kelda": rig.servers.binary, "earlier": rig.arguments.earlier.resolve()}
 
     def turn(title: str, side: str, _: int) -> Figures:
         with rig.directory() as directory, rig.node(directory, binary=binaries[side]) as server:
-            return rig.client(f"{side}, {title}", "kelda", server, [*PLAIN_LOADS[title].split()])
+            return rig.client(f"{side}, {title}", "kelda", server, [*loads[title].split()])
 
-    for title in PLAIN_LOADS:
+    for title in loads:
         runs = rig.in_turns(binaries, functools.partial(turn, title))
         yield from beside(f"{row}, {title}", "records/s", runs, goal)
 

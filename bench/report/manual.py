@@ -72,8 +72,9 @@ def _section(section: Section, result: Result | None, machines: Machines) -> lis
         blocks.append(_comparison(section, result))
     rows = [_row(label, pattern, result) for label, pattern in section.rows.items()]
     blocks.append(table(["measurement", "result"], rows))
-    # The page shows no comparison with an earlier build.
-    origins = (origin(CASES[section.case], run, machines).replace(" --earlier BINARY", "") for run in result.runs)
+    origins = [origin(CASES[section.case], run, machines) for run in result.runs]
+    # The page shows no comparison with an earlier build, but bench/peers refuses some parts without one.
+    origins = [it if "bench/peers" in it else it.replace(" --earlier BINARY", "") for it in origins]
     return [*blocks, wrap(" ".join(origins))]
 
 

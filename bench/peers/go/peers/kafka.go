@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"bench/load"
@@ -48,7 +49,7 @@ func (kafkaSystem) connect() producer {
 	if *withLZ4 {
 		options = append(options, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	}
-	if *workloadName == "delivery" {
+	if strings.HasPrefix(*workloadName, "delivery") {
 		// The default of 10 ms would hide the time of the broker.
 		options = append(options, kgo.ProducerLinger(0))
 	}
@@ -61,7 +62,7 @@ func (kafkaSystem) connect() producer {
 
 func kafkaMember() *kgo.Client {
 	if *mode == "log" {
-		return kafkaClient(kgo.ConsumerGroup(*topic), kgo.ConsumeTopics(*topic))
+		return kafkaClient(kgo.ConsumerGroup(*topic), kgo.ConsumeTopics(*topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	return kafkaClient(kgo.ShareGroup(*topic), kgo.ConsumeTopics(*topic), kgo.ShareMaxRecords(int32(*held)),
 		kgo.FetchMaxWait(500*time.Millisecond),
