@@ -1,10 +1,11 @@
 """Runs programs that were written for Kafka against Kelda."""
 
 import argparse
+from functools import partial
 from pathlib import Path
 
 from programs import run
-from suites import clients, connect, franz, mirror, page, streams, tools
+from suites import clients, connect, franz, mirror, outbox, page, streams, tools, transactions
 
 SUITES = {
     "page": page.run,
@@ -12,8 +13,12 @@ SUITES = {
     "clients": clients.run,
     "tools": tools.run,
     "connect": connect.run,
+    "connect-once": partial(connect.run, exactly_once=True),
     "streams": streams.run,
+    "streams-once": partial(streams.run, exactly_once=True),
+    "transactions": transactions.run,
     "mirror": mirror.run,
+    "outbox": outbox.run,
     "franz": franz.run,
     "franz-full": franz.run_full,
 }
