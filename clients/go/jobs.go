@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kelda-io/kelda/clients/go/internal/outputs"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -25,10 +26,11 @@ type UniqueJob struct {
 
 // AddJob appends a job, unless one with its unique key waits or runs in the queue. GetAdded of the response tells which.
 func (c *Client) AddJob(ctx context.Context, job UniqueJob) (*keldav1.AddJobResponse, error) {
-	record, err := encodeRecord(ctx, job.Record)
+	encoded, err := encodeRecord(ctx, job.Record)
 	if err != nil {
 		return nil, err
 	}
+	record := outputs.Output{Encoded: encoded}.Record()
 	request := &keldav1.AddJobRequest{
 		Topic: job.Topic, Group: job.Group, UniqueKey: job.UniqueKey, Record: record, IdempotencyKey: job.IdempotencyKey,
 	}

@@ -49,7 +49,8 @@ func (c *Client) Transact(ctx context.Context, t Transaction) (Appended, error) 
 	if err != nil {
 		return Appended{}, err
 	}
-	appends, indexes := outputs.Join(encoded)
+	// Only plain records may have other times and traces in a repeat.
+	appends, indexes := outputs.Join(encoded, t.IdempotencyKey == "")
 	response, failure := c.transact(ctx, &keldav1.TransactRequest{
 		Appends: appends, Conditions: t.Conditions, Commits: t.Commits, Acks: t.Acks, IdempotencyKey: t.IdempotencyKey, Ordered: t.Ordered,
 	})
@@ -103,13 +104,13 @@ func encodeOutputs(ctx context.Context, all []Output) ([]outputs.Output, error) 
 		if err != nil {
 			return nil, err
 		}
-		encoded[i] = outputs.Output{Destination: to, Record: record}
+		encoded[i] = outputs.Output{Destination: to, Encoded: record}
 	}
 	return encoded, nil
 }
 
 // encodeRecord returns a copy with the trace of ctx, so the caller may reuse its memory.
-func encodeRecord(ctx context.Context, record Record) (*keldav1.LogRecord, error) {
+func encodeRecord(ctx context.Context, record Record) ([]byte, error) {
 	if err := record.resolveDelay(); err != nil {
 		return nil, err
 	}
@@ -119,9 +120,6 @@ func encodeRecord(ctx context.Context, record Record) (*keldav1.LogRecord, error
 	if traced := withTrace(ctx, record); len(traced.Headers) <= recordHeadersMax {
 		record = traced
 	}
-	set := &keldav1.RecordSet{}
-	if err := proto.Unmarshal(appendRecord(nil, &record, recordSize(&record)), set); err != nil {
-		return nil, invalid("cannot encode the record: %v", err)
-	}
-	return set.Records[0], nil
+	size := recordSize(&record)
+	return appendRecord(make([]byte, 0, fieldSize(size)), &record, size), nil
 }

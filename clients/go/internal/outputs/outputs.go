@@ -2,7 +2,10 @@
 package outputs
 
 import (
-	"google.golang.org/protobuf/proto"
+	"bytes"
+	"hash/crc32"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
@@ -25,29 +28,62 @@ type Destination struct {
 // Output is an encoded record for a topic.
 type Output struct {
 	Destination
-	Record *keldav1.LogRecord
+	// Encoded is a RecordSet of this record alone. Joined, they are the content of a batch.
+	Encoded []byte
 }
 
 // Size returns the bytes that the output counts for.
-func (o Output) Size() int { return proto.Size(o.Record) + overheadBytes }
+func (o Output) Size() int { return len(o.Encoded) + overheadBytes }
 
-// Join returns the appends, and the indexes of the outputs of each.
-func Join(all []Output) (appends []*keldav1.TransactAppend, indexes [][]int) {
+// Record returns a message that is only fit to be sent: it has its fields as unknown ones, which saves their decoding.
+func (o Output) Record() *keldav1.LogRecord {
+	fields, _ := protowire.ConsumeBytes(o.Encoded[1:])
+	record := &keldav1.LogRecord{}
+	record.ProtoReflect().SetUnknown(fields)
+	return record
+}
+
+// Join returns the appends, and the indexes of the outputs of each. With mayPack, those for a named partition are packed.
+func Join(all []Output, mayPack bool) (appends []*keldav1.TransactAppend, indexes [][]int) {
 	type open struct{ index, bytes int }
 	last := map[Destination]*open{}
 	for i, output := range all {
-		size, o := output.Size(), last[output.Destination]
-		if o == nil || o.bytes+size > appendBytes {
-			o = &open{index: len(appends)}
-			last[output.Destination] = o
-			appends, indexes = append(appends, &keldav1.TransactAppend{Topic: output.Topic}), append(indexes, nil)
-			if output.Partition != ByKey {
-				appends[o.index].Partition = proto.Int32(output.Partition)
-			}
+		o := last[output.Destination]
+		if o == nil || o.bytes+output.Size() > appendBytes {
+			o = &open{index: len(indexes)}
+			last[output.Destination], indexes = o, append(indexes, nil)
 		}
-		appends[o.index].Records = append(appends[o.index].Records, output.Record)
 		indexes[o.index] = append(indexes[o.index], i)
-		o.bytes += size
+		o.bytes += output.Size()
+	}
+	for _, own := range indexes {
+		appends = append(appends, appendOf(all, own, mayPack))
 	}
 	return appends, indexes
+}
+
+func appendOf(all []Output, indexes []int, mayPack bool) *keldav1.TransactAppend {
+	to := all[indexes[0]].Destination
+	joined := &keldav1.TransactAppend{Topic: to.Topic}
+	if to.Partition != ByKey {
+		joined.Partition = &to.Partition
+	}
+	if to.Partition == ByKey || !mayPack {
+		for _, i := range indexes {
+			joined.Records = append(joined.Records, all[i].Record())
+		}
+		return joined
+	}
+	parts := make([][]byte, len(indexes))
+	for place, i := range indexes {
+		parts[place] = all[i].Encoded
+	}
+	content := bytes.Join(parts, nil)
+	joined.Batch = &keldav1.RecordBatch{
+		Compression: keldav1.Compression_COMPRESSION_NONE,
+		RecordCount: int32(len(parts)),
+		Crc32C:      crc32.Checksum(content, crc32.MakeTable(crc32.Castagnoli)),
+		Records:     content,
+	}
+	return joined
 }

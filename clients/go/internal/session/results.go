@@ -117,7 +117,7 @@ func (s *Session) request(jobs []finished) *keldav1.TransactRequest {
 		}
 	}
 	request := &keldav1.TransactRequest{}
-	request.Appends, _ = outputs.Join(all)
+	request.Appends, _ = outputs.Join(all, true)
 	for from, offsets := range inputs {
 		if slices.Sort(offsets); s.isLog() {
 			request.Commits = append(request.Commits, &keldav1.TransactCommit{
