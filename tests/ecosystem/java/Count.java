@@ -7,12 +7,13 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.TimeWindows;
 
-/** Counts the values of the topic `words`, in total and by the hour: Count BROKERS STATE_DIRECTORY. */
+/** Counts the values of the topic `words`, in total and by the hour: Count BROKERS STATE_DIRECTORY GUARANTEE. */
 final class Count {
   public static void main(String[] arguments) {
     var config = new Properties();
     config.put("bootstrap.servers", arguments[0]);
     config.put("state.dir", arguments[1]);
+    config.put("processing.guarantee", arguments[2]);
     config.put("application.id", "count");
     // Streams does not leave its consumer group. A static member need not wait until its old session ends.
     config.put("group.instance.id", "only");

@@ -23,6 +23,7 @@ key.converter.schemas.enable=false
 value.converter.schemas.enable=false
 plugin.path=plugins
 plugin.discovery=service_load
+exactly.once.source.support={support}
 """
 CONNECTOR = {
     "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
@@ -36,9 +37,11 @@ CONNECTOR = {
 
 
 class Pipeline:
-    def __init__(self, cluster: Kelda, database: Postgres) -> None:
+    def __init__(self, cluster: Kelda, database: Postgres, *, exactly_once: bool) -> None:
         self.cluster, self.database, self.port = cluster, database, machine.free_port()
-        Path("worker.properties").write_text(WORKER.format(brokers=cluster.brokers, port=self.port))
+        self.exactly_once = exactly_once
+        support = "enabled" if exactly_once else "disabled"
+        Path("worker.properties").write_text(WORKER.format(brokers=cluster.brokers, port=self.port, support=support))
         Path("plugins").mkdir()
         Path("plugins/debezium").symlink_to(TARGET / "debezium")
         command = java("connect", "org.apache.kafka.connect.cli.ConnectDistributed", log="info")
@@ -82,6 +85,8 @@ class Pipeline:
                 rows[row] = f"{row}|{event['after']['price']}"
         # A connector that has lost its offsets takes a second snapshot, which has the new rows.
         same("operations that never happened", sorted(set(operations) - self.operations), [])
+        if self.exactly_once:
+            same("the operations, each once", sorted(operations), sorted(set(operations)))
         table = await self.database.sql("select * from items")
         return set(operations) == self.operations and set(rows.values()) == set(table)
 
@@ -89,11 +94,11 @@ class Pipeline:
         await self.worker.until(f"it has copied {what}", self.is_copied)
 
 
-async def run(kelda: Path) -> None:
+async def run(kelda: Path, *, exactly_once: bool = False) -> None:
     install("connect", "debezium")
     cluster = await Kelda(kelda, "--kafka-auto-create").start()
     async with running_postgres() as database:
-        pipeline = Pipeline(cluster, database)
+        pipeline = Pipeline(cluster, database, exactly_once=exactly_once)
         await pipeline.start()
         await pipeline.expect("the snapshot")
         await pipeline.change()

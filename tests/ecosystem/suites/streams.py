@@ -19,8 +19,12 @@ async def counts(cluster: Kelda, topic: str) -> Counter[str]:
     return found
 
 
-async def count_again(cluster: Kelda, application: Program, rounds: int) -> None:
+async def feed(cluster: Kelda) -> None:
     await cluster.produce("words", [f"{key}\t{word}" for key, word in enumerate(WORDS)], partition=None)
+
+
+async def count_again(cluster: Kelda, application: Program, rounds: int) -> None:
+    await feed(cluster)
     expected = Counter(WORDS * rounds)
 
     async def has_counted() -> bool:
@@ -33,12 +37,13 @@ async def count_again(cluster: Kelda, application: Program, rounds: int) -> None
         same(f"the {topic} of round {rounds}", await counts(cluster, topic), expected)
 
 
-async def run(kelda: Path) -> None:
+async def run(kelda: Path, *, exactly_once: bool = False) -> None:
     install("streams")
     cluster = await Kelda(kelda).start()
     for topic in "words", "totals", "hours":
         await cluster.create_topic(topic, 2)
-    application = await Program("streams", *java("kafka", "Count", log="info"), cluster.brokers, "state").start()
+    arguments = cluster.brokers, "state", "exactly_once_v2" if exactly_once else "at_least_once"
+    application = await Program("streams", *java("kafka", "Count", log="info"), *arguments).start()
     await count_again(cluster, application, 1)
 
     async def is_purged() -> bool:
@@ -55,3 +60,12 @@ async def run(kelda: Path) -> None:
     await machine.end(application.process)
     shutil.rmtree("state")
     await count_again(cluster, await application.start(), 4)
+
+    if exactly_once:
+        # These crashes do not wait for a commit.
+        await feed(cluster)
+        await machine.end(application.process)
+        await count_again(cluster, await application.start(), 6)
+        await feed(cluster)
+        await cluster.crash()
+        await count_again(cluster, application, 8)

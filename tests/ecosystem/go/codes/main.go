@@ -44,7 +44,7 @@ func interview(address string) *broker {
 	b := newBroker(address)
 	for _, part := range []func(*broker){
 		connecting, creating, describing, configuring, producing, sequences, fetching, listing, trimming,
-		joining, membership, staticMembers, committing, deleting,
+		joining, membership, staticMembers, committing, transacting, deleting,
 	} {
 		part(b)
 	}
