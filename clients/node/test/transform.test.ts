@@ -3,8 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeldaError, type Output } from "../src/index.js";
+import { Deferred } from "../src/net/scope.js";
 import { encodeOutputs } from "../src/transaction.js";
 import { Play } from "./play.js";
+import { connect, lease, refusal, subscribing, welcome } from "./support.js";
 
 /** The transaction for the offsets 0 and 1 is under way. */
 function committing(mode: "log" | "queue"): Play {
@@ -45,4 +47,18 @@ test("outputs are copied, and a wrong shape is refused", () => {
   for (const wrong of [undefined, [{ topic: "out", value }], [{ record: { value } }]]) {
     assert.throws(() => encodeOutputs(wrong as Output[]), { code: "INVALID_ARGUMENT" });
   }
+});
+
+test("run warns of outputs that it drops", async (t) => {
+  const warned = new Deferred<string>();
+  const logger = { warn: warned.resolve, error() {} };
+  const broker = subscribing(async function* () {
+    yield* [welcome(), lease({})];
+    await warned.promise;
+    throw refusal(9, "MEMBER_FENCED");
+  });
+  await using client = await connect(t, broker, { logger });
+  const member = client.member({ group: "g", mode: "queue" });
+  await assert.rejects(member.run((record) => [{ topic: "out", record }]));
+  assert.match(await warned.promise, /use transform/);
 });

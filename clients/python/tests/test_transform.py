@@ -34,3 +34,19 @@ async def test_missing_or_oversize_outputs_fail_their_record(
     async with client.member(kelda.Transform(handle), group="g", topics="t", mode="queue"):
         await until(broker.actions)
     assert broker.actions() == [SETTLE_ACTION_NACK]
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+async def test_an_output_is_never_dropped_in_silence(
+    broker: Broker, client: kelda.Client, is_wrapped: bool
+) -> None:
+    async def copy(record: kelda.Record) -> kelda.Output:
+        return kelda.Output("out", record.value)
+
+    broker.queue.append(LogRecord())
+    member = await client.member(
+        kelda.Transform(copy) if is_wrapped else copy, group="g", topics="t", mode="queue"
+    )
+    with pytest.raises(errors.KeldaError, match="ignored the transaction" if is_wrapped else "wrap it"):
+        await member.wait()
+    assert broker.actions() == [SETTLE_ACTION_RELEASE]

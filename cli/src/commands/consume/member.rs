@@ -23,7 +23,7 @@ impl Consume {
         outlasts_refusals: bool,
     ) -> Result<(), Failure> {
         if let Some(output) = &output {
-            Box::pin(output.check(client)).await?;
+            Box::pin(output.check(client, self.topic.as_deref())).await?;
         }
         let transforms = output.is_some();
         let attempts = Attempts::new(client.groups(), group);

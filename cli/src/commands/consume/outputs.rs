@@ -9,7 +9,10 @@ use kelda_proto::{
 };
 
 use super::group::{Ack, GroupOptions};
-use crate::{failure::Failure, output::Output as Format};
+use crate::{
+    failure::Failure,
+    output::{Output as Format, write_stderr},
+};
 
 /// Most that one run of a command may print.
 pub(super) const PRINTED_BYTES_MAX: usize = BATCH_BYTES_MAX;
@@ -72,17 +75,35 @@ impl OutputTopic {
         })
     }
 
-    /// A misspelled topic would make dead letters of all records.
-    pub(super) async fn check(&self, client: &Client) -> Result<(), Failure> {
-        match client.topics().get(&self.name).await {
+    /// Finds the mistakes that would make dead letters of all records, or never end.
+    pub(super) async fn check(&self, client: &Client, input: Option<&str>) -> Result<(), Failure> {
+        let name = &self.name;
+        if input == Some(name.as_str()) {
+            write_stderr(&format!(
+                "warning: {name} is both input and output, so the command also runs for each line that it prints"
+            ));
+        }
+        let config = match client.topics().get(name).await {
+            Ok(topic) => topic.config.unwrap_or_default(),
             // The first transaction waits for these, or reports them.
             Err(error)
-                if !error.retryable() && error.reason() != Some(ErrorReason::PermissionDenied) =>
+                if error.retryable() || error.reason() == Some(ErrorReason::PermissionDenied) =>
             {
-                Err(error.into())
+                return Ok(());
             }
-            _ => Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        if config.compact() || config.key_index() {
+            if !self.keeps_key {
+                return Err(Failure::usage(format!(
+                    "{name} needs keys, and the outputs of a batch have none: leave out --batch"
+                )));
+            }
+            write_stderr(&format!(
+                "note: {name} needs keys, and an output gets that of its input: an input without a key fails"
+            ));
         }
+        Ok(())
     }
 
     pub(super) fn records(&self, job: &Job, printed: &Bytes) -> Result<Vec<Output>, Verdict> {

@@ -29,6 +29,8 @@ fn the_lines_of_a_command_become_records_unless_it_fails() {
 fn a_refused_output_fails_only_its_input() {
     let broker = with_jobs("a:1\nkeyless\nc:3\n");
     ok(&broker, "topic create results --partitions 1 --compact");
+    let batched = fails(&broker, &format!("{QUEUE} --batch 2 --exec cat"), 2);
+    assert!(batched.contains("needs keys"), "{batched}");
     let notes = notes(&broker, &format!("{QUEUE} --exec cat"));
     assert!(notes.contains("the outputs of offset 1 "), "{notes}");
     assert_eq!(results(&broker), "a=1,c=3,");
@@ -74,6 +76,8 @@ fn output_names_a_format_and_a_topic_and_mistakes_take_no_record() {
     }
     let missing = broker.kelda(&words(&format!("{QUEUE} --exec cat")));
     assert!(missing.code != 0 && missing.stderr.contains("results"));
+    let circular = broker.kelda(&words("consume jobs -g c -o jobs --exec true"));
+    assert!(circular.stderr.contains("both input and output"));
 
     ok(&broker, "topic create json --partitions 1");
     ok(

@@ -208,10 +208,13 @@ export class Member implements AsyncDisposable {
     const stop = new Scope(undefined, signal);
     stop.onAbort(() => this.#stop());
     const tracing = await Tracing.load();
-    const transform = async (task: Task) => {
-      task.outputs = encodeOutputs((await call(task)) as Output[], tracing);
+    const handle = async (task: Task) => {
+      const returned = await call(task);
+      if (transforms) task.outputs = encodeOutputs(returned as Output[], tracing);
+      // Only a warning: `run` has always taken any result.
+      else if (Array.isArray(returned) && returned[0]?.topic && returned[0].record)
+        this.#log.ignoredOutputs();
     };
-    const handle = transforms ? transform : call;
     this.#handle = tracing
       ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
       : handle;

@@ -74,6 +74,10 @@ export class NoticeLog {
     this.#remind("delayed", `outputs wait for their commit: ${error.message}`);
   }
 
+  ignoredOutputs(): void {
+    this.#remind("outputs", "the handler returns outputs, which run drops: use transform");
+  }
+
   slowClose(): void {
     const advice = "one that waits for this close through a callback waits for itself";
     this.log.write("warn", "closing", `the close waits for handlers; ${advice}`);

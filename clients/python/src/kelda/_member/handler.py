@@ -54,7 +54,7 @@ class BatchHandler(Generic[Result_co]):
 
 @dataclass(frozen=True)
 class Transform(Generic[Result_co]):
-    """A handler that returns a list of `Output`s: `client.member(Transform(price), ...)`.
+    """A handler that returns an `Output`, or a list of them: `client.member(Transform(price), ...)`.
 
     The member appends them in one transaction with the ack or the commit of the record, so they are stored
     exactly once. The handler itself may still run more than once. Its outputs have at most 16 MiB.
@@ -71,7 +71,7 @@ class Transform(Generic[Result_co]):
 Handler = (
     Callable[[Record], Awaitable[object]]
     | BatchHandler[Awaitable[object]]
-    | Transform[Awaitable[Sequence[Output]]]
+    | Transform[Awaitable[Output | Sequence[Output]]]
 )
 Callback = Callable[[list[Partition]], object]
 

@@ -8,7 +8,7 @@ from kelda import _tracing
 from kelda._functions import NOT_ASYNC, check_function, is_never_awaitable
 from kelda._member.call import CALL, Call
 from kelda._member.handler import BatchHandler, Callback, Handler, Transform
-from kelda._transaction import checked_outputs
+from kelda._transaction import Output, checked_outputs
 from kelda.errors._base import WrongTypeError
 
 
@@ -55,4 +55,14 @@ class Program:
                 raise UnfitHandlerError(NOT_ASYNC)
             returned = await result
             if self._transforms:
-                call.outputs = checked_outputs(returned, "the result of a Transform")
+                listed = [returned] if isinstance(returned, Output) else returned
+                call.outputs = checked_outputs(listed, "the result of a Transform")
+            elif returned is not None and _has_outputs(returned):
+                raise UnfitHandlerError(
+                    "the handler returns outputs: wrap it in kelda.Transform to store them"
+                )
+
+
+def _has_outputs(returned: object) -> bool:
+    first = returned[0] if isinstance(returned, list | tuple) and returned else returned
+    return isinstance(first, Output)

@@ -23,7 +23,7 @@ from kelda.sync._streams import Member, Producer, Reader
 from kelda.sync._tables import KeyValue, Table
 
 T = TypeVar("T")
-PlainHandler = Callable[[Record], object] | BatchHandler[object] | Transform[Sequence[Output]]
+PlainHandler = Callable[[Record], object] | BatchHandler[object] | Transform[Output | Sequence[Output]]
 
 # The open clients that have had a member.
 _JOINED: set["Client"] = set()
