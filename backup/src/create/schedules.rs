@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kelda_client::Code;
+use kelda_proto::v1::ErrorReason;
 
 use super::{Earlier, Run};
 use crate::{
@@ -18,10 +19,11 @@ pub(super) async fn copy(
 ) -> Result<bool, Error> {
     let listed = match run.client.schedules().list("").await {
         // A cluster with such an old node has none.
-        Err(error) if error.code() == Code::Unimplemented => Ok(Vec::new()),
-        listed => listed,
+        Err(error) if error.code() == Code::Unimplemented => Some(Vec::new()),
+        // Damage does not pass, and must not keep the records from being saved.
+        Err(error) if error.reason() == Some(ErrorReason::CorruptData) => None,
+        listed => run.unless_skipped(listed.map_err(Error::cannot("list the schedules")))?,
     };
-    let listed = run.unless_skipped(listed.map_err(Error::cannot("list the schedules")))?;
     let is_unavailable = listed.is_none();
     let topics = BTreeSet::from_iter(manifest.topics.iter().map(|it| &it.name));
     let all = listed

@@ -103,6 +103,7 @@ fn exit(error: &Error) -> Exit {
                     ErrorReason::UnknownTopic
                     | ErrorReason::UnknownPartition
                     | ErrorReason::UnknownGroup
+                    | ErrorReason::UnknownSchedule
                     | ErrorReason::SchemaNotFound
                     | ErrorReason::UnknownToken
                     | ErrorReason::UnknownNode,

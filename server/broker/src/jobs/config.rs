@@ -49,6 +49,10 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
         _ if config.cron.len() > CRON_BYTES_MAX || !config.cron.is_ascii() => {
             ("config.cron", "must have at most 256 characters of ASCII")
         }
+        _ if has_long_step(&config.cron) => (
+            "config.cron",
+            "must have no step above 60: use an interval instead",
+        ),
         _ if !DURATIONS_MS.contains(&config.grace_ms) => ("config.grace_ms", DURATION),
         _ if MissedTicks::try_from(config.missed_ticks).is_err() => {
             ("config.missed_ticks", "must be a known value")
@@ -74,6 +78,12 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
         Some(_) => return Ok(()),
     };
     Err(Error::invalid(field, rule))
+}
+
+/// `*/90` looks like 90 minutes, but would tick every hour.
+fn has_long_step(cron: &str) -> bool {
+    let mut steps = cron.split([' ', ',']).filter_map(|it| it.split_once('/'));
+    steps.any(|(_, step)| step.parse().is_ok_and(|it: u32| it > 60))
 }
 
 pub(super) fn first_tick(config: &ScheduleConfig, after_ms: i64) -> Result<i64, Error> {

@@ -51,6 +51,8 @@ impl Timetable {
         };
         // As in Vixie cron, `30 2,14 * * *` names two times of day, and neither is lost or doubled.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
+        // Kubernetes and Quartz take `5/15` for `5-59/15`.
+        let parser = parser.sloppy_ranges(true);
         let cron = parser.build().parse(&pattern).map_err(|cause| {
             Error::invalid("config.cron", format!("must be a cron expression: {cause}"))
         })?;
@@ -136,6 +138,7 @@ mod tests {
             ("30 2,14 * * *", "Europe/Berlin", ["10-30T12:30", "10-31T00:30", "10-31T13:30"]),
             ("30 * * * *", "Europe/Berlin", ["03-28T00:30", "03-28T01:30", "03-28T02:30"]),
             ("30 * * * *", "Europe/Berlin", ["10-31T00:30", "10-31T01:30", "10-31T02:30"]),
+            ("15/30 2 * * *", "Europe/Berlin", ["10-31T00:15", "10-31T00:45", "10-31T01:15"]),
             ("@daily", "America/Santiago", ["09-04T04:00", "09-05T04:00", "09-06T03:00"]),
         ];
         for (text, zone, ticks) in cases {
