@@ -18,7 +18,7 @@ quiet kelda group create q --topic t --mode queue
 add && add
 #> added
 #> not added
-quiet kelda topic trim t --before latest --force
+quiet kelda topic trim t --before latest
 add
 #> added
 quiet kelda topic delete t --yes
