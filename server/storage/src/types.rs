@@ -64,6 +64,8 @@ pub struct Applied {
     pub rows: Vec<OffsetRow>,
     /// Rows of the state machine to set, or with `None` to delete.
     pub state_rows: Vec<(Bytes, Option<Bytes>)>,
+    /// Applied entries that have parts, but no offset rows. The copies of their heads would otherwise stay until the purge.
+    pub entries_without_rows: Vec<LogIndex>,
 }
 
 impl Applied {

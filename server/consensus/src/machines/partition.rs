@@ -344,6 +344,9 @@ impl Machine for Arc<PartitionMachine> {
             .locked()
             .update(&partition, effects.carry_row, &mut applied.state_rows);
         drop(partition);
+        if !effects.steps.is_empty() && effects.rows.is_empty() {
+            applied.entries_without_rows.push(index);
+        }
         applied.rows.extend(effects.rows);
         applied.state_rows.extend(effects.key_rows);
         applied.state_rows.extend(effects.stage_rows);

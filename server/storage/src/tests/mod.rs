@@ -14,6 +14,7 @@ mod one_group;
 mod salvage;
 mod suite;
 mod support;
+mod unapplied;
 mod volumes;
 mod volumes_damaged;
 mod wal;

@@ -149,6 +149,7 @@ impl Model {
             rows,
             state_rows: vec![(key, random.chance(70).then_some(value))],
             state: Bytes::from(state.concat()),
+            ..Applied::default()
         })
     }
 
@@ -163,6 +164,7 @@ impl Model {
             state: Bytes::from(
                 [text.clone(), Bytes::copy_from_slice(&batches.to_be_bytes())].concat(),
             ),
+            ..Applied::default()
         };
         Act::Install(applied, stored.unwrap_or(id(serial, upto)), text)
     }

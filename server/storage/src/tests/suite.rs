@@ -248,6 +248,7 @@ mod cases {
                     state,
                     rows,
                     state_rows,
+                    ..Applied::default()
                 })
                 .await
                 .unwrap();

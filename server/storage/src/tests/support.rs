@@ -263,7 +263,7 @@ pub(super) fn applied(state: &str, rows: Vec<OffsetRow>) -> Applied {
     Applied {
         state: Bytes::copy_from_slice(state.as_bytes()),
         rows,
-        state_rows: Vec::new(),
+        ..Applied::default()
     }
 }
 

@@ -185,6 +185,9 @@ fn apply(write: &mut Transaction, place: Place, applied: &Applied) -> Result<(),
         put_block(write, place, block);
         rest = behind;
     }
+    for index in &applied.entries_without_rows {
+        write.delete(Table::Unapplied, &keys::head(place, *index));
+    }
     if applied.state_rows.is_empty() {
         return Ok(());
     }

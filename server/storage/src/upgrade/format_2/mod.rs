@@ -168,7 +168,7 @@ async fn copy(
             let applied = Applied {
                 state: state.applied.clone().unwrap_or_default(),
                 rows: piece.rows,
-                state_rows: Vec::new(),
+                ..Applied::default()
             };
             store.apply(applied).await?;
         }
@@ -186,6 +186,7 @@ async fn copy_applied(store: &RaftGroupStore, state: RaftGroupState) -> Result<(
         state: applied,
         rows: Vec::new(),
         state_rows: state_rows.map(|(key, row)| (key, Some(row))).collect(),
+        ..Applied::default()
     };
     store.apply(applied).await
 }
