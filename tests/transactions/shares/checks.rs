@@ -91,9 +91,6 @@ async fn the_share_of_a_deleted_topic_ends_and_does_not_reach_the_next_of_its_na
         [0, 1].map(|it| appends[it].partitions[0].base_offset),
         [Some(0), None]
     );
-    assert_eq!(
-        node.metric("kelda_transactions_torn_total").await,
-        Some(1.0)
-    );
+    until_metric(&node, "kelda_transactions_torn_total", 1.0).await;
     assert_eq!(node.produce_values("log", &["plain"]).await, 0);
 }

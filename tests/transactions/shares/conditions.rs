@@ -1,7 +1,6 @@
 //! Conditions on ends and keys, also while others write.
 
 use futures::future::{join, join_all};
-use support::cluster::Cluster;
 
 use super::*;
 
@@ -171,7 +170,7 @@ async fn increment(channel: &Channel, keys: &[&str]) {
 #[tokio::test]
 async fn transactions_and_puts_through_three_nodes_lose_no_update() {
     let cluster = Cluster::start(3).await;
-    let channels = join_all(cluster.addresses().into_iter().map(support::connect)).await;
+    let channels = join_all(cluster.addresses().into_iter().map(connect)).await;
     create_table(&channels[0], 3).await;
     let keys = ["a", "b", "c"];
     transact(&channels[0], appending(keys.map(|it| write(it, "0"))))

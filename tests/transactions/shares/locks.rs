@@ -2,7 +2,7 @@
 
 use std::{pin::pin, time::Duration};
 
-use futures::future::join;
+use futures::future::{join, join_all};
 use support::record;
 use tokio::time::timeout;
 
@@ -128,4 +128,66 @@ async fn a_stage_that_its_home_does_not_know_is_dropped_without_any_call() {
         until_metric(&node, "kelda_partition_stages", 0.0).await;
     }
     assert_eq!(node.produce_values("log", &["plain"]).await, 0);
+}
+
+#[tokio::test]
+async fn a_lock_outlasts_its_leader_and_the_next_one_publishes_the_stage() {
+    let mut cluster = Cluster::start(3).await;
+    let channel = connect(cluster[0].address()).await;
+    let table = create_table(&channel, 1).await;
+    let revision = put(&channel, "a", "old", None).await.unwrap();
+    let share = Share::new(&table, 1, keyed("a", "new"), false);
+    let (dead, stage) = share.step_in(&cluster, 0, None, Step::Stage(true)).await;
+    cluster[dead].kill();
+    let (asked, dead) = ((dead + 1) % 3, Some(dead));
+    let (leader, repeated) = share
+        .step_in(&cluster, asked, dead, Step::Stage(true))
+        .await;
+    assert_eq!(repeated, stage);
+
+    let channel = connect(cluster[leader].address()).await;
+    let mut reading = pin!(get(&channel, "a"));
+    let mut writing = pin!(put(&channel, "a", "late", Some(revision)));
+    join(assert_waits(&mut reading), assert_waits(&mut writing)).await;
+    share
+        .step_in(&cluster, asked, dead, Step::Publish(stage))
+        .await;
+    assert_eq!(reading.await, ("new".to_owned(), revision + 1));
+    refused(writing.await, ErrorReason::RevisionMismatch);
+}
+
+#[tokio::test]
+async fn rivals_and_retries_do_not_fill_the_disk_with_aborted_copies() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("free", 1).await;
+    let locked = node.create_topic("locked", 1).await;
+    let large = "x".repeat(100_000);
+    let assert_copies = async |count: f64| {
+        let copies = eventually("the metrics show the copies", async || {
+            let bytes = node.metric("kelda_storage_commit_bytes_total").await?;
+            Some((bytes / 1e5).floor()).filter(|it| *it >= count)
+        });
+        assert_eq!(Some(copies.await), Some(count));
+    };
+    let rivals = [1, 2, 3, 4].map(|it| Share::new(&locked, it, record(&large), true));
+    join_all(rivals.iter().map(|it| it.stage(&node))).await;
+    assert_copies(1.0).await;
+
+    let request = v1::TransactRequest {
+        ordered: true,
+        ..appending([append("free", 0, &[&large]), append("locked", 0, &["v"])])
+    };
+    let unlocking = async {
+        eventually("it has tried again", async || {
+            let conflicts = node.metric("kelda_transactions_conflicts_total").await;
+            conflicts.filter(|it| *it >= 4.0)
+        })
+        .await;
+        join_all(rivals.iter().map(|it| it.discard(&node))).await;
+    };
+    let (committed, ()) = join(transact(&node.channel, request), unlocking).await;
+    committed.unwrap();
+    // Those of the first attempt and of the last.
+    assert_copies(3.0).await;
+    assert_eq!(node.values("free", 0, 0).await, [large]);
 }

@@ -6,6 +6,7 @@ mod conditions;
 mod homes;
 mod locks;
 mod salvage;
+mod snapshot;
 
 use std::{collections::HashMap, fmt::Debug, path::Path, process::Command};
 
@@ -24,8 +25,8 @@ use kelda_proto::{
 use kelda_server::broker::Error;
 use support::{
     TestNode, assert_refused,
-    cluster::Build,
-    config,
+    cluster::{Build, Cluster, operator},
+    config, connect,
     wait::{eventually, soon},
 };
 use tonic::{Status, transport::Channel};
@@ -77,6 +78,31 @@ impl Share {
             ..self.0.clone()
         };
         node.node.broker().participants().step_here(&request).await
+    }
+
+    /// Takes the step at the node that [`Cluster::leader`] names. Returns that node and the number of the stage.
+    async fn step_in(
+        &self,
+        cluster: &Cluster,
+        asked: usize,
+        not: Option<usize>,
+        step: Step,
+    ) -> (usize, u64) {
+        let request = ShareRequest {
+            step: Some(step),
+            ..self.0.clone()
+        };
+        eventually("the leader takes the step", async || {
+            let topic = &request.share.as_ref()?.place.as_ref()?.topic;
+            let leader = cluster.leader(topic, asked, not).await;
+            let (node, all) = (&cluster[leader], operator::nodes(cluster, leader).await?);
+            let address = node.address().to_string();
+            let id = all.iter().find(|it| it.address == address)?.id;
+            let request = node.peer_request(id, request.clone());
+            let response = node.peer_service().share(request).await.ok()?.into_inner();
+            response.error.is_none().then_some((leader, response.stage))
+        })
+        .await
     }
 
     async fn stage(&self, node: &TestNode) -> Result<u64, ErrorReason> {
@@ -187,7 +213,10 @@ async fn until_metric(node: &TestNode, series: &str, value: f64) {
 /// Runs a command that must succeed, and returns its standard error.
 async fn kelda(node: &TestNode, directory: &Path, line: &str) -> String {
     let mut command = Command::new(Build::This.path());
-    command.current_dir(directory).args(line.split(' '));
+    command
+        .env_clear()
+        .current_dir(directory)
+        .args(line.split(' '));
     command.arg(format!("--server={}", node.node.address()));
     let output = tokio::task::spawn_blocking(move || command.output());
     let output = soon(line, output).await.unwrap().unwrap();

@@ -312,6 +312,8 @@ impl Producer {
         let waiting = trace.span("wait for room");
         let permit = match self.admit(topic, &targets, session, origin).await {
             Ok(permit) => Arc::new(permit),
+            // Only the log can tell whether the first copy is in this transaction or in an aborted one.
+            Err(error) if conditions.transaction.is_some() => return Err(error),
             Err(error) => return repeat::answer(topic, &targets, session).ok_or(error),
         };
         drop(waiting);

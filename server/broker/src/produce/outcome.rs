@@ -160,6 +160,7 @@ pub(super) fn explain(
         Rejection::StaleSchema => SchemaError::Changed.into(),
         Rejection::StaleCondition => Error::NotReady,
         Rejection::Locked => TransactionError::Conflict.into(),
+        // The other limits are shared, so they pass when other transactions end.
         Rejection::StagesFull { what, limit } if limit == STAGE_BATCHES_MAX => {
             TransactionError::TooLarge { what, limit }.into()
         }

@@ -210,7 +210,6 @@ impl Producer {
         let conditions = Conditions {
             expected_offset: Some(PROBE_OFFSET),
             key_condition: None,
-            transaction: None,
             ..conditions.clone()
         };
         let queued =

@@ -109,6 +109,7 @@ impl Entry {
             let (mut header, part) = pending.batch.staged();
             header.session.clone_from(&pending.session);
             header.schema_revision = pending.schema_revision;
+            header.expected_offset = pending.expected_offset;
             entry.stage(id, StageGuard::default(), [(header, part)]);
             batches.push(Proposed {
                 pending,

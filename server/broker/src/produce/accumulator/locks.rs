@@ -34,7 +34,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The thread of the Raft group reads the keys of an uncompressed batch up to this size. Other batches wait for all locks.
 const KEYS_READ_BYTES_MAX: usize = 64 << 10;
 
-/// The keys that a blocked batch needs. No new stage gets them, or the batch could wait for ever.
+/// The keys that a blocked batch needs, or the stages of the next entry. No later stage gets them.
 pub(super) enum Needed {
     Keys(HashSet<u64>),
     All,
@@ -66,6 +66,13 @@ impl Needed {
         let is_quick =
             batch.compression == Compression::None && batch.records.len() <= KEYS_READ_BYTES_MAX;
         is_quick.then(read).flatten().map_or(Self::All, Self::Keys)
+    }
+
+    fn add(&mut self, guard: &StageGuard) {
+        match self {
+            Self::Keys(keys) if !guard.locks_end => keys.extend(&guard.keys),
+            _ => *self = Self::All,
+        }
     }
 
     fn is_locked(&self, state: &Partition) -> bool {
@@ -143,6 +150,7 @@ impl Inner {
                 taken.batches.push(pending);
                 continue;
             };
+            // Its deadline was `ROUTE_TIMEOUT` away when it came.
             if pending.deadline + LOCK_TIMEOUT <= Instant::now() + ROUTE_TIMEOUT {
                 pending.fail(Failure::Broker(Box::new(TransactionError::Conflict.into())));
                 continue;
@@ -170,10 +178,10 @@ impl Inner {
         if !self.raft_group.group().confirm_lead().await {
             return redirect(steps);
         }
-        let mut passed = Vec::new();
+        let (mut passed, mut claimed) = (Vec::new(), None);
         for mut step in steps {
             let checked = match &mut step.action {
-                Action::Stage(stage) => self.check_stage(step.transaction, stage).await,
+                Action::Stage(it) => self.check_stage(step.transaction, it, &mut claimed).await,
                 Action::Publish { .. } | Action::Drop => Ok(None),
             };
             match checked.transpose() {
@@ -187,10 +195,13 @@ impl Inner {
     }
 
     /// Returns the outcome of a repeat, and nothing if the stage is to be proposed.
+    ///
+    /// `claimed` has the locks of the earlier stages of its entry. The machine would reject a rival too, but only once it is on disk.
     async fn check_stage(
         &self,
         id: TransactionId,
         stage: &mut Stage,
+        claimed: &mut Option<Needed>,
     ) -> Result<Option<StepOutcome>, Error> {
         let read = |it: &Partition| (it.stage(id), it.conflicts(&stage.guard), it.next_offset());
         let (open, conflicts, end) = self.raft_group.with_state(read);
@@ -201,7 +212,8 @@ impl Inner {
                 is_repeat: true,
             }));
         }
-        if conflicts || self.would_overtake(&stage.guard) {
+        let is_claimed = claimed.as_ref().is_some_and(|it| it.overlaps(&stage.guard));
+        if conflicts || is_claimed || self.would_overtake(&stage.guard) {
             return Err(TransactionError::Conflict.into());
         }
         for condition in &stage.conditions {
@@ -213,6 +225,8 @@ impl Inner {
             // The machine compares it, since an entry whose outcome is unknown may still come first.
             stage.guard.checked_end_offset = Some(end.into());
         }
+        let claimed = claimed.get_or_insert_with(|| Needed::Keys(HashSet::new()));
+        claimed.add(&stage.guard);
         Ok(None)
     }
 

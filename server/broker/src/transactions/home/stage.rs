@@ -1,6 +1,7 @@
 //! Takes a transaction up to its decision: stages all shares at once, and starts over after a conflict.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -92,14 +93,14 @@ impl Tenure {
         is_abandoned: impl Fn() -> bool,
     ) -> Result<(Open, TransactionStages), Error> {
         let (begin_time_ms, mut backoff_ms) = (self.now_ms(), BACKOFF_MS.0);
-        let mut stages = unnumbered(plan);
+        let (mut stages, mut contended) = (unnumbered(plan), None);
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
             let open = self.begin(summary(plan, begin_time_ms));
             let id = open.id();
             let error = match timeout_at(
                 began + STAGE_TIMEOUT,
-                self.stage_once(id, plan, &mut stages),
+                self.stage_once(id, plan, &mut stages, &mut contended),
             )
             .await
             {
@@ -119,30 +120,51 @@ impl Tenure {
     }
 
     /// Waits for all participants even after a refusal, or an abort could overtake its stage.
+    ///
+    /// After the first attempt, `contended` has the indexes of the shares that have met a lock. The others then wait for these and
+    /// for the input, or each attempt would leave another aborted copy of their records on disk.
     async fn stage_once(
         &self,
         id: TransactionId,
         plan: &TransactionPlan,
         stages: &mut TransactionStages,
+        contended: &mut Option<BTreeSet<usize>>,
     ) -> Result<(), Error> {
+        let is_first = |at: &usize| contended.as_ref().is_none_or(|it| it.contains(at));
+        let (first, rest) = (0..plan.partitions.len()).partition(is_first);
+        let contended = contended.get_or_insert_default();
         let host = &self.host;
         let groups = join_all(
             plan.groups
                 .iter()
                 .map(|it| host.consumer_groups.stage(id, it)),
         );
-        let partitions = join_all(
-            plan.partitions
-                .iter()
-                .map(|it| host.participants.stage(id, it)),
-        );
+        let partitions = self.stage_partitions(id, plan, first, stages, contended);
         let (groups, partitions) = join(groups, partitions).await;
         // The input first: the repeat of a committed transaction must hear that it is settled, though its conditions fail too.
         for (receipt, number) in stages.groups.iter_mut().zip(numbers(groups)?) {
             receipt.stage = number;
         }
-        for (receipt, number) in stages.partitions.iter_mut().zip(numbers(partitions)?) {
-            receipt.stage = number;
+        partitions?;
+        self.stage_partitions(id, plan, rest, stages, contended)
+            .await
+    }
+
+    async fn stage_partitions(
+        &self,
+        id: TransactionId,
+        plan: &TransactionPlan,
+        indexes: Vec<usize>,
+        stages: &mut TransactionStages,
+        contended: &mut BTreeSet<usize>,
+    ) -> Result<(), Error> {
+        let stage = |at: &usize| self.host.participants.stage(id, &plan.partitions[*at]);
+        let staged = join_all(indexes.iter().map(stage)).await;
+        for (at, result) in indexes.iter().zip(&staged) {
+            contended.extend(result.as_ref().is_err_and(is_conflict).then_some(*at));
+        }
+        for (at, number) in indexes.into_iter().zip(numbers(staged)?) {
+            stages.partitions[at].stage = number;
         }
         Ok(())
     }
