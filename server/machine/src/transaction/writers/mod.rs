@@ -6,7 +6,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use kelda_proto::internal::v1::{StoredWriter, WriterName, WriterRefusal, WriterRequest};
 use prost::Message as _;
@@ -92,19 +92,26 @@ impl Writers {
         Ok(after)
     }
 
-    /// The writer to forget, if `name` needs its room: the longest idle one of the principal that has the most.
+    /// The writer to forget, if `name` needs its room: the longest idle one of the largest principal that has an idle one.
     ///
     /// No principal takes the room of one that has fewer writers. If it keeps all of its own open, the home is full for it.
     pub fn displaced_by(&self, name: &WriterName) -> Result<Option<WriterName>, WriterRefusal> {
         if self.count < WRITERS_MAX || self.get(name).is_some() {
             return Ok(None);
         }
+        let own = self
+            .by_principal
+            .get(&name.principal)
+            .map_or(0, |it| it.by_id.len());
         let principals = self.by_principal.iter();
-        let largest = principals
-            .max_by_key(|(principal, it)| (it.by_id.len(), **principal == name.principal));
-        let writers = largest.into_iter().flat_map(|(_, it)| it.by_id.values());
-        let idle = writers.filter(|it| open_scope(it).is_none());
-        let oldest = idle.min_by_key(|it| it.use_time_ms);
+        let larger = principals
+            .filter(|(principal, it)| it.by_id.len() > own || **principal == name.principal);
+        let writers =
+            larger.flat_map(|(_, it)| it.by_id.values().map(|writer| (it.by_id.len(), writer)));
+        let idle = writers.filter(|(_, it)| open_scope(it).is_none());
+        let oldest = idle
+            .min_by_key(|(count, it)| (Reverse(*count), it.use_time_ms))
+            .map(|(_, it)| it);
         Ok(oldest.ok_or(WriterRefusal::Full)?.name.clone())
     }
 }

@@ -117,4 +117,9 @@ fn the_open_transactions_of_one_principal_leave_room_for_others() {
     // Its new epoch aborts a transaction, whose room is then free.
     assert_eq!(open(name("greedy", 0)), Ok(()));
     assert_eq!(open(name("modest", 0)), Ok(()));
+    // The last of these find the home full, and its largest principal without an idle writer.
+    for number in 1..WRITERS_MAX / 2 + 10 {
+        let principal = ["modest", "third"][number % 2];
+        call(&mut writers, &name(principal, number), INIT, 0).unwrap();
+    }
 }
