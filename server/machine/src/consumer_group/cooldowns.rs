@@ -115,7 +115,7 @@ impl Cooldowns {
 }
 
 impl ConsumerGroup {
-    /// The new interval holds for the records that wait already, so that a mistake can be undone.
+    /// The new interval holds for the records that wait for their first delivery, so that a mistake can be undone.
     pub(super) fn set_key_interval(&mut self, interval_ms: i32) {
         self.settings.key_interval_ms = interval_ms;
         self.changed.insert(Key::Settings);

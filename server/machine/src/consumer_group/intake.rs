@@ -212,7 +212,9 @@ impl ConsumerGroup {
                         record.past_mut().waited_until_ms =
                             record.past().waited_until_ms.max(Some(record.due_ms));
                     }
-                    left -= i64::from(self.queue.line_up_with(&mut added, (id, next), record));
+                    let is_ready = self.queue.line_up_with(&mut added, (id, next), record);
+                    // As in `window_left`, for a record that waits for the interval of its key.
+                    left -= i64::from(is_ready || self.config().window_records() == 1);
                 }
             }
             next += 1;

@@ -34,6 +34,10 @@ impl ConsumerGroup {
         self.changed.insert(Key::Settings);
     }
 
+    pub(super) fn rank(&self, id: PartitionId) -> i32 {
+        self.rank_and_weight(&self.partitions[&id].topic).0
+    }
+
     fn rank_and_weight(&self, topic: &str) -> (i32, u64) {
         let priority = self.settings.priorities.as_ref().and_then(|all| {
             let index = all.topics.binary_search_by_key(&topic, |it| &it.topic);

@@ -183,6 +183,8 @@ impl ConsumerGroup {
         };
         if self.queue.has_ready_suspects()
             && let Some(suspects) = first(true)
+            && (self.settings.priorities.is_none()
+                || first(false).is_none_or(|it| self.rank(it.id) <= self.rank(suspects.id)))
         {
             if self.first_held(taker.holder).is_none() {
                 return Some(Offer::Records(suspects));

@@ -106,6 +106,8 @@ impl ConsumerGroup {
         self.free_unique_key(at);
         self.unique.insert(&claim.key_hash, at);
         self.changed.insert(Key::UniqueJob(claim.key_hash.clone()));
+        // The next coordinator frees the keys of a deleted topic only in the partitions that have a row.
+        self.changed.insert(Key::Position(at.0));
     }
 
     /// Frees the keys of the jobs that the unwritten changes have settled.

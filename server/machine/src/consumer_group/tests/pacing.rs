@@ -94,6 +94,21 @@ fn a_read_that_brings_nothing_holds_lower_ranks_back_for_a_second() {
 }
 
 #[test]
+fn a_higher_rank_goes_before_the_suspects_of_a_lower_one() {
+    let mut rig = prioritized([(0, 1), (1, 1)]);
+    fill(&mut rig, 2, 0);
+    fill(&mut rig, 1, 2);
+    assert_eq!(served(&mut rig, 2), [1, 1]);
+    // The lease runs out, and then the retry delay.
+    rig.pass(HOUR_MS);
+    rig.pass(HOUR_MS);
+    assert!(rig.group.queue.has_ready_suspects());
+    fill(&mut rig, 2, 2);
+    assert_eq!(served(&mut rig, 9), [2, 2]);
+    assert_eq!(served(&mut rig, 9), [1]);
+}
+
+#[test]
 fn an_empty_topic_saves_up_no_share() {
     let mut rig = prioritized([(0, 1), (0, 1)]);
     fill(&mut rig, 1, 100);
@@ -135,6 +150,19 @@ fn the_interval_holds_for_a_record_that_comes_after_a_failover() {
     rig.pass(0);
     rig.feed(keyed(1), 1);
     assert_next_comes_after(&mut rig, 40_000);
+}
+
+#[test]
+fn a_window_of_one_keeps_its_order_during_an_interval() {
+    let mut rig = cooling(1, SettleAction::Ack);
+    let config = QueueConfig {
+        window_records: Some(1),
+        ..Default::default()
+    };
+    rig.update(Some(config), None);
+    rig.group.observe(partition(0), 0..3);
+    rig.group.admit(partition(0), 1, &[keyed(1), keyed(2)]);
+    assert_next_comes_after(&mut rig, 60_000);
 }
 
 #[test]

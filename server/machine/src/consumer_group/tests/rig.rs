@@ -361,6 +361,7 @@ pub(super) fn check_indexes(group: &ConsumerGroup) {
     assert_eq!(Vec::from_iter(queue.dead()), dead);
     emptied.changed.clear();
     emptied.unblocked.clear();
+    assert_eq!(std::mem::take(&mut emptied.cooldowns).len(), 0);
     assert_eq!(
         format!("{emptied:?}"),
         format!("{:?}", Queue::default()),

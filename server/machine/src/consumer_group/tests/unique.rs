@@ -127,3 +127,12 @@ fn keys_at_their_limit_do_not_stop_the_queue() {
     rig.commit();
     assert_eq!(rig.group.check_claim(&claim(100)), Ok(()));
 }
+
+#[test]
+fn the_key_of_an_unread_job_goes_with_a_topic_that_is_deleted_while_its_queue_is_not_loaded() {
+    let mut rig = holding();
+    rig.take_over(0);
+    rig.set_topics(&[]);
+    rig.commit();
+    assert!(!is_stored(&rig));
+}
