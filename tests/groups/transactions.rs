@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use futures::future::join_all;
 use kelda_proto::{
+    GROUPS_TOPIC,
     internal::v1::{
         CoordinateRequest, GroupShare, GroupStage, TransactionId, coordinate_request::Call,
-        coordinate_response::Answer, peer_service_client::PeerServiceClient,
+        coordinate_response::Answer,
     },
     partitioner::partition_for_key,
     v1::{
@@ -26,7 +27,7 @@ use super::{
 };
 use support::{
     TestNode, assert_refused,
-    cluster::Cluster,
+    cluster::{Cluster, operator},
     connect, consume_service,
     pages::metric,
     wait::{eventually, soon},
@@ -182,6 +183,8 @@ async fn a_reader_commits_without_a_member_also_records_that_were_trimmed_meanwh
             "commits[0]",
         );
     }
+    let overlapping = transact(&group, request(&[commit(0..5, 0, "")], &[])).await;
+    assert!(overlapping.unwrap_err().message().contains("from_offset 0"));
     assert_eq!(group.fetch("").await.unwrap(), [stored(0, 2)]);
     assert_eq!(raw(&node, RESULTS).await.len(), 1);
 }
@@ -329,10 +332,9 @@ async fn stage_late(cluster: &Cluster, number: u64) {
         call: Some(Call::Stage(stage)),
         ..Default::default()
     };
-    let mut peer = PeerServiceClient::new(
-        connect(cluster[0].peer_address().expect("it has a peer port")).await,
-    );
-    let answer = peer
+    let call = cluster[0].peer_request(cluster.ids().await[0], call);
+    let answer = cluster[0]
+        .peer_service()
         .coordinate(call)
         .await
         .expect("answered")
@@ -401,4 +403,32 @@ async fn a_crash_as_soon_as_a_dead_letter_is_visible_does_not_double_it() {
         Vec::from_iter(letters.iter().map(|it| it.source_offset)),
         [0, 1, 2, 3]
     );
+}
+
+#[tokio::test]
+async fn dead_letters_are_written_while_the_cluster_takes_no_new_topic() {
+    let mut cluster = Cluster::start_with(&[["--rebalance-interval", "1h"]; 2]).await;
+    for topic in [TOPIC, DEAD] {
+        cluster.create_topic(topic, 1, 1).await;
+    }
+    let group = Group::new(&connect(cluster[1].address()).await, GROUP);
+    produce(&group.channel, TOPIC, 0, numbered(2)).await;
+    group.create(Queue, patient()).await;
+    let coordinator = (GROUPS_TOPIC, partition_for_key(GROUP.as_bytes(), 16));
+    for (topic, partition) in [(TOPIC, 0), (DEAD, 0), coordinator] {
+        cluster.move_partition(topic, partition, &[1]).await;
+    }
+    eventually("they have moved", async || {
+        let mut service = operator::service(&cluster, 1).await;
+        let plan = service.get_assignment_plan(v1::GetAssignmentPlanRequest::default());
+        (plan.await.ok()?.into_inner().moving_partition_count == 0).then_some(())
+    })
+    .await;
+    let leases = [group.take(1).await, group.take(1).await];
+    // The catalog loses its majority.
+    cluster[0].kill();
+    for (count, lease) in (1..).zip(leases) {
+        group.settle(&lease, Reject).await;
+        group.dead_letters(count).await;
+    }
 }

@@ -18,7 +18,8 @@ impl ConsumerGroups {
     /// Pins the input of a share, and returns the number of its stage. After an error, a stage may exist.
     pub(crate) async fn stage(&self, id: TransactionId, share: &GroupShare) -> Result<u64, Error> {
         let header = Header {
-            catalog_version: share.catalog_version,
+            // The coordinator must know the partition of a unique job, too.
+            catalog_version: share.catalog_version.max(self.catalog.view().version()),
             ..Header::of(&share.group)
         };
         let call = GroupStage {
@@ -28,7 +29,14 @@ impl ConsumerGroups {
         let (refusal, item) = match self.call_group(header, &call).await {
             Ok(staged) => match staged.refusal() {
                 InputRefusal::Unspecified => return Ok(staged.number),
-                InputRefusal::Settled => (Refusal::AlreadySettled, staged.item),
+                InputRefusal::Settled => {
+                    let commit = staged.item.and_then(|it| share.commits.get(&it));
+                    let refusal =
+                        commit.map_or(Refusal::AlreadySettled, |it| Refusal::AlreadyCommitted {
+                            from_offset: it.from_offset,
+                        });
+                    (refusal, staged.item)
+                }
                 InputRefusal::Pinned => (Refusal::Pinned, staged.item),
                 InputRefusal::LeaseLost => (Refusal::LeaseLost, staged.item),
                 InputRefusal::StaleEpoch => (Refusal::StaleEpoch, staged.item),
@@ -102,7 +110,12 @@ impl ConsumerGroups {
 impl ConsumerGroupCaller<may::DescribeGroup> {
     /// The visible partitions whose offsets an open transaction may still change. Ask before fetching offsets: a transaction may end
     /// in between, but one of an earlier generation cannot begin.
-    pub async fn staged_partitions(&self) -> Result<BTreeSet<(String, i32)>, Error> {
+    ///
+    /// `if_inherited`: none, unless a member may have got its partitions while offsets were staged.
+    pub async fn staged_partitions(
+        &self,
+        if_inherited: bool,
+    ) -> Result<BTreeSet<(String, i32)>, Error> {
         let (gateway, all) = (&self.gateway, GroupFindStaged::default());
         match gateway.lookup.require_protocol(protocol::THIRD).await {
             Err(Error::NotUpgraded { .. }) => return Ok(BTreeSet::new()),
@@ -111,6 +124,7 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
         let found = gateway
             .call_if_exists(self.group(), &all)
             .await?
+            .filter(|it| !if_inherited || it.number != 0)
             .unwrap_or_default();
         let visible = self.proof.visibility();
         let topics = found

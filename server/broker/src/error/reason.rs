@@ -123,7 +123,7 @@ fn of_refusal(refusal: &Refusal) -> ErrorReason {
         Refusal::Fenced => ErrorReason::MemberFenced,
         Refusal::StaleEpoch => ErrorReason::StaleEpoch,
         Refusal::LeaseLost => ErrorReason::LeaseLost,
-        Refusal::AlreadySettled => ErrorReason::AlreadySettled,
+        Refusal::AlreadySettled | Refusal::AlreadyCommitted { .. } => ErrorReason::AlreadySettled,
         Refusal::Pinned => ErrorReason::TransactionConflict,
         Refusal::DuplicateJob { .. } => ErrorReason::DuplicateJob,
         Refusal::NotScheduled => ErrorReason::NotScheduled,

@@ -36,8 +36,8 @@ pub(crate) async fn offset_fetch(
     let named = request.topics.is_some().then_some(&proofs[..]);
     // In this order, a transaction that commits in between shows in one of the two.
     let staged = match &group {
-        Some(group) if request.require_stable => group
-            .staged_partitions()
+        Some(group) if request.require_stable || named.is_some() => group
+            .staged_partitions(!request.require_stable)
             .await
             .map_err(|error| call.failed(error))?,
         _ => BTreeSet::new(),
@@ -53,7 +53,14 @@ pub(crate) async fn offset_fetch(
         Some(topics) => asked_offsets(topics, &offsets, &denied),
         None => all_offsets(&offsets),
     };
-    withhold(&mut topics, &staged);
+    // Older consumers cannot ask for stable offsets, and do not know that code. They would double the work of the last owner.
+    if withhold(&mut topics, &staged) && !request.require_stable {
+        let message = format!(
+            "consumer group {} has offsets in a transaction from before its rebalance: ask again",
+            request.group_id
+        );
+        return Err(call.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, message));
+    }
     let partitions = topics.iter().flat_map(|it| &it.partitions);
     let bytes = partitions
         .map(|it| PARTITION_BYTES + it.metadata.as_ref().map_or(0, String::len))
@@ -65,8 +72,9 @@ pub(crate) async fn offset_fetch(
     })
 }
 
-/// Lets the client ask again for the offsets that a transaction may still replace.
-fn withhold(topics: &mut [OffsetFetchResponseTopic], staged: &BTreeSet<(String, i32)>) {
+/// Lets the client ask again for the offsets that a transaction may still replace. Returns whether there are any.
+fn withhold(topics: &mut [OffsetFetchResponseTopic], staged: &BTreeSet<(String, i32)>) -> bool {
+    let mut has_withheld = false;
     for topic in topics {
         let mut key = (topic.name.clone(), 0);
         for fetched in &mut topic.partitions {
@@ -74,9 +82,11 @@ fn withhold(topics: &mut [OffsetFetchResponseTopic], staged: &BTreeSet<(String, 
             if fetched.error_code == ErrorCode::NONE && staged.contains(&key) {
                 *fetched = partition(fetched.partition_index, None);
                 fetched.error_code = ErrorCode::UNSTABLE_OFFSET_COMMIT;
+                has_withheld = true;
             }
         }
     }
+    has_withheld
 }
 
 fn all_offsets(offsets: &[GroupOffset]) -> Vec<OffsetFetchResponseTopic> {

@@ -67,14 +67,20 @@ pub enum Refusal {
     #[error("has not leased the record to this caller, or the lease has ended: stop processing it")]
     LeaseLost,
     #[error(
-        "has settled some of this input already: drop its outputs, and do not repeat the transaction"
+        "has settled some of this input already, so nothing was changed: send only the other records again, with their outputs"
     )]
     AlreadySettled,
+    #[error(
+        "has committed beyond from_offset {from_offset} already, so nothing was changed: fetch its offset, go on from there, and send that as from_offset"
+    )]
+    AlreadyCommitted { from_offset: i64 },
     #[error("is busy with another transaction: try again")]
     Pinned,
     #[error("cannot cancel the record: it has no deliver_at_ms, or that time has come")]
     NotScheduled,
-    #[error("has an unsettled job with this unique key, at offset {offset} of partition {partition}")]
+    #[error(
+        "has an unsettled job with this unique key, at offset {offset} of partition {partition}"
+    )]
     DuplicateJob { partition: i32, offset: i64 },
     #[error(
         "no longer reads the topic of a dead letter, or that topic was replaced: redrive it to a topic, or purge it"

@@ -52,6 +52,12 @@ fn needs_space(call: &Call) -> bool {
     if let Call::Classic(call) = call {
         return call.creates_consumer_group();
     }
+    if let Call::Stage(call) = call {
+        return call
+            .share
+            .iter()
+            .any(|it| it.dead.is_empty() && it.redriven.is_none());
+    }
     matches!(
         call,
         Call::Join(_)
@@ -61,7 +67,6 @@ fn needs_space(call: &Call) -> bool {
             | Call::Create(_)
             | Call::Update(_)
             | Call::Retry(_)
-            | Call::Stage(_)
             | Call::ImportPage(_)
     )
 }

@@ -56,12 +56,11 @@ impl ConsumerGroupCall for GroupResolve {
 impl ConsumerGroupCall for GroupFindStaged {
     async fn apply(&self, running: &Running, _: Header<'_>) -> Result<Self::Response, Error> {
         let finding = running.call(|group, _| {
-            let mut found = GroupFoundStaged::default();
-            match self.transaction {
-                Some(id) => found.number = group.stage_number(id),
-                None => found.topics = group.pinned_partitions(),
-            }
-            Ok(found)
+            let (number, topics) = match self.transaction {
+                Some(id) => (group.stage_number(id), Vec::new()),
+                None => (group.inherited_stage(), group.pinned_partitions()),
+            };
+            Ok(GroupFoundStaged { number, topics })
         });
         finding.await
     }

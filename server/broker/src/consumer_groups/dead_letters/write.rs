@@ -1,7 +1,7 @@
 //! Writes dead letters for the coordinator, and redriven records for the gateway.
 //!
-//! One transaction appends the records and marks them in their queue. Until all nodes have transactions, the caller marks them
-//! afterwards, and a crash in between makes duplicates.
+//! One transaction appends the records and marks them in their queue. Where there are no transactions yet, the caller marks
+//! them afterwards, and a crash in between makes duplicates.
 
 use std::sync::Arc;
 
@@ -9,10 +9,15 @@ use futures::FutureExt as _;
 use kelda_admission::Client;
 use kelda_machine::{catalog::Topic, consumer_group::Dead, protocol};
 use kelda_proto::{
+    TRANSACTIONS_TOPIC,
     internal::v1::{GroupShare, StagedDead, TransactionPlan},
     v1::{LogRecord, TopicConfig},
 };
 use kelda_types::PartitionNumber;
+use tokio::{
+    sync::Mutex,
+    time::{Duration, Instant},
+};
 
 use super::{PARTITION, format, read_letter, topic_name};
 use crate::{
@@ -23,12 +28,17 @@ use crate::{
     transactions::Homes,
 };
 
+/// Pause between two attempts to create the homes, each of which may take seconds to fail.
+const CREATE_RETRY: Duration = Duration::from_secs(60);
+
 /// Produces dead letters, and their records when they are redriven.
 pub(crate) struct DeadLetterWriter {
     lookup: Arc<TopicLookup>,
     topics: Arc<TopicAdmin>,
     producer: Arc<Producer>,
     homes: Arc<Homes>,
+    /// When the homes could last not be created. It is locked during an attempt.
+    create_failed_at: Mutex<Option<Instant>>,
     /// Plain records are never decompressed, so they need no turn of a real client.
     client: Arc<Client>,
 }
@@ -42,6 +52,7 @@ impl DeadLetterWriter {
     ) -> Self {
         Self {
             client: Arc::default(),
+            create_failed_at: Mutex::default(),
             lookup,
             topics,
             producer,
@@ -143,7 +154,7 @@ impl DeadLetterWriter {
             expected_offset: None,
             json_values: false,
         };
-        if self.lookup.catalog().protocol() >= protocol::THIRD {
+        if self.can_transact().boxed().await {
             proof.check_covers(&call.topic)?;
             return match self.transact(call, marks).boxed().await {
                 // No client has sent these items.
@@ -158,6 +169,25 @@ impl DeadLetterWriter {
             .wait()
             .await
             .map(drop)
+    }
+
+    /// Creates the homes if need be. A queue must not stall because the cluster takes no new topic, as at its limit of partitions.
+    async fn can_transact(&self) -> bool {
+        if self.lookup.catalog().protocol() < protocol::THIRD {
+            return false;
+        }
+        let mut failed_at = self.create_failed_at.lock().await;
+        if failed_at.is_some_and(|it| it.elapsed() < CREATE_RETRY) {
+            let catalog = self.lookup.catalog();
+            return catalog
+                .topic(TRANSACTIONS_TOPIC)
+                .is_some_and(|it| !it.unopened);
+        }
+        self.homes.exists(true).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot create {TRANSACTIONS_TOPIC} yet, so a crash may double a dead letter or a redriven record");
+            *failed_at = Some(Instant::now());
+            false
+        })
     }
 
     async fn transact(&self, call: Produce, marks: GroupShare) -> Result<(), Error> {

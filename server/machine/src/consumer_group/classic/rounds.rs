@@ -147,6 +147,7 @@ impl ConsumerGroup {
             self.store_assignments(&sync.assignments)
                 .inspect_err(|_| self.begin_round())?;
         }
+        self.transactions.last_inherited = self.lease_id;
         let assignment = self
             .classic
             .hear(caller, self.now)?

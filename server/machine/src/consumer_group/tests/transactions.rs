@@ -13,7 +13,7 @@ use kelda_proto::{
 
 use super::{
     classic_examples::stable,
-    classic_rig::{Action, CLEANUP_MS, ClassicOffsets, Refused},
+    classic_rig::{Action, CLEANUP_MS, ClassicOffsets, Refused, syncing},
     rig::check_indexes,
     *,
 };
@@ -401,4 +401,41 @@ fn in_a_full_table_transactions_take_turns() {
     let waiting = (0..100).find(|at| ack(*at) == Err(Pinned)).unwrap();
     publish(&mut rig, 0);
     stage(&mut rig, 100, &acking(None, lease, waiting..waiting + 1)).unwrap();
+}
+
+#[test]
+fn a_full_table_does_not_stall_dead_letters() {
+    let mut rig = queue(Found::default(), 1000);
+    rig.work(1000, SettleAction::Reject);
+    rig.other_bytes = TABLE_FULL_BYTES;
+    rig.pass(0);
+    let dead = (0..1000).map(|offset| StagedDead {
+        topic_id: 1,
+        offset,
+        ..Default::default()
+    });
+    let share = GroupShare {
+        dead: dead.collect(),
+        ..Default::default()
+    };
+    stage(&mut rig, 1, &share).unwrap();
+    publish(&mut rig, 1);
+    assert!(!rig.group.has_dead());
+}
+
+#[test]
+fn a_stage_is_inherited_after_an_assignment_or_a_failover() {
+    let mut rig = stable(&["a"], "t");
+    for (number, fails_over) in [(1, false), (2, true)] {
+        rig.attempt("a", staging(number, "t", 5)).unwrap();
+        rig.commit();
+        assert_eq!(rig.group.inherited_stage(), 0);
+        if fails_over {
+            rig.take_over(0);
+        } else {
+            rig.attempt("a", syncing(0, &[])).unwrap();
+        }
+        assert_ne!(rig.group.inherited_stage(), 0);
+        publish(&mut rig, number);
+    }
 }

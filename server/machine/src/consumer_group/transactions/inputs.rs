@@ -97,6 +97,8 @@ impl ConsumerGroup {
             Ok(()) => Ok(stage),
             // The others are about to end.
             Err(_) if self.has_stages() => Err(InputRefusal::Pinned.into()),
+            // Otherwise a queue in a full table could never get rid of these records, whose own rows are larger.
+            Err(_) if self.is_queue() => Ok(stage),
             Err(refusal) => Err(refusal.into()),
         }
     }

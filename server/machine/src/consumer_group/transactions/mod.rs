@@ -144,6 +144,16 @@ impl ConsumerGroup {
         self.transactions.get(id).map_or(0, |it| it.number)
     }
 
+    /// The number of a stage that may be older than the assignment of one of Kafka's members; 0 if there is none. That member
+    /// would repeat the work of its transaction if it started at the stored offsets.
+    pub fn inherited_stage(&self) -> u64 {
+        let mut numbers = self.transactions.iter().map(|it| it.number);
+        let inherited = numbers.find(|it| *it <= self.transactions.last_inherited);
+        inherited
+            .filter(|_| self.classic.generation.member_count > 0)
+            .unwrap_or(0)
+    }
+
     /// Whether a transaction has a stage.
     pub fn has_stages(&self) -> bool {
         self.transactions.iter().next().is_some()

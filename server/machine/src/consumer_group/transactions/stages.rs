@@ -31,6 +31,8 @@ pub(in crate::consumer_group) struct Stages {
     dead: BTreeSet<At>,
     /// Several of Kafka's transactions may have an offset of one partition.
     partitions: BTreeSet<(PartitionId, TransactionId)>,
+    /// The stages up to this number are older than the last assignment to one of Kafka's members, or than this coordinator.
+    pub(in crate::consumer_group) last_inherited: u64,
     /// When the streams of these members hear of their transactions.
     pub(super) news: Option<(i64, BTreeSet<String>)>,
 }
@@ -192,6 +194,7 @@ impl ConsumerGroup {
             stage.offsets.iter().all(is_sound),
             "a staged offset is in no partition",
         )?;
+        self.transactions.last_inherited = self.lease_id;
         Ok(self.transactions.insert(stage))
     }
 }
