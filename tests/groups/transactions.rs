@@ -408,22 +408,34 @@ async fn a_crash_as_soon_as_a_dead_letter_is_visible_does_not_double_it() {
 #[tokio::test]
 async fn dead_letters_are_written_while_the_cluster_takes_no_new_topic() {
     let mut cluster = Cluster::start_with(&[["--rebalance-interval", "1h"]; 2]).await;
-    for topic in [TOPIC, DEAD] {
+    // The second node gets all that the queue needs, but never so much that the balancer moves some back.
+    let place = async |topic: &str, at: usize| {
         cluster.create_topic(topic, 1, 1).await;
-    }
-    let group = Group::new(&connect(cluster[1].address()).await, GROUP);
-    produce(&group.channel, TOPIC, 0, numbered(2)).await;
-    group.create(Queue, patient()).await;
-    let coordinator = (GROUPS_TOPIC, partition_for_key(GROUP.as_bytes(), 16));
-    for (topic, partition) in [(TOPIC, 0), (DEAD, 0), coordinator] {
-        cluster.move_partition(topic, partition, &[1]).await;
-    }
+        cluster.move_partition(topic, 0, &[at]).await;
+    };
+    place(TOPIC, 1).await;
+    place(RESULTS, 0).await;
+    let channel = connect(cluster[1].address()).await;
+    Group::new(&channel, GROUP).create(Queue, patient()).await;
+    let (second, table) = (cluster.ids().await[1], cluster.topic(1, GROUPS_TOPIC).await);
+    let is_on_second = |name: &String| {
+        let number = partition_for_key(name.as_bytes(), 16) as usize;
+        table.partitions[number].replicas[0].node_id == second
+    };
+    let name = (0..99)
+        .map(|it| format!("queue{it}"))
+        .find(is_on_second)
+        .unwrap();
+    place(&format!("{name}.dlq"), 1).await;
+    let group = Group::new(&channel, &name);
     eventually("they have moved", async || {
         let mut service = operator::service(&cluster, 1).await;
         let plan = service.get_assignment_plan(v1::GetAssignmentPlanRequest::default());
         (plan.await.ok()?.into_inner().moving_partition_count == 0).then_some(())
     })
     .await;
+    produce(&channel, TOPIC, 0, numbered(2)).await;
+    group.create(Queue, patient()).await;
     let leases = [group.take(1).await, group.take(1).await];
     // The catalog loses its majority.
     cluster[0].kill();
