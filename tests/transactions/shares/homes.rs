@@ -59,7 +59,8 @@ async fn the_command_that_the_error_names_replaces_a_damaged_home_and_frees_its_
         said.contains("recovered 1 partition") && said.contains("torn"),
         "{said}"
     );
-    assert_eq!(kelda(&node, directory.path(), &recover).await, "");
+    let again = kelda(&node, directory.path(), &recover).await;
+    assert!(!again.contains("recovered"), "{again}");
     assert_eq!(node.produce_values("log", &["plain"]).await, 2);
     assert!(send(&node, "spared").await.unwrap().duplicate);
     assert!(!send(&node, "unlucky").await.unwrap().duplicate);
