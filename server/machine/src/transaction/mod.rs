@@ -4,8 +4,6 @@
 
 mod home;
 mod keys;
-#[cfg(test)]
-mod model;
 mod rows;
 #[cfg(test)]
 mod tests;

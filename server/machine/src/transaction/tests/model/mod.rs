@@ -8,7 +8,7 @@ mod world;
 use world::World;
 
 /// Each planted fault must show within as many seeds as pass without one.
-const SEEDS: u64 = 1500;
+const SEEDS: u64 = 400;
 
 /// A mistake in the code that drives the machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

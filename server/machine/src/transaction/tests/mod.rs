@@ -1,3 +1,5 @@
+mod model;
+
 use kelda_proto::internal::v1::TransactionId;
 
 use super::{Home, Keys, RowChange, Step, Unwritten, Verdict, Write, format_id, keys, parse_id};
