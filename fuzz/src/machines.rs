@@ -192,6 +192,9 @@ fn damage(rows: &mut Vec<TableRow>, choice: usize, fields: &[u8]) {
         (Row::History(it), _) => it.merge(fields),
         (Row::Generation(it), _) => it.merge(fields),
         (Row::ClassicMember(it), _) => it.merge(fields),
+        (Row::Stage(it), _) => it.merge(fields),
+        (Row::UniqueJob(it), _) => it.merge(fields),
+        (Row::Cooldown(it), _) => it.merge(fields),
     };
     *value = Some(GroupRow { row: Some(row) }.encode_to_vec().into());
 }
