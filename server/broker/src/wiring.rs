@@ -29,7 +29,12 @@ use super::{
     route::{Leaders, Router},
     to_the_end::ChangeRunner,
     topics,
-    transactions::{Homes, Resident, Transactions, home::Host, participant::Participants, writers::{WriterKeeper, Writers}},
+    transactions::{
+        Homes, Resident, Transactions,
+        home::Host,
+        participant::Participants,
+        writers::{WriterKeeper, Writers},
+    },
 };
 
 impl Broker {

@@ -11,8 +11,8 @@ fn history(a: &str, b: &str) -> History {
         let record = |(offset, word): (i64, &str)| Record {
             log: (topic, 0),
             offset,
-            transaction: word[..1].parse().unwrap(),
-            item: word[1..].parse().unwrap(),
+            transaction: word[..1].parse().expect("a digit"),
+            item: word[1..].parse().expect("a digit"),
             payload: 0,
         };
         (
@@ -50,7 +50,12 @@ fn broken(mut history: History, change: impl FnOnce(&mut History)) -> Vec<Rule> 
 }
 
 fn last_of_b(history: &mut History) -> &mut Record {
-    history.logs.get_mut(&("b", 0)).unwrap().last_mut().unwrap()
+    history
+        .logs
+        .get_mut(&("b", 0))
+        .expect("the log")
+        .last_mut()
+        .expect("a record")
 }
 
 #[test]
@@ -105,7 +110,7 @@ fn only_ordered_transactions_need_one_order_which_fits_their_times() {
         history
             .transactions
             .iter_mut()
-            .for_each(|it| it.is_ordered = true)
+            .for_each(|it| it.is_ordered = true);
     };
     let crossed = history("00 01 10", "11 12 02");
     assert_eq!(check(&crossed), []);
@@ -124,7 +129,7 @@ fn each_input_has_one_output_which_is_visible_first() {
             group: "workers",
             input: "a",
             output: "b",
-        })
+        });
     };
     assert_eq!(broken(whole(), pipe), []);
     assert_eq!(
@@ -140,7 +145,7 @@ fn each_input_has_one_output_which_is_visible_first() {
             it.progress.push(Progress {
                 committed: 2,
                 outputs,
-            })
+            });
         })
     };
     assert_eq!(

@@ -196,7 +196,8 @@ fn as_version_1(mut row: Row) -> Option<Row> {
         | Row::Cooldown(_)
         | Row::Generation(_)
         | Row::ClassicMember(_)
-        | Row::Stage(_) | Row::UniqueJob(_) => return None,
+        | Row::Stage(_)
+        | Row::UniqueJob(_) => return None,
     }
     Some(row)
 }
