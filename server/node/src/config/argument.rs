@@ -15,9 +15,10 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 22] = [
     "ADDRESSES",
     "CLUSTER",
+    "FORMAT|TOPIC",
     "GROUP",
     "HOST:PORT",
     "ID",
@@ -26,6 +27,7 @@ const NAMES: [&str; 18] = [
     "LOCATION",
     "NAME",
     "NODE",
+    "POLICY",
     "PREFIX",
     "PRINCIPAL",
     "PRINCIPAL_GROUP",
@@ -33,7 +35,9 @@ const NAMES: [&str; 18] = [
     "SUBJECT:KIND=RATE",
     "TEXT",
     "TOPIC",
+    "TOPIC=N",
     "URL",
+    "ZONE",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
