@@ -367,6 +367,13 @@ async fn everything_is_served_with_its_grants_and_refused_without_any_one_of_the
                 let mut grants = near_misses(need);
                 // Either operation on a consumer group allows to create it.
                 grants.retain(|it| !row.path.ends_with("/CreateGroup") || it != "manage group new");
+                // The manager of a topic may stop the schedules of its producers.
+                if row.path.ends_with("/PauseSchedule") || row.path.ends_with("/DeleteSchedule") {
+                    let managing = "manage topic orders";
+                    let outcome = holder(managing).await.visit(row).await;
+                    assert!(matches!(outcome, Outcome::Served(_)), "{place}");
+                    grants.retain(|it| it != managing);
+                }
                 grants.extend(needs.iter().filter(|it| *it != need).cloned());
                 let outcome = holder(&grants.join(", ")).await.visit(row).await;
                 assert_eq!(outcome, Outcome::Denied(need.clone()), "{place}");
