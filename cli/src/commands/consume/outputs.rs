@@ -42,7 +42,7 @@ impl OutputOptions {
     ) -> Result<(Format, Option<OutputTopic>), Failure> {
         let (mut format, mut topic) = (None, None);
         for value in &self.output {
-            let is_repeated = match Format::from_str(value, false) {
+            let is_repeated = match Format::from_str(value, true) {
                 Ok(named) => format.replace(named).is_some(),
                 Err(_) => topic.replace(OutputTopic::new(value, member)?).is_some(),
             };
