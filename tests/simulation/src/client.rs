@@ -287,8 +287,19 @@ pub(crate) async fn read(
         return Ok(batches);
     }
     let from = batches.last().map_or(offsets.start, |it| it.offsets.end);
-    let read = partition.read_batches(from, offsets.end, bytes_max);
-    for BatchRead { row, part, .. } in read.await? {
+    let mut read = partition.read_batches(from, offsets.end, bytes_max).await?;
+    // A read of published batches may end early, and the broker then reads on.
+    while bytes_max == usize::MAX
+        && let Some(next) = read.last().map(|it| it.row.end_offset())
+        && next < offsets.end
+    {
+        let more = partition.read_batches(next, offsets.end, bytes_max).await?;
+        if more.first().is_none_or(|it| it.row.base_offset != next) {
+            break;
+        }
+        read.extend(more);
+    }
+    for BatchRead { row, part, .. } in read {
         if crc32c(&part.bytes) != part.crc32c {
             world.violation(format!("damaged records are served at {}", row.base_offset));
         }
