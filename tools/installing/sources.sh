@@ -33,7 +33,7 @@ may_change_system() { [[ ${CI:-} == true || ${INSTALL_SYSTEM_PACKAGES:-} == yes 
 # home_of NAME: the file or folder without which a stamp means nothing.
 home_of() {
     case $1 in
-    grpcio-*) echo "$TOOLS/venv/bin/python" ;;
+    grpcio-* | psycopg) echo "$TOOLS/venv/bin/python" ;;
     oidc-provider) echo "$TOOLS/npm/node_modules/$1" ;;
     node-types) echo "$TOOLS/npm/node_modules/@types/node" ;;
     *) echo "$TOOLS/bin/$1" ;;
