@@ -45,9 +45,19 @@ async fn assert_refused(node: &Channel) {
             .await
     })
     .await;
-    assert_unimplemented("ListSchedules", async || {
+    assert_unimplemented("PutSchedule", async || {
+        let request = v1::PutScheduleRequest {
+            topic: TOPIC.to_owned(),
+            name: "yearly".to_owned(),
+            config: Some(v1::ScheduleConfig {
+                cron: "@yearly".to_owned(),
+                record: Some(v1::LogRecord::default()),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
         JobServiceClient::new(node.clone())
-            .list_schedules(v1::ListSchedulesRequest::default())
+            .put_schedule(request)
             .await
     })
     .await;
