@@ -178,7 +178,7 @@ impl Partition {
 
     /// Whether a stage holds a lock that this guard needs.
     pub fn conflicts(&self, guard: &StageGuard) -> bool {
-        self.stages.open.conflicts(locks_end(guard), &guard.keys)
+        self.stages.open.conflicts(guard.locks_end, &guard.keys)
     }
 
     /// Whether the records of this transaction could break the condition of another. A stage with a lock never waits, so there is
@@ -192,10 +192,6 @@ impl Partition {
     pub(super) fn has_locks_after(&self, number: u64) -> bool {
         self.is_end_locked() || self.stages.open.last_locking() > Some(number)
     }
-}
-
-fn locks_end(guard: &StageGuard) -> bool {
-    guard.locks_end || guard.expected_end_offset.is_some()
 }
 
 fn key(number: u64) -> Bytes {

@@ -11,7 +11,7 @@ use kelda_proto::internal::v1::{
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset};
 
-use super::{StepOutcome, delete, locks_end, put};
+use super::{StepOutcome, delete, put};
 use crate::{
     partition::{Effects, Outcome, Partition, Rejection, offset},
     times,
@@ -136,7 +136,7 @@ impl Partition {
             number,
             transaction: Some(share.id),
             time_ms: self.state.append_time_ms,
-            locks_end: locks_end(guard),
+            locks_end: guard.locks_end,
             keys: Vec::from_iter(BTreeSet::from_iter(guard.keys.iter().copied())),
             batches: share.staged(),
             receipt: None,
@@ -181,7 +181,7 @@ impl Partition {
     fn check_conditions(&self, share: &Share<'_>, guard: &StageGuard) -> Result<(), Rejection> {
         let differs = |end: Option<i64>| end.is_some_and(|it| it != self.state.next_offset);
         let is_probe = share.batches.iter().any(|it| differs(it.expected_offset));
-        if is_probe || differs(guard.expected_end_offset) {
+        if is_probe {
             let next_offset = self.next_offset();
             return Err(Rejection::UnexpectedOffset { next_offset });
         }

@@ -103,7 +103,8 @@ fn published(base_offset: u64, is_repeat: bool) -> StepOutcome {
 
 fn at_end(offset: i64) -> StageGuard {
     StageGuard {
-        expected_end_offset: Some(offset),
+        checked_end_offset: Some(offset),
+        locks_end: true,
         ..StageGuard::default()
     }
 }
@@ -158,12 +159,9 @@ fn a_locked_end_stops_all_but_its_own_publish_and_the_gap_of_a_recovery() {
     assert_eq!(replica.append(0, 0), appended(0, 5));
     assert_eq!(replica.publish(1, 1), published(1, false));
     assert_eq!(replica.publish(2, 2), published(2, false));
-    let moved = Rejection::UnexpectedOffset {
-        next_offset: Offset(3),
-    };
     assert_eq!(
         replica.stage(3, at_end(0), batch(1)),
-        StepOutcome::Rejected(moved)
+        StepOutcome::Rejected(Rejection::StaleCondition)
     );
 }
 
