@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kelda_admission::Exceeded;
-use kelda_broker::{InvalidRecords, SchemaError, Violation};
+use kelda_broker::{InvalidRecords, SchemaError, TransactionError, Violation};
 use kelda_machine::consumer_group::Refusal;
 use kelda_proto::v1::{GroupMode, RecordViolation, SchemaIncompatibility};
 use kelda_storage::Damage;
@@ -203,6 +203,16 @@ fn errors() -> Vec<(Error, &'static str)> {
             "the filter fails at offset 5 in partition 1 of topic orders: overflow; change the filter, or continue after this offset"),
         (Error::InPart(Box::new(Error::Overloaded { limit: "bytes" })),
             "too much is in flight (bytes): wait and try again; other records of the request may have been written"),
+        (TransactionError::Conflict.into(),
+            "another transaction holds a lock on it, so nothing was changed: try again"),
+        (TransactionError::TimedOut.into(),
+            "the transaction was not ready to commit in time, so nothing was changed: try again"),
+        (TransactionError::OutcomeUnknown { is_repeatable: true }.into(),
+            "the transaction may have committed or not: repeat the call unchanged to learn the outcome"),
+        (TransactionError::TooLarge { what: "items", limit: 9 }.into(),
+            "the transaction has more than the limit of 9 items: split it"),
+        (TransactionError::Unknown { id: "1-2-3".to_owned() }.into(),
+            "there is no open Kafka transaction 1-2-3: see kelda transaction list"),
         (Error::Internal { detail: "bug".to_owned() },
             "internal error: bug"),
     ]
@@ -245,6 +255,10 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         if reason == ErrorReason::CorruptData && error.damaged().is_none() {
             promised.retain(|key| !key.ends_with("_offset"));
         }
+        // A lock in a partition has no consumer group.
+        if matches!(error, Error::Transaction(TransactionError::Conflict)) {
+            promised.remove("group");
+        }
         assert_eq!(keys, promised, "{error:?}");
         reasons.insert(info.reason);
         // An error inside a stream says as much as a call, also when another node forwards it.
@@ -262,7 +276,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 67);
+    assert_eq!(reasons.len(), 72);
 }
 
 #[test]
