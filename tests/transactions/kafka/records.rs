@@ -56,6 +56,22 @@ async fn the_sequence_of_an_aborted_batch_gets_no_ack_even_if_the_log_takes_noth
 }
 
 #[tokio::test]
+async fn no_aborted_sequence_gets_an_ack_after_a_later_batch_has_overtaken_it() {
+    let (_node, mut writer) = start().await;
+    for _ in 0..=kelda_proto::limits::SESSION_RECENT_MAX {
+        writer.write(0, "aborted").await;
+    }
+    assert_eq!(writer.end(ABORT).await, Code::NONE);
+    let last_aborted = writer.sequences[0] - 1;
+    writer.write(0, "later").await;
+    for sequence in [last_aborted, 0] {
+        writer.sequences[0] = sequence;
+        let produced = writer.produce(0, "overtaken").await;
+        assert_eq!(produced, Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER));
+    }
+}
+
+#[tokio::test]
 async fn only_added_partitions_take_records_and_they_need_not_get_any() {
     let (node, mut writer) = start().await;
     let refused = [

@@ -52,6 +52,19 @@ pub(crate) fn check(
     out_of_order(next % MODULUS)
 }
 
+/// Refuses a repeat from before the `staged` records of the open transaction. An abort may have dropped it, so an ack could lose records.
+pub(super) fn check_staged(
+    session: &SessionState,
+    stamp: &SessionStamp,
+    staged: u64,
+) -> Result<(), Rejection> {
+    let expected_sequence = (session.last_sequence + 1) % MODULUS;
+    match distance(stamp.sequence, expected_sequence).unsigned_abs() <= staged {
+        true => Ok(()),
+        false => Err(Rejection::SequenceOutOfOrder { expected_sequence }),
+    }
+}
+
 /// Checks a stored session whose newest append ends at `end_offset`. Its last sequence is not negative.
 pub(crate) fn check_stored(session: &SessionState, end_offset: i64) -> Result<(), Invalid> {
     let Some(first) = session.first_sequence else {

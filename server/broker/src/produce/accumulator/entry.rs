@@ -226,15 +226,8 @@ pub(super) async fn reply(raft_group: &Group, proposal: Proposal) -> Result<Repl
 }
 
 /// A staged batch has no offset yet, so its producer is told the one that it would get now.
-fn forecast(step: StepOutcome, batch: &Pending, append_time_ms: i64) -> Outcome {
+fn forecast(step: StepOutcome, append_time_ms: i64) -> Outcome {
     match step {
-        // Its sequence was used by an earlier transaction. An ack would lose its records in silence.
-        StepOutcome::Staged { number: 0, .. } => {
-            let sequence = batch.session.as_ref().map_or(0, |it| it.sequence);
-            let expected_sequence =
-                sequence.saturating_add(batch.batch.summary.record_count.into());
-            Outcome::Rejected(Rejection::SequenceOutOfOrder { expected_sequence })
-        }
         StepOutcome::Staged { forecast, .. } => Outcome::Appended {
             base_offset: forecast,
             append_time_ms,
@@ -254,8 +247,7 @@ pub(super) async fn respond(
         Ok(Reply::Partition(outcomes)) => outcomes,
         Ok(Reply::Steps(steps)) => steps
             .into_iter()
-            .zip(&batches)
-            .map(|(it, batch)| forecast(it, &batch.pending, raft_group.now_ms()))
+            .map(|it| forecast(it, raft_group.now_ms()))
             .collect(),
         Ok(_) => return fail(batches, &ProposeError::Indefinite),
         Err(error) => return fail(batches, &error),

@@ -43,7 +43,7 @@ const ITEM_BYTES: usize = 48;
 pub enum StepOutcome {
     /// The batches are in a stage.
     Staged {
-        /// Names the stage in its publish. 0 for the repeat of a session's batch whose stage has ended.
+        /// Names the stage in its publish.
         number: u64,
         /// The offset that the first record gets if nothing else is appended meanwhile.
         forecast: Offset,

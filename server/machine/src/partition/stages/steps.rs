@@ -13,7 +13,7 @@ use kelda_types::{COUNTER_MAX, LogIndex, Offset};
 
 use super::{StepOutcome, delete, put};
 use crate::{
-    partition::{Effects, Outcome, Partition, Rejection, offset},
+    partition::{Effects, Outcome, Partition, Rejection, offset, record_sequences},
     times,
 };
 
@@ -175,7 +175,14 @@ impl Partition {
         if let Some(Outcome::Rejected(stale)) = self.check_fence(batch) {
             return Err(stale);
         }
-        Ok(self.sessions.check(stamp)?.map(|it| offset(it.base_offset)))
+        let repeat = self.sessions.check(stamp);
+        if let Ok(Some(_)) | Err(Rejection::DuplicateForgotten { .. }) = repeat
+            && let Some(session) = self.sessions.get(&stamp.id)
+        {
+            let staged = self.stage(share.id).map_or(0, |it| it.record_count);
+            record_sequences::check_staged(session, stamp, staged)?;
+        }
+        Ok(repeat?.map(|it| offset(it.base_offset)))
     }
 
     fn check_conditions(&self, share: &Share<'_>, guard: &StageGuard) -> Result<(), Rejection> {

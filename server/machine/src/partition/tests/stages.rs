@@ -191,8 +191,13 @@ fn sequences_advance_at_staging_and_survive_a_drop() {
     replica.add(1, two_of_kafka(1, 0));
     assert_eq!(replica.add(1, two_of_kafka(1, 2)), staged(1, 2, false));
     replica.abort(1);
-    assert_eq!(replica.add(1, two_of_kafka(1, 2)), staged(0, 2, true));
+    let next_is = |expected_sequence| {
+        StepOutcome::Rejected(Rejection::SequenceOutOfOrder { expected_sequence })
+    };
+    assert_eq!(replica.add(1, two_of_kafka(1, 2)), next_is(4));
     assert_eq!(replica.add(2, two_of_kafka(1, 4)), staged(4, 0, false));
+    assert_eq!(replica.add(2, two_of_kafka(1, 4)), staged(4, 0, true));
+    assert_eq!(replica.add(2, two_of_kafka(1, 2)), next_is(6));
     let fenced = Rejection::Fenced { current_epoch: 1 };
     assert_eq!(
         replica.add(2, two_of_kafka(0, 0)),
