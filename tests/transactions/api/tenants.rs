@@ -1,7 +1,7 @@
 //! Grants and quotas.
 
 use kelda_proto::v1::{self, ErrorReason, transaction_service_client::TransactionServiceClient};
-use support::secure::SecureNode;
+use support::{TestNode, secure::SecureNode};
 
 use super::{if_end, keyed, node, offsets, refused};
 use crate::fixtures::{append, appending, transact};
@@ -71,4 +71,28 @@ async fn a_quota_takes_a_transaction_as_a_whole_and_refuses_the_next() {
     // A condition reads, so a quota on writes does not concern it.
     let checking = if_end("b", 100, appending([append("a", 0, &["y"])]));
     transact(&node.channel, checking).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_transaction_is_one_request_of_its_client_however_many_topics_it_has() {
+    let node = TestNode::ephemeral().await;
+    let topics = ["a", "b", "c", "d", "e"];
+    for name in topics {
+        node.create_topic(name, 1).await;
+    }
+    let key = v1::QuotaKey {
+        scope: v1::QuotaScope::Node.into(),
+        name: None,
+        kind: v1::QuotaKind::Requests.into(),
+    };
+    let quota = Some(v1::Quota {
+        key: Some(key),
+        per_second: 2,
+    });
+    node.cluster()
+        .set_quota(v1::SetQuotaRequest { quota })
+        .await
+        .unwrap();
+    let request = appending(topics.map(|it| append(it, 0, &["x"])));
+    transact(&node.channel, request).await.unwrap();
 }

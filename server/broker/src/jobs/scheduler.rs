@@ -268,6 +268,7 @@ impl Scheduler {
         let principal = Principal::parse(creator::name(schedule)).ok();
         let (caller, client) = (Authorizer::unrestricted(), Client::default());
         let throttle = Throttle::new(&self.quotas, &client, principal.as_ref());
+        throttle.admit_request()?;
         let job = config::job(schedule, row.topic_id, tick_ms);
         let mut plan = self
             .transactions

@@ -124,6 +124,13 @@ impl Throttle {
         self.quotas.limiter().admit(&usage)
     }
 
+    /// Counts a request that has passed no layer, for all but its topic.
+    pub(crate) fn admit_request(&self) -> Result<(), Error> {
+        let usage = self.usage("", &[(Kind::Requests, 1)]);
+        let admitted = self.quotas.limiter().admit(&usage);
+        admitted.map_err(|exceeded| self.refusal(exceeded))
+    }
+
     /// The error of a unary call that is over a quota.
     pub fn refusal(&self, exceeded: Exceeded) -> Error {
         exceeded.count_refusal(&self.quotas.metrics);

@@ -219,11 +219,12 @@ fn produce(append: TransactAppend) -> Result<Produce, Error> {
 /// Counts one request to each topic, and the records only when all have passed. Otherwise the first append of a large
 /// transaction would use up the quota that the second needs, at every attempt.
 fn admit(throttle: &Throttle, Permitted { appends, rest }: &Permitted) -> Result<(), Error> {
+    let no_records = Content::Records(Vec::new());
     let mut topics = BTreeSet::new();
     for (index, append) in appends.iter().enumerate() {
         if topics.insert(&append.topic) {
-            let admitted = throttle.admit_append(&append.topic, 0, false);
-            admitted.map_err(|it| at("appends", index)(throttle.refusal(it)))?;
+            let admitted = throttle.admit(&append.topic, Cost::Produce(&no_records));
+            admitted.map_err(at("appends", index))?;
         }
     }
     for (index, condition) in rest.conditions.iter().enumerate() {
