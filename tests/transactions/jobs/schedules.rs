@@ -187,6 +187,8 @@ async fn a_wrong_configuration_is_refused_with_its_field() {
         "60 * * * *",
         "*/0 * * * *",
         "*/90 * * * *",
+        "0 */48 * * *",
+        "0 0 0 */45 * *",
         "0 0 31 4 *",
         "@reboot",
         "ß * * * *",

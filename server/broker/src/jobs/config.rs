@@ -51,7 +51,7 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
         }
         _ if has_long_step(&config.cron) => (
             "config.cron",
-            "must have no step above 60: use an interval instead",
+            "must have no step longer than its field, such as 90 minutes or 48 hours: use an interval instead",
         ),
         _ if !DURATIONS_MS.contains(&config.grace_ms) => ("config.grace_ms", DURATION),
         _ if MissedTicks::try_from(config.missed_ticks).is_err() => {
@@ -82,8 +82,13 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
 
 /// `*/90` looks like 90 minutes, but would tick every hour.
 fn has_long_step(cron: &str) -> bool {
-    let mut steps = cron.split([' ', ',']).filter_map(|it| it.split_once('/'));
-    steps.any(|(_, step)| step.parse().is_ok_and(|it: u32| it > 60))
+    // From the last field, since the second is optional.
+    const SPANS: [u32; 6] = [7, 12, 31, 24, 60, 60];
+    let mut fields = cron.split_whitespace().rev().zip(SPANS);
+    fields.any(|(field, span)| {
+        let mut steps = field.split(',').filter_map(|it| it.split_once('/'));
+        steps.any(|(_, step)| step.parse().is_ok_and(|it: u32| it > span))
+    })
 }
 
 pub(super) fn first_tick(config: &ScheduleConfig, after_ms: i64) -> Result<i64, Error> {

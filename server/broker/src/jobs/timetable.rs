@@ -38,9 +38,9 @@ impl Timetable {
             Error::invalid("config.time_zone", rule)
         })?;
         let last_year = local(now_ms, &zone).map_or(0, |it| it.year()) + SEARCH_YEARS;
-        let text = &config.cron;
+        let text = config.cron.trim();
         let pattern = match text.split_whitespace().count() {
-            1 if text.starts_with('@') => text.clone(),
+            1 if text.starts_with('@') => text.to_owned(),
             5 => format!("0 {text} 1970-{last_year}"),
             6 => format!("{text} 1970-{last_year}"),
             _ => {
@@ -157,6 +157,7 @@ mod tests {
     fn the_search_finds_a_leap_day_and_ends_for_a_time_that_never_comes() {
         let next = |text| cron(text, "Europe/Berlin").after(at("01-01T00:00"));
         assert!(next("0 0 29 2 *").is_some());
+        assert_eq!(next(" @daily "), next("0 0 * * *"));
         assert_eq!([next("0 0 30 2 *"), next("* 2 * 3 0L")], [None, None]);
     }
 
