@@ -57,7 +57,7 @@ func encoding(handler BatchTransformer) work {
 		if err != nil {
 			return nil, err
 		}
-		return encodeOutputs(ctx, returned)
+		return encodeOutputs(ctx, make([]byte, 0, encodedSize(returned)), returned)
 	}
 }
 

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -45,7 +46,9 @@ type Transaction struct {
 // fails with [ErrAlreadySettled] if the first attempt has committed. After a retryable error or the end of ctx, the transaction
 // may have committed.
 func (c *Client) Transact(ctx context.Context, t Transaction) (Appended, error) {
-	encoded, err := encodeOutputs(ctx, t.Outputs)
+	buffer := buffers.Get(encodedSize(t.Outputs))
+	defer buffers.Put(buffer)
+	encoded, err := encodeOutputs(ctx, (*buffer)[:0], t.Outputs)
 	if err != nil {
 		return Appended{}, err
 	}
@@ -91,7 +94,16 @@ func explainUnimplemented(err *Error, feature string) *Error {
 	return err
 }
 
-func encodeOutputs(ctx context.Context, all []Output) ([]outputs.Output, error) {
+// encodedSize estimates the buffer that outputs need. Traces and delays add to it.
+func encodedSize(all []Output) (size int) {
+	for i := range all {
+		size += fieldSize(recordSize(&all[i].Record))
+	}
+	return min(size, transactionBytesMax)
+}
+
+// encodeOutputs puts all records into one buffer, so a batch of neighbours needs no copy.
+func encodeOutputs(ctx context.Context, buffer []byte, all []Output) ([]outputs.Output, error) {
 	encoded := make([]outputs.Output, len(all))
 	for i, output := range all {
 		to := outputs.Destination{Topic: output.Topic, Partition: outputs.ByKey}
@@ -100,17 +112,18 @@ func encodeOutputs(ctx context.Context, all []Output) ([]outputs.Output, error) 
 				return nil, invalid("the partition of an output must be 0 or more")
 			}
 		}
-		record, err := encodeRecord(ctx, output.Record)
+		longer, err := encodeRecord(ctx, buffer, output.Record)
 		if err != nil {
 			return nil, err
 		}
-		encoded[i] = outputs.Output{Destination: to, Encoded: record}
+		encoded[i] = outputs.Output{Destination: to, Encoded: longer[len(buffer):]}
+		buffer = longer
 	}
 	return encoded, nil
 }
 
-// encodeRecord returns a copy with the trace of ctx, so the caller may reuse its memory.
-func encodeRecord(ctx context.Context, record Record) ([]byte, error) {
+// encodeRecord appends a copy with the trace of ctx, so the caller may reuse its memory.
+func encodeRecord(ctx context.Context, buffer []byte, record Record) ([]byte, error) {
 	if err := record.resolveDelay(); err != nil {
 		return nil, err
 	}
@@ -121,5 +134,5 @@ func encodeRecord(ctx context.Context, record Record) ([]byte, error) {
 		record = traced
 	}
 	size := recordSize(&record)
-	return appendRecord(make([]byte, 0, fieldSize(size)), &record, size), nil
+	return appendRecord(slices.Grow(buffer, fieldSize(size)), &record, size), nil
 }

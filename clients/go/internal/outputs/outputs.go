@@ -78,7 +78,7 @@ func appendOf(all []Output, indexes []int, mayPack bool) *keldav1.TransactAppend
 	for place, i := range indexes {
 		parts[place] = all[i].Encoded
 	}
-	content := bytes.Join(parts, nil)
+	content := concat(parts)
 	joined.Batch = &keldav1.RecordBatch{
 		Compression: keldav1.Compression_COMPRESSION_NONE,
 		RecordCount: int32(len(parts)),
@@ -86,4 +86,17 @@ func appendOf(all []Output, indexes []int, mayPack bool) *keldav1.TransactAppend
 		Records:     content,
 	}
 	return joined
+}
+
+// concat copies nothing if the parts follow each other in one array. No part is empty.
+func concat(parts [][]byte) []byte {
+	whole := parts[0]
+	for _, part := range parts[1:] {
+		rest := whole[len(whole):cap(whole)]
+		if len(rest) < len(part) || &rest[0] != &part[0] {
+			return bytes.Join(parts, nil)
+		}
+		whole = whole[:len(whole)+len(part)]
+	}
+	return whole
 }
