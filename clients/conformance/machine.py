@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import os
 import random
 import signal
@@ -18,13 +19,18 @@ ENVIRONMENT.update(KELDA_CONTEXT="none")
 
 _running = set()
 _ports_taken = set()
+# A start blocks the event loop, and so all proxies, until the child gets a processor. They must have turns in between.
+# In Python 3.9 a lock must be made inside its loop.
+_start_lock = functools.cache(lambda: asyncio.Lock())
 
 
 async def spawn(*command, variables=None, **options):
     """Starts a process that `end` or `end_all` kills. It also dies if the runner is killed."""
     options.setdefault("stdin", DEVNULL)
-    command = "setpriv", "--pdeathsig=SIGKILL", *command
-    process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT | (variables or {}), **options)
+    # The runner is the network of dozens of busy processes, so it needs more than an equal share of the processors.
+    command = "setpriv", "--pdeathsig=SIGKILL", "nice", "-n", "5", *command
+    async with _start_lock():
+        process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT | (variables or {}), **options)
     _running.add(process)
     return process
 
