@@ -49,16 +49,19 @@ test("outputs are copied, and a wrong shape is refused", () => {
   }
 });
 
-test("run warns of outputs that it drops", async (t) => {
-  const warned = new Deferred<string>();
-  const logger = { warn: warned.resolve, error() {} };
-  const broker = subscribing(async function* () {
-    yield* [welcome(), lease({})];
-    await warned.promise;
-    throw refusal(9, "MEMBER_FENCED");
+for (const shape of ["a list", "one output"]) {
+  test(`run warns when it drops ${shape}`, async (t) => {
+    const warned = new Deferred<string>();
+    const logger = { warn: warned.resolve, error() {} };
+    const broker = subscribing(async function* () {
+      yield* [welcome(), lease({})];
+      await warned.promise;
+      throw refusal(9, "MEMBER_FENCED");
+    });
+    await using client = await connect(t, broker, { logger });
+    const member = client.member({ group: "g", mode: "queue" });
+    const output = { topic: "out", record: { value: "v" } };
+    await assert.rejects(member.run(() => (shape === "a list" ? [output] : output)));
+    assert.match(await warned.promise, /use transform/);
   });
-  await using client = await connect(t, broker, { logger });
-  const member = client.member({ group: "g", mode: "queue" });
-  await assert.rejects(member.run((record) => [{ topic: "out", record }]));
-  assert.match(await warned.promise, /use transform/);
-});
+}

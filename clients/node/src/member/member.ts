@@ -80,7 +80,8 @@ export class Member implements AsyncDisposable {
 
   /**
    * Joins, and gives records to `handler` until the member is closed or `signal` aborts. Both end it
-   * gracefully, without an error. A member runs once.
+   * gracefully, without an error. A member runs once. What the handler returns is not stored: see
+   * {@link Member.transform} for that.
    *
    * While a handler blocks the event loop, no heartbeat and no extension is sent. If one call blocks
    * for half of the session timeout or of the lease, its record may come again.
@@ -212,8 +213,7 @@ export class Member implements AsyncDisposable {
       const returned = await call(task);
       if (transforms) task.outputs = encodeOutputs(returned as Output[], tracing);
       // Only a warning: `run` has always taken any result.
-      else if (Array.isArray(returned) && returned[0]?.topic && returned[0].record)
-        this.#log.ignoredOutputs();
+      else if (hasOutputs(returned)) this.#log.ignoredOutputs();
     };
     this.#handle = tracing
       ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
@@ -315,4 +315,9 @@ export class Member implements AsyncDisposable {
 
 function recordsOf({ jobs }: Task) {
   return jobs.map((job) => job.record);
+}
+
+function hasOutputs(returned: unknown): boolean {
+  const first = Array.isArray(returned) ? returned[0] : returned;
+  return Boolean(first?.topic && first.record);
 }
