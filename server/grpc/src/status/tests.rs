@@ -299,6 +299,11 @@ fn what_is_worth_repeating_soon_says_when() {
             error,
             Error::NoLeader { .. }
                 | Error::AddedWithoutLeader { .. }
+                | Error::Transaction(
+                    TransactionError::Conflict
+                        | TransactionError::TimedOut
+                        | TransactionError::OutcomeUnknown { .. }
+                )
                 | Error::NoCatalogLeader
                 | Error::ChangeUnknown
                 | Error::Overloaded { .. }
