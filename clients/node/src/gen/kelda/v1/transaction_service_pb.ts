@@ -648,7 +648,7 @@ export const TransactionService: GenService<{
    * OK means that all of it is fsynced on a quorum and visible. After OUTCOME_UNKNOWN, DEADLINE_EXCEEDED, or an error without an
    * ErrorReason, it may have happened or may still happen: repeat the call with its idempotency key. A call with commits or acks
    * is safe to repeat without a key, since settled input is refused with ALREADY_SETTLED. Every other error means that this call
-   * has changed nothing. If one item is the cause, the metadata `item` of the ErrorInfo names it, such as appends[2].
+   * has changed nothing. If one item is the cause, the metadata `item` of the ErrorInfo names it, such as `appends[2]`.
    *
    * No reader ever sees the records of an aborted or undecided transaction, and they take no offsets. The records for one
    * partition appear at once, with consecutive offsets. Those for several partitions all appear, but not at the same instant:
