@@ -236,10 +236,17 @@ impl Guard for ImportGroupRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         // Groups and topics of consumers, declared names and priorities.
         check_group_request(encoded, &[&[1, 16, 2], &[1, 16, 3], &[1, 17], &[1, 22, 1]])?;
-        // Topics, prefixes, endings and records of partitions, and redriven ranges.
+        // Topics, prefixes, endings, records and unique jobs of partitions, and redriven ranges.
         check_group_request(
             encoded,
-            &[&[1, 4, 1], &[1, 5], &[1, 12, 10], &[1, 12, 11], &[1, 14]],
+            &[
+                &[1, 4, 1],
+                &[1, 5],
+                &[1, 12, 10],
+                &[1, 12, 11],
+                &[1, 12, 14],
+                &[1, 14],
+            ],
         )
     }
 }

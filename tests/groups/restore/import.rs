@@ -179,7 +179,7 @@ async fn a_held_topic_keeps_settled_records_and_tells_producers_why_it_is_full()
 #[tokio::test]
 async fn a_bad_page_is_refused_and_creates_nothing() {
     let (node, restore) = restoring(&numbered(1)).await;
-    let faults: [fn(&mut v1::GroupExport); 9] = [
+    let faults: [fn(&mut v1::GroupExport); 10] = [
         |it| it.group.clear(),
         |it| it.mode = 0,
         |it| it.topics = None,
@@ -189,6 +189,7 @@ async fn a_bad_page_is_refused_and_creates_nothing() {
         |it| it.config.get_or_insert_default().window_records = Some(0),
         |it| it.partitions[0].metadata = "x".repeat(2000),
         |it| it.partitions[0].records.push(Default::default()),
+        |it| it.partitions[0].unique_jobs.push(Default::default()),
     ];
     for fault in faults {
         let mut page = page(GroupMode::Queue, 0);

@@ -122,11 +122,10 @@ fn without_item(error: Error) -> Error {
     }
 }
 
-/// The hash includes the topic, so the producers of one topic cannot block or probe the keys of another.
+/// Backups store the hash, so it must not change, nor depend on the topic: a restore gives that another id.
 fn claim(topic_id: u64, key: &str) -> JobClaim {
-    let hash = Sha256::new_with_prefix(topic_id.to_be_bytes()).chain_update(key);
     JobClaim {
         topic_id,
-        key_hash: hash.finalize().to_vec().into(),
+        key_hash: Sha256::digest(key).to_vec().into(),
     }
 }

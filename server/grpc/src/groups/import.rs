@@ -22,6 +22,8 @@ use crate::convert::Checks;
 
 /// Epochs and ids of leases count on from the imported ones, and must stay below 2^53.
 const COUNTER_MAX: u64 = 1 << 52;
+/// Size of a SHA-256.
+const KEY_HASH_BYTES: usize = 32;
 const PAUSES: [ThrottleReason; 3] = [
     ThrottleReason::Unspecified,
     ThrottleReason::Paused,
@@ -148,6 +150,14 @@ fn broken_rule(partition: &ExportedPartition, mode: GroupMode) -> Option<String>
         ))
     } else if records().any(|it| !UNSETTLED.contains(&it.state())) {
         Some("must have only records in the states that ExportedRecord names".to_owned())
+    } else if partition
+        .unique_jobs
+        .iter()
+        .any(|it| it.key_hash.len() != KEY_HASH_BYTES)
+    {
+        Some(format!(
+            "must have a key_hash of {KEY_HASH_BYTES} bytes in each unique job"
+        ))
     } else {
         None
     }

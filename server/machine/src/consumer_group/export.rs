@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
     internal::v1::{
-        GroupSettings, QueueChunk, QueueRecord, QueueState, StoredPosition, group_row::Row,
+        GroupSettings, QueueChunk, QueueRecord, QueueState, StoredPosition, UniqueJob,
+        group_row::Row,
     },
     v1::{
-        ExportedEnding, ExportedPartition, ExportedRecord, GroupExport, OffsetRange, RecordState,
-        RedeliveryCause,
+        ExportedEnding, ExportedPartition, ExportedRecord, ExportedUniqueJob, GroupExport,
+        OffsetRange, RecordState, RedeliveryCause,
     },
 };
 use prost::Message as _;
@@ -26,9 +27,10 @@ const ITEM_BYTES_MIN: usize = 32;
 pub struct Export {
     /// The fields that every page has.
     header: GroupExport,
-    /// Without their records.
+    /// Without their records and unique jobs.
     partitions: BTreeMap<PartitionId, ExportedPartition>,
     chunks: Rows,
+    unique_jobs: BTreeMap<PartitionId, Vec<ExportedUniqueJob>>,
     redriven: Vec<OffsetRange>,
     is_done: bool,
 }
@@ -84,13 +86,13 @@ impl Export {
                     }
                 }
                 Row::Generation(it) => header.kafka_protocol_type = Some(it.protocol_type),
+                Row::UniqueJob(it) => export.add_unique_job(it),
                 Row::Settings(_)
                 | Row::Member(_)
                 | Row::Chunk(_)
                 | Row::Cooldown(_)
                 | Row::ClassicMember(_)
-                | Row::Stage(_)
-                | Row::UniqueJob(_) => {}
+                | Row::Stage(_) => {}
             }
         }
         let letters = catalog.topic(&format!("{name}{DEAD_LETTER_SUFFIX}"));
@@ -100,6 +102,16 @@ impl Export {
             chunks,
             ..export
         })
+    }
+
+    fn add_unique_job(&mut self, job: UniqueJob) {
+        let claim = job.claim.unwrap_or_default();
+        let id = PartitionId::new(claim.topic_id, job.partition);
+        let jobs = self.unique_jobs.entry(id).or_default();
+        jobs.push(ExportedUniqueJob {
+            offset: job.offset,
+            key_hash: claim.key_hash,
+        });
     }
 
     fn page(&mut self) -> Result<GroupExport, Invalid> {
@@ -122,10 +134,18 @@ impl Export {
                     partition.records.push(record);
                 }
             }
-            if self
-                .chunks
-                .first_key_value()
-                .is_none_or(|(key, _)| *key >= end)
+            let jobs = self.unique_jobs.entry(*first.key()).or_default();
+            while bytes < PAGE_BYTES
+                && let Some(job) = jobs.pop()
+            {
+                bytes += job.encoded_len().max(ITEM_BYTES_MIN);
+                partition.unique_jobs.push(job);
+            }
+            if jobs.is_empty()
+                && self
+                    .chunks
+                    .first_key_value()
+                    .is_none_or(|(key, _)| *key >= end)
             {
                 first.remove();
             }
@@ -192,6 +212,7 @@ fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> Exported
         restored_end_offset,
         endings: Vec::new(),
         records: Vec::new(),
+        unique_jobs: Vec::new(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    internal::v1::{QueueRecord, QueueState, Redriven, RestoredLog, StoredPosition},
+    internal::v1::{JobClaim, QueueRecord, QueueState, Redriven, RestoredLog, StoredPosition},
     limits::GROUP_PARTITIONS_MAX,
     v1::{
         ExportedPartition, ExportedRecord, GroupCounts, GroupExport, GroupMode, GroupTopics,
@@ -123,6 +123,9 @@ impl ConsumerGroup {
                 self.gain(id, topic, catalog)?;
                 self.import_position(id, partition, log.end);
                 self.import_records(id, partition, log, &letters);
+                if self.is_queue() && catalog.protocol() >= protocol::THIRD {
+                    self.import_unique_jobs(id, partition, log);
+                }
                 count += 1;
             }
         }
@@ -301,6 +304,22 @@ impl ConsumerGroup {
             }
         }
         self.changed.insert(self.staged.put_position(position));
+    }
+
+    fn import_unique_jobs(
+        &mut self,
+        id: PartitionId,
+        partition: &ExportedPartition,
+        log: &Range<i64>,
+    ) {
+        let jobs = partition.unique_jobs.iter();
+        for job in jobs.filter(|it| log.contains(&it.offset)) {
+            let claim = JobClaim {
+                topic_id: id.topic.0,
+                key_hash: job.key_hash.clone(),
+            };
+            self.hold_claim(&claim, id.number.0, job.offset);
+        }
     }
 
     fn import_records(

@@ -15,7 +15,7 @@ use prost::{Message as _, encoding};
 
 use super::{
     Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, classic,
-    cooldowns::KeyId, queue::At, transactions::stage_key, views,
+    cooldowns::KeyId, queue::At, transactions::stage_key, unique::UniqueKey, views,
 };
 use crate::{Invalid, ensure, protocol, table::Rows};
 
@@ -32,7 +32,7 @@ pub(super) enum Key {
     Generation,
     ClassicMember(String),
     Stage(TransactionId),
-    UniqueJob(Bytes),
+    UniqueJob(UniqueKey),
     Cooldown(KeyId),
 }
 
@@ -55,7 +55,7 @@ impl Key {
             Self::Generation => vec![8],
             Self::ClassicMember(id) => [&[9], id.as_bytes()].concat(),
             Self::Stage(id) => stage_key(*id),
-            Self::UniqueJob(hash) => [&[13], &hash[..]].concat(),
+            Self::UniqueJob((topic, hash)) => [&[13], &topic.to_be_bytes()[..], &hash[..]].concat(),
             Self::Cooldown((id, key)) => [&of_partition(14, id)[..], &key.to_be_bytes()].concat(),
         })
     }
@@ -286,7 +286,7 @@ impl ConsumerGroup {
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
             Key::Chunk(first) => Row::Chunk(self.chunk(*first)?),
-            Key::UniqueJob(hash) => Row::UniqueJob(self.unique.row(hash)?),
+            Key::UniqueJob(key) => Row::UniqueJob(self.unique.row(key)?),
             Key::Cooldown(key) => Row::Cooldown(self.queue.cooldowns.row(*key)?),
             Key::Redriven => Row::Redriven(self.redriven.clone()),
             Key::History if self.history.ranges.is_empty() => return None,

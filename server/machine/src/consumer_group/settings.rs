@@ -272,9 +272,9 @@ impl ConsumerGroup {
         self.check_exists()?;
         self.check_inactive()?;
         self.keep_topics(&[]);
+        self.changed.extend(std::mem::take(&mut self.staged).keys());
         self.free_unique_keys();
         self.forget_classic();
-        self.changed.extend(self.staged.keys());
         self.changed
             .extend(self.transactions.ids().into_iter().map(Key::Stage));
         self.changed

@@ -21,10 +21,17 @@ use crate::{Invalid, ensure};
 /// About the size of a key's row in the table.
 const ROW_BYTES: usize = 112;
 
+/// The id of a topic and the hash of a key. So the producers of one topic cannot block or probe the keys of another.
+pub(super) type UniqueKey = (u64, Bytes);
+
+fn key_of(claim: &JobClaim) -> UniqueKey {
+    (claim.topic_id, claim.key_hash.clone())
+}
+
 /// The keys of one queue, as hashes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UniqueKeys {
-    holders: BTreeMap<Bytes, At>,
+    holders: BTreeMap<UniqueKey, At>,
     by_record: BTreeMap<At, Bytes>,
     /// Holders that the queue has not read. It can pass these without a change of their chunk.
     unread: BTreeSet<At>,
@@ -34,7 +41,7 @@ impl UniqueKeys {
     fn insert(&mut self, hash: &Bytes, at: At) {
         // A slice would keep its whole message in memory.
         let hash = Bytes::copy_from_slice(hash);
-        self.holders.insert(hash.clone(), at);
+        self.holders.insert((at.0.topic.0, hash.clone()), at);
         self.by_record.insert(at, hash);
         self.unread.insert(at);
     }
@@ -44,12 +51,12 @@ impl UniqueKeys {
         self.by_record.range(range).map(|(at, _)| *at)
     }
 
-    pub(super) fn row(&self, hash: &Bytes) -> Option<UniqueJob> {
-        let (id, offset) = *self.holders.get(hash)?;
+    pub(super) fn row(&self, key: &UniqueKey) -> Option<UniqueJob> {
+        let (id, offset) = *self.holders.get(key)?;
         Some(UniqueJob {
             claim: Some(JobClaim {
                 topic_id: id.topic.0,
-                key_hash: hash.clone(),
+                key_hash: key.1.clone(),
             }),
             partition: id.number.0,
             offset,
@@ -62,7 +69,7 @@ impl UniqueKeys {
         let is_sound = is_counter(job.offset) && !self.by_record.contains_key(&at);
         ensure(is_sound, "a unique key has no record of its own")?;
         self.insert(&claim.key_hash, at);
-        Ok(Key::UniqueJob(claim.key_hash))
+        Ok(Key::UniqueJob(key_of(&claim)))
     }
 }
 
@@ -78,7 +85,7 @@ impl ConsumerGroup {
             return Err(Refusal::NotRead);
         }
         let holders = &self.unique.holders;
-        if let Some(&(id, offset)) = holders.get(&claim.key_hash)
+        if let Some(&(id, offset)) = holders.get(&key_of(claim))
             && self.is_job_pending((id, offset))
         {
             let partition = id.number.0;
@@ -99,13 +106,13 @@ impl ConsumerGroup {
         if !is_counter(offset) || !self.is_job_pending(at) {
             return;
         }
-        if let Some(settled) = self.unique.holders.get(&claim.key_hash) {
+        if let Some(settled) = self.unique.holders.get(&key_of(claim)) {
             self.free_unique_key(*settled);
         }
         // After a forced recovery, a log may use the offset of a lost job again.
         self.free_unique_key(at);
         self.unique.insert(&claim.key_hash, at);
-        self.changed.insert(Key::UniqueJob(claim.key_hash.clone()));
+        self.changed.insert(Key::UniqueJob(key_of(claim)));
         // The next coordinator frees the keys of a deleted topic only in the partitions that have a row.
         self.changed.insert(Key::Position(at.0));
     }
@@ -140,16 +147,19 @@ impl ConsumerGroup {
 
     fn free_unique_key(&mut self, at: At) {
         if let Some(hash) = self.unique.by_record.remove(&at) {
-            self.unique.holders.remove(&hash);
+            let key = (at.0.topic.0, hash);
+            self.unique.holders.remove(&key);
             self.unique.unread.remove(&at);
-            self.changed.insert(Key::UniqueJob(hash));
+            self.changed.insert(Key::UniqueJob(key));
         }
     }
 
     /// Whether a record waits or runs.
     fn is_job_pending(&self, at: At) -> bool {
         match (self.partitions.get(&at.0), self.queue.state(at)) {
-            (None, _) | (_, Some(State::Cancelled)) => false,
+            // The jobs of a restored topic are judged when it opens.
+            (None, _) => self.staged.has(at.0),
+            (_, Some(State::Cancelled)) => false,
             (_, Some(_)) => true,
             (Some(partition), None) => partition.next() <= Some(at.1),
         }

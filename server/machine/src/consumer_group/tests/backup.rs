@@ -14,23 +14,24 @@ use super::{
 use crate::consumer_group::queue::State;
 
 /// The id of a restored topic is higher by so much.
-const SHIFT: u64 = 1000;
+pub(super) const SHIFT: u64 = 1000;
 
 fn restored(number: i32) -> PartitionId {
     PartitionId::new(1 + SHIFT, number)
 }
 
 impl Rig {
-    fn export(&self) -> Vec<GroupExport> {
+    pub(super) fn export(&self) -> Vec<GroupExport> {
         Export::of("group", self.rows(), &self.catalog)
             .unwrap()
             .map(Result::unwrap)
             .collect()
     }
 
-    fn set_restore(&mut self, state: RestoreState) {
+    pub(super) fn set_restore(&mut self, state: RestoreState) {
         let topics = [("t", 1 + SHIFT, 2), ("group.dlq", LETTERS + SHIFT, 1)];
-        let mut stored = catalog(self.catalog.version() + 1, protocol::SECOND, &topics).state();
+        let mut stored =
+            catalog(self.catalog.version() + 1, self.catalog.protocol(), &topics).state();
         for topic in &mut stored.topics {
             topic.restore = Some(TopicRestore {
                 state: state.into(),
@@ -45,12 +46,13 @@ impl Rig {
     }
 
     /// Another cluster that has imported each page twice, into logs that end at `end`.
-    fn staged_copy(&self, end: i64) -> Self {
+    pub(super) fn staged_copy(&self, end: i64) -> Self {
         self.staged_import(&self.export(), end)
     }
 
     fn staged_import(&self, pages: &[GroupExport], end: i64) -> Self {
         let mut copy = Self::empty(1);
+        copy.catalog = catalog(1, self.catalog.protocol().max(protocol::SECOND), &[]);
         copy.now = self.now;
         copy.pass(0);
         copy.set_restore(RestoreState::Restoring);

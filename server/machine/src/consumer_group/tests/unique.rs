@@ -1,8 +1,8 @@
 //! Unique jobs.
 
-use kelda_proto::internal::v1::JobClaim;
+use kelda_proto::{internal::v1::JobClaim, v1::RestoreState};
 
-use super::*;
+use super::{backup::SHIFT, *};
 
 const TAKEN: Result<(), Refusal> = Err(Refusal::DuplicateJob {
     partition: 0,
@@ -26,7 +26,7 @@ fn holding() -> Rig {
 
 fn is_stored(rig: &Rig) -> bool {
     rig.rows()
-        .contains_key(&Key::UniqueJob(claim(0).key_hash).encode())
+        .contains_key(&Key::UniqueJob((1, claim(0).key_hash)).encode())
 }
 
 fn reset(rig: &mut Rig, offset: i64) {
@@ -135,4 +135,51 @@ fn the_key_of_an_unread_job_goes_with_a_topic_that_is_deleted_while_its_queue_is
     rig.set_topics(&[]);
     rig.commit();
     assert!(!is_stored(&rig));
+}
+
+fn is_held(rig: &Rig, topic_id: u64, key: i64) -> bool {
+    let claim = JobClaim {
+        topic_id,
+        ..claim(key)
+    };
+    match rig.group.check_claim(&claim) {
+        Ok(()) => false,
+        Err(Refusal::DuplicateJob { .. }) => true,
+        Err(other) => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_key_holds_only_in_its_topic() {
+    let mut rig = holding();
+    rig.set_topics(&[("t", 1, 1), ("t2", 2, 1)]);
+    assert_eq!([1, 2].map(|it| is_held(&rig, it, 0)), [true, false]);
+}
+
+#[test]
+fn a_restored_job_holds_its_key_until_it_ends_whether_it_was_read_or_not() {
+    const END: i64 = 8000;
+    let mut rig = holding();
+    rig.feed(Found::default(), 1);
+    for key in 1..=END {
+        rig.group.hold_claim(&claim(key), 0, key);
+    }
+    rig.commit();
+    assert!(rig.export().len() > 1);
+    let mut copy = rig.staged_copy(END);
+    copy.set_restore(RestoreState::Held);
+    assert!((0..END).all(|key| is_held(&copy, 1 + SHIFT, key)));
+    assert!(!is_held(&copy, 1 + SHIFT, END), "its job is cut off");
+    copy.work(1, SettleAction::Ack);
+    assert!(!is_held(&copy, 1 + SHIFT, 0));
+}
+
+#[test]
+fn imported_keys_go_with_an_abandoned_restore_and_with_their_queue() {
+    let mut copy = holding().staged_copy(1);
+    assert_eq!(copy.export()[0].partitions[0].unique_jobs.len(), 1);
+    copy.set_topics(&[]);
+    copy.commit();
+    assert_eq!(copy.rows().len(), 2, "settings and counters");
+    holding().staged_copy(1).delete();
 }
