@@ -172,7 +172,9 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     let schemas = vec![0; CLUSTER_SCHEMA_BYTES_MAX];
     // Each deletion also has a tag and a length.
     let deletions = vec![0; 2 * DELETIONS_BYTES_MAX];
-    assert_fits([full.state().encode_to_vec(), schemas, deletions].concat());
+    // The broker's four topics may come on top of the limits.
+    let own = vec![0; 16 << 10];
+    assert_fits([full.state().encode_to_vec(), schemas, deletions, own].concat());
 }
 
 #[test]

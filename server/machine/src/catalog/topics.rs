@@ -10,12 +10,15 @@ use kelda_proto::{
     },
     limits::PARTITIONS_MAX,
 };
-use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
+use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, access::is_internal_topic};
 
 use super::{
     CLUSTER_PARTITIONS_MAX, Catalog, Change, Partition, Rejection, TOPICS_MAX, Topic, limited,
 };
-use crate::topic_config;
+use crate::{protocol::THIRD, topic_config};
+
+/// Most partitions with which the broker creates a topic of its own. Without authentication, a user may create a larger `__audit`.
+const OWN_PARTITIONS_MAX: usize = 16;
 
 impl Catalog {
     pub(super) fn create(
@@ -23,10 +26,21 @@ impl Catalog {
         create: &CreateTopic,
         time_ms: i64,
     ) -> Result<Change, Rejection> {
-        if self.topic(&create.name).is_none() && validate_name(&create.name).is_ok() {
+        if self.topic(&create.name).is_none()
+            && validate_name(&create.name).is_ok()
+            && !self.is_exempt(create)
+        {
             limited(self.topics.size() + 1, TOPICS_MAX)?;
         }
         self.add_topic(create, time_ms, true)
+    }
+
+    /// The broker creates its few topics when it first needs them, so the limits of the cluster must not stop those. A node of an
+    /// earlier protocol would refuse them, and go on with another catalog.
+    fn is_exempt(&self, create: &CreateTopic) -> bool {
+        self.protocol >= THIRD
+            && is_internal_topic(&create.name)
+            && create.partitions.len() <= OWN_PARTITIONS_MAX
     }
 
     /// Adds a topic, even beyond [`TOPICS_MAX`]: storage format 2 allowed as many topics as partitions.
@@ -40,7 +54,12 @@ impl Catalog {
         if self.topics.contains_key(create.name.as_str()) {
             return Err(Rejection::TopicExists);
         }
-        self.check_partitions(0, &create.partitions)?;
+        let cluster_max = if self.is_exempt(create) {
+            usize::MAX
+        } else {
+            CLUSTER_PARTITIONS_MAX
+        };
+        self.check_partitions(0, &create.partitions, cluster_max)?;
         let schema = self.descriptor_sets.replace(None, create.schema.as_ref())?;
         let id = TopicId(self.next_topic_id);
         self.next_topic_id += 1;
@@ -197,16 +216,21 @@ impl Catalog {
             let partition_count = u32::try_from(count).unwrap_or(u32::MAX);
             return Err(Rejection::PartitionCountChanged { partition_count });
         }
-        self.check_partitions(count, added)
+        self.check_partitions(count, added, CLUSTER_PARTITIONS_MAX)
     }
 
     /// Checks partitions that a topic with `before` partitions shall get.
-    fn check_partitions(&self, before: usize, added: &[ReplicaSet]) -> Result<(), Rejection> {
+    fn check_partitions(
+        &self,
+        before: usize,
+        added: &[ReplicaSet],
+        cluster_max: usize,
+    ) -> Result<(), Rejection> {
         if added.is_empty() {
             return Err(Rejection::Malformed("no partitions"));
         }
         limited(before + added.len(), PARTITIONS_MAX)?;
-        limited(self.groups.size() + added.len(), CLUSTER_PARTITIONS_MAX)?;
+        limited(self.groups.size() + added.len(), cluster_max)?;
         for set in added {
             self.check_replicas(&set.nodes)?;
         }

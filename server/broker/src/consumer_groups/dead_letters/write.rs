@@ -171,7 +171,7 @@ impl DeadLetterWriter {
             .map(drop)
     }
 
-    /// Creates the homes if need be. A queue must not stall because the cluster takes no new topic, as at its limit of partitions.
+    /// Creates the homes if need be. A queue must not stall because the cluster takes no new topic, as while its catalog has no leader.
     async fn can_transact(&self) -> bool {
         if self.lookup.catalog().protocol() < protocol::THIRD {
             return false;

@@ -5,6 +5,7 @@ mod format_2;
 mod homes;
 mod kafka_addresses;
 mod moves;
+mod own_topics;
 mod properties;
 mod quotas;
 mod raising;
