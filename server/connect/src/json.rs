@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kelda_proto::v1::ErrorReason;
+use kelda_proto::v1::{ErrorReason, Header};
 use prost::{
     Message as _,
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
@@ -115,11 +115,19 @@ fn write(
     json: &mut Vec<u8>,
 ) -> Result<(), BoxError> {
     // The well-known types have forms of their own.
-    if encoded.len() <= WHOLE_BYTES_MAX
-        || depth == JSON_DEPTH_MAX
-        || descriptor.package_name() == "google.protobuf"
-    {
+    if depth == JSON_DEPTH_MAX || descriptor.package_name() == "google.protobuf" {
         return write_whole(descriptor, encoded, json);
+    }
+    // A stored header may have a field 3 of another type, which only our own decoder skips: see `proto/header.rs`.
+    if descriptor.full_name() == "kelda.v1.Header" {
+        let known = Header::decode(encoded)?.encode_to_vec();
+        return write_whole(descriptor, known.into(), json);
+    }
+    // A small message with such a header is converted in parts, too.
+    if encoded.len() <= WHOLE_BYTES_MAX
+        && let Ok(message) = DynamicMessage::decode(descriptor.clone(), encoded.clone())
+    {
+        return Ok(serde_json::to_writer(json, &message)?);
     }
     let Split { plain, nested } = Split::of(descriptor, &encoded)?;
     write_whole(descriptor, plain.into(), json)?;

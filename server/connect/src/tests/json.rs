@@ -128,3 +128,25 @@ fn a_response_in_parts_equals_one_that_is_converted_whole() {
         );
     }
 }
+
+#[test]
+fn a_stored_header_with_a_field_3_of_another_type_is_written_without_it() {
+    let descriptor = POOL.get_message_by_name("kelda.v1.FetchResponse").unwrap();
+    let records = descriptor.get_field_by_name("records").unwrap().number();
+    let framed = |number: u32, content: Vec<u8>| {
+        let mut message = Vec::<u8>::new();
+        prost::encoding::bytes::encode(number, &content, &mut message);
+        message
+    };
+    let record = json!({"record": {"headers": [{"key": "k"}]}});
+    let fields: [&[u8]; 4] = [b"\x19abcdefgh", b"\x1a\x01x", b"\x1b\x1c", b"\x1dabcd"];
+    for field in fields {
+        let header = [field, b"\x0a\x01k"].concat();
+        let one = framed(records, framed(2, framed(3, header)));
+        for count in [1, 2000] {
+            let written = to_json(&descriptor, one.repeat(count).into()).unwrap();
+            let written: Value = serde_json::from_slice(&written).unwrap();
+            assert_eq!(written, json!({"records": vec![&record; count]}));
+        }
+    }
+}
