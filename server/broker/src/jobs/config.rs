@@ -1,22 +1,20 @@
 //! Checks the configuration of a schedule, and makes its jobs.
 
-use std::ops::RangeInclusive;
-
 use jiff::Timestamp;
 use kelda_machine::topic_config::validate_name;
 use kelda_proto::{
     limits::{GROUP_NAME_BYTES_MAX, RECORD_HEADERS_MAX},
     v1::{Header, MissedTicks, Schedule, ScheduleConfig, TransactAppend, TransactRequest},
 };
+use kelda_types::parse::text::clean;
 use prost::Message as _;
 
-use super::timetable::{SEARCH_YEARS, Timetable};
+use super::timetable::{DURATIONS_MS, SEARCH_YEARS, Timetable};
 use crate::Error;
 
 /// Each tick writes the schedule's row again, with this record in it.
 const RECORD_BYTES_MAX: usize = 16 << 10;
 const CRON_BYTES_MAX: usize = 256;
-const DURATIONS_MS: RangeInclusive<i64> = 1000..=366 * 86_400_000;
 /// They have the name of the schedule, and the time of the tick.
 const HEADERS: [&str; 2] = ["kelda-schedule", "kelda-tick"];
 
@@ -46,13 +44,9 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
         _ if has_interval && !config.time_zone.is_empty() => {
             ("config.time_zone", "is only for a cron expression")
         }
-        _ if config.cron.len() > CRON_BYTES_MAX || !config.cron.is_ascii() => {
+        _ if config.cron.len() > CRON_BYTES_MAX || !clean(&config.cron).is_ascii() => {
             ("config.cron", "must have at most 256 characters of ASCII")
         }
-        _ if has_long_step(&config.cron) => (
-            "config.cron",
-            "must have no step longer than its field, such as 90 minutes or 48 hours: use an interval instead",
-        ),
         _ if !DURATIONS_MS.contains(&config.grace_ms) => ("config.grace_ms", DURATION),
         _ if MissedTicks::try_from(config.missed_ticks).is_err() => {
             ("config.missed_ticks", "must be a known value")
@@ -78,17 +72,6 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
         Some(_) => return Ok(()),
     };
     Err(Error::invalid(field, rule))
-}
-
-/// `*/90` looks like 90 minutes, but would tick every hour.
-fn has_long_step(cron: &str) -> bool {
-    // From the last field, since the second is optional.
-    const SPANS: [u32; 6] = [7, 12, 31, 24, 60, 60];
-    let mut fields = cron.split_whitespace().rev().zip(SPANS);
-    fields.any(|(field, span)| {
-        let mut steps = field.split(',').filter_map(|it| it.split_once('/'));
-        steps.any(|(_, step)| step.parse().is_ok_and(|it: u32| it > span))
-    })
 }
 
 pub(super) fn first_tick(config: &ScheduleConfig, after_ms: i64) -> Result<i64, Error> {

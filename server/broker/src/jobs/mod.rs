@@ -5,6 +5,7 @@
 
 mod config;
 mod creator;
+mod cron;
 mod scheduler;
 mod schedules;
 mod store;

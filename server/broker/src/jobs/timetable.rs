@@ -1,14 +1,16 @@
 //! When a schedule ticks, and which ticks get a job. Times are milliseconds since the Unix epoch.
 
-use croner::{
-    Cron,
-    parser::{CronParser, FixedTimeRule},
-};
+use std::ops::RangeInclusive;
+
+use croner::Cron;
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 use kelda_proto::v1::{MissedTicks, ScheduleConfig};
+use kelda_types::parse::{duration::duration, text::clean};
 
+use super::cron;
 use crate::Error;
 
+pub(super) const DURATIONS_MS: RangeInclusive<i64> = 1000..=366 * 86_400_000;
 /// Bounds the search for a tick that never comes. Leap days are at most 8 years apart.
 pub(super) const SEARCH_YEARS: i16 = 10;
 
@@ -33,30 +35,33 @@ impl Timetable {
         if config.interval_ms > 0 {
             return Ok(Self::Interval(config.interval_ms));
         }
+        let text = clean(&config.cron);
+        if let Some(interval) = cron::interval(text) {
+            return Self::every(interval, &config.time_zone);
+        }
         let zone = TimeZone::get(&config.time_zone).map_err(|_| {
             let rule = "must be the IANA name of a time zone, such as Europe/Berlin";
             Error::invalid("config.time_zone", rule)
         })?;
         let last_year = local(now_ms, &zone).map_or(0, |it| it.year()) + SEARCH_YEARS;
-        let text = config.cron.trim();
-        let pattern = match text.split_whitespace().count() {
-            1 if text.starts_with('@') => text.to_owned(),
-            5 => format!("0 {text} 1970-{last_year}"),
-            6 => format!("{text} 1970-{last_year}"),
-            _ => {
-                let rule =
-                    "must have 5 fields, such as `30 2 * * MON-FRI`, or 6 with the second in front";
-                return Err(Error::invalid("config.cron", rule));
-            }
-        };
-        // As in Vixie cron, `30 2,14 * * *` names two times of day, and neither is lost or doubled.
-        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
-        // Kubernetes and Quartz take `5/15` for `5-59/15`.
-        let parser = parser.sloppy_ranges(true);
-        let cron = parser.build().parse(&pattern).map_err(|cause| {
-            Error::invalid("config.cron", format!("must be a cron expression: {cause}"))
-        })?;
+        let cron =
+            cron::parse(text, last_year).map_err(|rule| Error::invalid("config.cron", rule))?;
         Ok(Self::Cron(Box::new(cron), zone))
+    }
+
+    /// An interval that was given as a cron expression, and so has got the default time zone.
+    fn every(text: &str, zone: &str) -> Result<Self, Error> {
+        let rule = match duration(text).map(|it| it.as_millis() as i64) {
+            Err(cause) => format!("must have a valid interval: {cause}"),
+            Ok(ms) if !DURATIONS_MS.contains(&ms) => {
+                "must have an interval from 1 second to 366 days".to_owned()
+            }
+            Ok(_) if !zone.eq_ignore_ascii_case("UTC") => {
+                "is an interval, which counts in UTC: leave the time zone out".to_owned()
+            }
+            Ok(ms) => return Ok(Self::Interval(ms)),
+        };
+        Err(Error::invalid("config.cron", rule))
     }
 
     /// The first tick after a time.
@@ -159,6 +164,19 @@ mod tests {
         assert!(next("0 0 29 2 *").is_some());
         assert_eq!(next(" @daily "), next("0 0 * * *"));
         assert_eq!([next("0 0 30 2 *"), next("* 2 * 3 0L")], [None, None]);
+    }
+
+    #[test]
+    fn an_interval_may_be_written_as_in_robfig_or_aws() {
+        for text in ["@every 1h30m", "'@Every 90m'", "rate(90 minutes)"] {
+            assert!(
+                matches!(cron(text, "UTC"), Timetable::Interval(5_400_000)),
+                "{text}"
+            );
+        }
+        for (text, zone) in [("0s", "UTC"), ("5", "UTC"), ("1d", "Asia/Tokyo")] {
+            assert!(Timetable::every(text, zone).is_err(), "{text}");
+        }
     }
 
     #[test]
