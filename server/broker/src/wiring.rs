@@ -162,7 +162,8 @@ impl Broker {
             readiness: readiness(),
         });
         let scheduler = Scheduler {
-            lookup: lookup(), transactions: transactions(), quotas: quotas(), metrics: metrics(), auth,
+            lookup: lookup(), transactions: transactions(), quotas: quotas(), metrics: metrics(),
+            authenticator: resources.authenticator.clone(),
         };
         let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(WriterKeeper), Arc::new(scheduler)];
         let host = Host::new(resources, lookup(), participants(), groups(), residents);

@@ -83,6 +83,20 @@ impl Verifier {
         Ok(verified)
     }
 
+    /// Whether one of its issuers could give a token to the principal with this full name.
+    pub fn has_issuer_of(&self, principal: &str) -> bool {
+        match principal
+            .strip_prefix("oidc:")
+            .and_then(|it| it.split_once('#'))
+        {
+            Some((url, _)) => self
+                .issuers
+                .iter()
+                .any(|it| is_same_issuer(url, &it.rules.issuer)),
+            None => principal.starts_with("k8s:") && self.accounts.is_some(),
+        }
+    }
+
     /// Changes after a [`Trust`](crate::Trust) has ended.
     pub fn withdrawals(&self) -> watch::Receiver<()> {
         self.withdrawals.subscribe()
@@ -161,5 +175,23 @@ fn audience(value: &str, flag: &'static str) -> Result<String, ConfigError> {
     match value {
         "" => Err(ConfigError::Audience { flag }),
         _ => Ok(value.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_principals_of_configured_issuers_have_one() {
+        let config = Config {
+            oidc_issuers: vec!["https://id.example".to_owned()],
+            oidc_audience: "kelda".to_owned(),
+            ..Default::default()
+        };
+        let verifier = Verifier::new(&config).unwrap();
+        assert!(verifier.has_issuer_of("oidc:https://id.example#ada"));
+        assert!(!verifier.has_issuer_of("oidc:https://old.example#ada"));
+        assert!(!verifier.has_issuer_of("k8s:shop/app"));
     }
 }

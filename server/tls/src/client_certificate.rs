@@ -14,7 +14,7 @@ use rustls::{
 use tokio::sync::watch;
 use x509_parser::parse_x509_certificate;
 
-use crate::{Acceptor, CertificateInfo, Fault, Invalid, pem, provider};
+use crate::{Acceptor, CertificateInfo, Fault, Invalid, pem, provider, revocation};
 
 /// The certificate that a client proved to be its own when it connected.
 #[derive(Debug)]
@@ -82,6 +82,11 @@ impl ClientCertificate {
     /// Whether today's revocation lists name it, or one of its issuers.
     pub fn is_revoked(&self) -> bool {
         self.verdict() == Verdict::Revoked
+    }
+
+    /// The serial number and the issuer of each certificate of its chain, to ask about its revocation after the connection has ended.
+    pub fn ids(&self) -> Vec<String> {
+        self.chain.iter().filter_map(revocation::id).collect()
     }
 
     /// Waits until it is revoked.

@@ -76,10 +76,26 @@ impl Revocations {
             })
     }
 
+    /// As [`Revocations::covers`], for one of the [ids of a chain](crate::ClientCertificate::ids).
+    pub fn covers_id(&self, id: &str) -> bool {
+        let (serial, issuer) = id.split_once(' ').unwrap_or_default();
+        let listed = self
+            .serials
+            .get(issuer)
+            .zip(BigUint::parse_bytes(serial.as_bytes(), 16));
+        listed.is_some_and(|(all, it)| all.contains(&it))
+            || self.revoked_authorities.contains(issuer)
+    }
+
     fn names(&self, certificate: &X509Certificate<'_>) -> bool {
         let serials = self.serials.get(&name::text(certificate.issuer()));
         serials.is_some_and(|it| it.contains(&certificate.serial))
     }
+}
+
+/// Schedules store it, so its form must not change.
+pub(crate) fn id(der: &CertificateDer<'_>) -> Option<String> {
+    parse_certificate(der).map(|it| format!("{:x} {}", it.serial, name::text(it.issuer())))
 }
 
 /// The lists of a file, at least one.

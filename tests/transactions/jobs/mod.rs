@@ -34,12 +34,23 @@ async fn jobs_follow_the_schema_the_trims_and_the_deletion_of_their_topic() {
     check_transcript(&transcript("topics")).await;
 }
 
-#[tokio::test]
-async fn a_schedule_has_only_the_present_rights_of_its_creator() {
+/// Runs a transcript as the administrator of a secured node, with its secrets in `./secrets`.
+async fn check_secured(name: &str) {
     let node = SecureNode::start().await;
     let (address, ca, token) = (node.address(), node.secrets.ca(), &node.secrets.admin_token);
+    let secrets = node.secrets.path().display();
     let login = format!(
-        "echo '{ca}' >ca.pem\nexport KELDA_SERVER={address} KELDA_CA_FILE=ca.pem KELDA_TOKEN={token}\n"
+        "ln -s '{secrets}' secrets\necho '{ca}' >ca.pem\nexport KELDA_SERVER={address} KELDA_CA_FILE=ca.pem KELDA_TOKEN={token}\n"
     );
-    check_transcript(&(login + &transcript("rights"))).await;
+    check_transcript(&(login + &transcript(name))).await;
+}
+
+#[tokio::test]
+async fn a_schedule_has_only_the_present_rights_of_its_creator() {
+    check_secured("rights").await;
+}
+
+#[tokio::test]
+async fn a_revoked_certificate_stops_its_schedules_also_after_a_restore() {
+    check_secured("revoked").await;
 }

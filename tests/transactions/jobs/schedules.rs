@@ -13,6 +13,7 @@ use support::{
     cluster::{Cluster, channel},
     consume_service, record,
     refusals::assert_invalid_fields,
+    secure::SecureNode,
     wait::eventually,
 };
 use tonic::{Status, transport::Channel};
@@ -258,4 +259,28 @@ async fn schedules_up_to_the_limit_can_be_replaced_and_are_each_listed_once() {
         listed.sort_unstable();
         assert_eq!(listed, stored);
     }
+}
+
+#[tokio::test]
+async fn a_schedule_fails_if_the_issuer_of_its_creator_is_not_trusted() {
+    let node = SecureNode::start().await;
+    node.create_topic("t", 1).await;
+    let request = v1::PutScheduleRequest {
+        topic: "t".to_owned(),
+        name: "a".to_owned(),
+        config: Some(every_second()),
+        creator: Some(v1::ScheduleCreator {
+            principal: "oidc:https://id.example#ada".to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let service = || JobServiceClient::new(node.admin());
+    service().put_schedule(request).await.unwrap();
+    eventually("its ticks fail", async || {
+        let request = v1::ListSchedulesRequest::default();
+        let page = service().list_schedules(request).await.ok()?.into_inner();
+        page.schedules[0].failure.contains("issuer").then_some(())
+    })
+    .await;
 }

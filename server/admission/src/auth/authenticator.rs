@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -13,6 +13,7 @@ use kelda_jwt::Verifier;
 use kelda_machine::access::Access;
 use kelda_proto::v1;
 use kelda_telemetry::{Metrics, clock};
+use kelda_tls::Acceptor;
 use tokio::sync::watch;
 
 use super::{
@@ -34,6 +35,7 @@ pub struct Authenticator {
     generation: AtomicU64,
     pub(super) source: Arc<Source>,
     pub(super) verifier: Option<Verifier>,
+    acceptor: OnceLock<Acceptor>,
     pub(super) failures: Failures,
     pub(super) waiting: Waiting,
     pub(super) parties: Parties,
@@ -89,6 +91,7 @@ impl Authenticator {
             refusals: metrics::register(metrics.instruments(), &source),
             source,
             verifier,
+            acceptor: OnceLock::new(),
             failures: Failures::new(config.failures_per_minute),
             waiting: Waiting::new(),
             parties: Parties::default(),
@@ -151,6 +154,24 @@ impl Authenticator {
         while withdrawals.changed().await.is_ok() {
             self.recheck();
         }
+    }
+
+    /// Takes the revocation lists for [`Authenticator::is_revoked`] from `acceptor`.
+    pub fn follow_revocations(&self, acceptor: Acceptor) {
+        self.acceptor.get_or_init(|| acceptor);
+    }
+
+    /// Whether the [certificates of an earlier caller](super::Authorizer::certificate_ids) are revoked by now.
+    pub fn is_revoked(&self, certificate_ids: &[String]) -> bool {
+        let lists = self.acceptor.get().map(Acceptor::revocations);
+        lists.is_some_and(|it| certificate_ids.iter().any(|id| it.covers_id(id)))
+    }
+
+    /// Whether the principal with this full name comes from an issuer of JWTs that the node does not trust.
+    pub fn lacks_issuer_of(&self, principal: &str) -> bool {
+        let verifier = self.verifier.as_ref();
+        matches!(principal.split_once(':'), Some(("oidc" | "k8s", _)))
+            && verifier.is_none_or(|it| !it.has_issuer_of(principal))
     }
 
     /// Whether the tokens and grants are too old to be used.

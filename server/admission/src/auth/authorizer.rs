@@ -15,6 +15,7 @@ use kelda_types::{
 use super::{
     Denied, Mode,
     call::{Call, protects_audit},
+    caller::Credentials,
 };
 
 /// Checks the permissions of one call. A clone costs one reference.
@@ -135,6 +136,14 @@ impl Authorizer {
     /// Id of the caller's token, if it has one.
     pub fn token_id(&self) -> Option<String> {
         self.call()?.caller.token_id()
+    }
+
+    /// Ids of the caller's certificate and its intermediate CAs, if its principal comes from them.
+    pub fn certificate_ids(&self) -> Vec<String> {
+        match self.call().map(|it| &it.caller.credentials) {
+            Some(Credentials::Certificate(it)) => it.ids(),
+            _ => Vec::new(),
+        }
     }
 
     /// Time since this node last knew that its tokens and grants were current.

@@ -16,6 +16,13 @@ pub enum ScheduleError {
         "its creator {0} lacks produce on the topic, or has no valid token: grant that, or set the schedule again as another principal"
     )]
     CreatorDenied(Principal),
+    #[error(
+        "its creator {principal} has set it with {cause}: set the schedule again with valid credentials, or delete it"
+    )]
+    CreatorRevoked {
+        principal: String,
+        cause: &'static str,
+    },
 }
 
 impl ScheduleError {
@@ -23,7 +30,7 @@ impl ScheduleError {
         match self {
             Self::Unknown { .. } => ErrorReason::UnknownSchedule,
             Self::Limit { .. } => ErrorReason::LimitReached,
-            Self::CreatorDenied(_) => ErrorReason::PermissionDenied,
+            Self::CreatorDenied(_) | Self::CreatorRevoked { .. } => ErrorReason::PermissionDenied,
         }
     }
 
@@ -33,6 +40,7 @@ impl ScheduleError {
             Self::Unknown { topic, name } => reply.with("topic", topic).with("schedule", name),
             Self::Limit { what, limit } => reply.with("limit", limit).with_quota(*what),
             Self::CreatorDenied(principal) => reply.with("principal", principal),
+            Self::CreatorRevoked { principal, .. } => reply.with("principal", principal),
         }
     }
 }

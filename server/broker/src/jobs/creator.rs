@@ -1,6 +1,6 @@
 //! The creator of a schedule. A schedule has no rights of its own, and ticks only while its creator may produce.
 
-use kelda_admission::auth::{Authorizer, Mode};
+use kelda_admission::auth::{Authenticator, Authorizer, Mode};
 use kelda_machine::access::Access;
 use kelda_proto::v1::{Schedule, ScheduleCreator};
 use kelda_types::access::{Identity, Operation, Principal, Resource};
@@ -25,14 +25,24 @@ pub(super) fn choose(
     caller.identity().map(|it| ScheduleCreator {
         principal: it.principal.to_string(),
         groups: it.groups.iter().map(Principal::to_string).collect(),
+        certificates: caller.certificate_ids(),
     })
 }
 
 pub(super) fn check(creator: &ScheduleCreator) -> Result<(), Error> {
     let is_full = |name: &String| Principal::parse(name).is_ok_and(|it| it.as_str() == name);
     let mut names = creator.groups.iter().chain([&creator.principal]);
-    if creator.encoded_len() > BYTES_MAX || !names.all(is_full) {
-        let rule = "must have full names of principals, such as token:shop, of at most 64 KiB";
+    if !names.all(is_full) {
+        let rule = "must have full names of principals, such as token:shop";
+        return Err(Error::invalid("creator", rule));
+    }
+    Ok(())
+}
+
+/// It applies to the caller too, whose schedule could otherwise not be restored.
+pub(super) fn check_size(creator: &ScheduleCreator) -> Result<(), Error> {
+    if creator.encoded_len() > BYTES_MAX {
+        let rule = "must have at most 64 KiB: use credentials with fewer groups or certificates";
         return Err(Error::invalid("creator", rule));
     }
     Ok(())
@@ -41,6 +51,20 @@ pub(super) fn check(creator: &ScheduleCreator) -> Result<(), Error> {
 /// Empty if it had no credentials.
 pub(super) fn name(schedule: &Schedule) -> &str {
     schedule.creator.as_ref().map_or("", |it| &it.principal)
+}
+
+/// Fails if the node knows that the creator's certificate or JWT was withdrawn. Expiry and new keys do not count: they are routine,
+/// and the node cannot see that the creator has renewed its credentials.
+pub(super) fn check_credentials(schedule: &Schedule, node: &Authenticator) -> Result<(), Error> {
+    let cause = match &schedule.creator {
+        Some(it) if node.is_revoked(&it.certificates) => "a certificate that is now revoked",
+        Some(it) if node.lacks_issuer_of(&it.principal) => {
+            "a JWT whose issuer is no longer trusted"
+        }
+        _ => return Ok(()),
+    };
+    let principal = name(schedule).to_owned();
+    Err(ScheduleError::CreatorRevoked { principal, cause }.into())
 }
 
 /// Fails unless the creator could produce the job now.
@@ -82,6 +106,7 @@ pub(super) fn redact(mut schedule: Schedule, caller: &Authorizer) -> Schedule {
         && !caller.allows(Operation::Backup, Resource::Cluster)
     {
         creator.groups.clear();
+        creator.certificates.clear();
     }
     schedule
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use kelda_admission::{
     Client,
-    auth::{Authorizer, Mode},
+    auth::{Authenticator, Authorizer, Mode},
 };
 use kelda_machine::transaction::RowChange;
 use kelda_proto::{
@@ -58,7 +58,7 @@ pub(crate) struct Scheduler {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) auth: Mode,
+    pub(crate) authenticator: Option<Arc<Authenticator>>,
 }
 
 /// Its memory for one tenure.
@@ -262,7 +262,10 @@ impl Scheduler {
         self.lookup
             .find_topic(&schedule.topic, Some(TopicId(row.topic_id)))
             .await?;
-        if self.auth == Mode::Enforce {
+        if let Some(authenticator) = &self.authenticator
+            && authenticator.mode() == Mode::Enforce
+        {
+            creator::check_credentials(schedule, authenticator)?;
             creator::check_rights(schedule, self.lookup.catalog().access(), now_ms)?;
         }
         let principal = Principal::parse(creator::name(schedule)).ok();

@@ -47,6 +47,7 @@ impl Jobs {
             creator::check(named)?;
         }
         put.creator = creator::choose(put.creator, caller, self.lookup.catalog().access());
+        put.creator.iter().try_for_each(creator::check_size)?;
         config::check_name("name", &put.name)?;
         let given = put.config.take().unwrap_or_default();
         config::check(put.config.insert(given.with_defaults()))?;

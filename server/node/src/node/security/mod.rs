@@ -80,6 +80,9 @@ impl Secrets {
         let authenticator = config
             .authenticator()
             .map(|it| Authenticator::new(it, self.verifier.clone(), metrics));
+        if let Some((authenticator, acceptor)) = authenticator.as_ref().zip(self.acceptor()) {
+            authenticator.follow_revocations(acceptor);
+        }
         match (&authenticator, &self.admin_hashes) {
             (Some(authenticator), Some((file, watched))) if !watched.content().is_empty() => {
                 set_admin_hashes(authenticator, file, watched.content())?;
