@@ -54,3 +54,8 @@ async fn a_schedule_has_only_the_present_rights_of_its_creator() {
 async fn a_revoked_certificate_stops_its_schedules_also_after_a_restore() {
     check_secured("revoked").await;
 }
+
+#[tokio::test]
+async fn a_tick_counts_as_a_request_of_its_creator_and_of_its_topic() {
+    check_secured("quotas").await;
+}
