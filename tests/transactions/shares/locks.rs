@@ -105,7 +105,15 @@ async fn calls_give_up_on_a_lock_whose_home_is_silent_but_the_stage_stays() {
     );
     let stage = share.stage(&node).await.unwrap();
     let rival = transact(channel, appending([write("a", "rival")]));
-    let (plain, rival) = join(put(channel, "a", "plain", None), rival).await;
+    let mut producer = node.produce();
+    let hasty = producer.produce(v1::ProduceRequest {
+        topic: TABLE.to_owned(),
+        payload: kelda_proto::payload::records(vec![keyed("a", "hasty")]),
+        acks: v1::Acks::None.into(),
+        ..Default::default()
+    });
+    let (plain, rival, hasty) = tokio::join!(put(channel, "a", "plain", None), rival, hasty);
+    refused(hasty, ErrorReason::TransactionConflict);
     refused(plain, ErrorReason::TransactionConflict);
     assert_eq!(
         refused(rival, ErrorReason::TransactionConflict)["item"],

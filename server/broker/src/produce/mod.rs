@@ -320,8 +320,11 @@ impl Producer {
         let pace = self.pacer.pace(targets.len() + conditions.other_partitions);
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
-            let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);
-            let pending = Pending::new(batch.batch, conditions, sender, &permit, trace, origin);
+            let (sender, mut pending_batch) = PendingBatch::new(topic, &batch, indexes);
+            let mut pending = Pending::new(batch.batch, conditions, sender, &permit, trace, origin);
+            // Otherwise acked batches could pile up behind a lock until they have the whole in-flight budget.
+            pending.is_acked = conditions.acks_early && !target.has_locks();
+            pending_batch.is_acked = pending.is_acked;
             match target {
                 Target::Here(log, term) => log.accumulator.submit(pending, term, &self.forwarder),
                 Target::Cluster(here) => {
@@ -407,6 +410,11 @@ fn check(violations: Vec<Violation>) -> Result<(), Error> {
 }
 
 impl Target {
+    /// Whether a replica on this node knows of a transaction's lock.
+    fn has_locks(&self) -> bool {
+        matches!(self, Self::Cluster(Some(log)) if log.raft_group.view().stages.locking > 0)
+    }
+
     /// The partition if it is led here, as it seems.
     fn here(&self) -> Option<&Log> {
         match self {
@@ -427,10 +435,10 @@ impl PendingProduce {
         let mut failure = None;
         let (mut records, mut bytes) = (0, 0);
         for mut batch in self.batches {
-            let placed = match self.acks {
-                Acks::None => None,
-                Acks::Quorum => match batch.wait(&self.conditions).await {
-                    Ok(placed) => Some(placed),
+            let placed = match batch.is_acked {
+                true => None,
+                false => match batch.wait(&self.conditions).await {
+                    Ok(placed) => (self.acks == Acks::Quorum).then_some(placed),
                     Err(error) => {
                         failure.get_or_insert(error);
                         continue;

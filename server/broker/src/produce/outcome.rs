@@ -17,7 +17,7 @@ use super::{
     validate::PartitionBatch,
 };
 use crate::{
-    Error, Produce, SchemaError, TransactionError, directory::TopicHandle, log::unavailable,
+    Acks, Error, Produce, SchemaError, TransactionError, directory::TopicHandle, log::unavailable,
 };
 
 /// What a partition checks before it appends a batch of a produce.
@@ -33,6 +33,8 @@ pub(super) struct Conditions {
     pub(super) schema_revision: u64,
     /// Further partitions of the same request, which are queued by other calls. They count towards a wide produce.
     pub(super) other_partitions: usize,
+    /// The producer wants its ack as soon as the batch is queued.
+    pub(super) acks_early: bool,
 }
 
 /// The producer's end of a queued batch.
@@ -43,6 +45,8 @@ pub(super) struct PendingBatch {
     pub(super) bytes: usize,
     pub(super) record_indexes: Vec<u32>,
     pub(super) response: ResponseReceiver,
+    /// Nobody waits for `response`.
+    pub(super) is_acked: bool,
 }
 
 impl Conditions {
@@ -66,6 +70,7 @@ impl Conditions {
             transaction: options.transaction,
             schema_revision: if may_repeat { schema_revision } else { 0 },
             other_partitions: 0,
+            acks_early: call.acks == Acks::None,
         }
     }
 }
@@ -84,6 +89,7 @@ impl PendingBatch {
             bytes: batch.batch.records.len(),
             record_indexes,
             response,
+            is_acked: false,
         };
         (sender, pending)
     }

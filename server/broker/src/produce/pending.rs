@@ -114,6 +114,8 @@ pub(crate) struct Pending {
     /// The search for a leader ends at this time.
     pub(crate) deadline: Instant,
     pub(crate) origin: Origin,
+    /// Its producer has an ack already and would never hear of a refusal, so it waits for a lock as long as that lasts.
+    pub(crate) is_acked: bool,
 }
 
 impl Pending {
@@ -138,6 +140,14 @@ impl Pending {
             trace,
             deadline: Instant::now() + ROUTE_TIMEOUT,
             origin,
+            is_acked: false,
+        }
+    }
+
+    /// Keeps a wait for a lock from using up the time of an acked batch. It has enough for one more wait, and a search after that.
+    pub(super) fn renew_if_acked(&mut self, now: Instant) {
+        if self.is_acked {
+            self.deadline = now + 2 * ROUTE_TIMEOUT;
         }
     }
 

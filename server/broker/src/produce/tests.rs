@@ -30,6 +30,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         let (sender, response) = oneshot::channel();
         sender.send(responded).expect("it is waited for");
         PendingBatch {
+            is_acked: false,
             topic: Arc::clone(&topic),
             number: PartitionNumber(number),
             record_count: 1,

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     Accumulator, Inner,
-    queue::Taken,
+    queue::{Queue, Taken},
     steps::{Action, Stage, Step, redirect},
 };
 use crate::{
@@ -92,6 +92,26 @@ impl Needed {
     }
 }
 
+impl Queue {
+    /// The batches that have waited too long behind a lock, and whose producers will hear of that.
+    pub(super) fn take_late(&mut self) -> Vec<Pending> {
+        let now = Instant::now();
+        // A deadline is `ROUTE_TIMEOUT` away when its batch comes.
+        let is_late = |it: &Pending| it.deadline + LOCK_TIMEOUT <= now + ROUTE_TIMEOUT;
+        let (mut has_late, mut has_forwarded) = (false, false);
+        for pending in self.waiting.iter_mut().map(|it| &mut it.pending) {
+            pending.renew_if_acked(now);
+            has_late |= is_late(pending);
+            has_forwarded |= is_late(pending) && !pending.may_go_on();
+        }
+        if !has_late {
+            return Vec::new();
+        }
+        // The node that forwarded one may send it again, so none of its later ones may pass.
+        self.take_all(|it| is_late(it) || (has_forwarded && !it.may_go_on()))
+    }
+}
+
 impl Drop for Precedence {
     fn drop(&mut self) {
         self.0.queue().blocked_publishes -= 1;
@@ -150,17 +170,17 @@ impl Inner {
                 taken.batches.push(pending);
                 continue;
             };
-            // Its deadline was `ROUTE_TIMEOUT` away when it came.
-            if pending.deadline + LOCK_TIMEOUT <= Instant::now() + ROUTE_TIMEOUT {
-                pending.fail(Failure::Broker(Box::new(TransactionError::Conflict.into())));
-                continue;
-            }
             let mut queue = self.queue();
             queue.put_back(
                 std::iter::once(pending).chain(batches).collect(),
                 taken.term,
             );
             queue.blocked = Some(needed);
+            let late = queue.take_late();
+            drop(queue);
+            for it in late {
+                it.fail(Failure::Broker(Box::new(TransactionError::Conflict.into())));
+            }
             return true;
         }
         false

@@ -45,7 +45,7 @@ pub(super) enum Round {
 
 /// A batch in the queue.
 pub(super) struct Queued {
-    pending: Pending,
+    pub(super) pending: Pending,
     /// The term in which it came. It is proposed in no other: the node that forwarded it may have given it up and sent
     /// later ones to the next leader, and it must not follow them if this node is elected again.
     term: u64,

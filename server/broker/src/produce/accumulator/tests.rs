@@ -80,6 +80,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + TIMEOUT,
         origin: Origin::Node,
+        is_acked: false,
     };
     (pending, response)
 }
@@ -144,4 +145,28 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
     assert_eq!(failed.collect::<Vec<_>>(), [true; 4]);
     assert!(inner.queue().take().is_none());
     assert_eq!(inner.queue().bytes, 0);
+}
+
+#[test]
+fn behind_a_lock_an_acked_batch_stays_and_forwarded_ones_fail_together() {
+    let mut queue = Queue::default();
+    for (origin, is_acked, left) in [
+        (Origin::Client, true, Duration::ZERO),
+        (Origin::Node, false, Duration::ZERO),
+        (Origin::Client, false, TIMEOUT),
+        (Origin::Node, false, TIMEOUT),
+    ] {
+        let deadline = Instant::now() + left;
+        queue.put_back(
+            vec![Pending {
+                deadline,
+                origin,
+                is_acked,
+                ..pending().0
+            }],
+            1,
+        );
+    }
+    let late = queue.take_late();
+    assert!(late.iter().map(|it| it.origin).eq([Origin::Node; 2]));
 }

@@ -35,7 +35,7 @@ use crate::{
     log::Log,
     peer::{is_passing, not_leader, peer_client},
     route::{Place, Router},
-    timing::POLL_INTERVAL,
+    timing::{POLL_INTERVAL, ROUTE_TIMEOUT},
 };
 
 /// A request is closed when it has this many bytes.
@@ -206,8 +206,7 @@ impl Forwarder {
             tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
             appends: batches.iter().map(|it| append(key, it)).collect(),
         };
-        let deadline = batches.iter().map(|it| it.deadline).max();
-        let deadline = deadline.unwrap_or_else(Instant::now);
+        let deadline = request_deadline(batches);
         let response = match peer_client(&self.raft_groups, node) {
             // Either may be dropped: what becomes of the request is not known then, as after any lost answer.
             Ok(mut client) => tokio::select! {
@@ -233,8 +232,8 @@ impl Forwarder {
         }
         match response {
             Ok(response) => {
-                let leader = settle(batches, response.into_inner());
-                if let Some(leader) = leader {
+                self.forwarding.note_lock(key, batches, response.get_ref());
+                if let Some(leader) = settle(batches, response.into_inner()) {
                     self.router.not_led_by(&key.topic, key.number, node, leader);
                 }
             }
@@ -279,6 +278,21 @@ impl Fallback for Forwarder {
 }
 
 impl Forwarding {
+    /// If a lock has held up the batches `sent`, all acked ones get more time. The others in the queue must not wait with them.
+    fn note_lock(&self, key: &Key, sent: &mut VecDeque<Pending>, response: &ForwardResponse) {
+        let mut outcomes = response.outcomes.iter();
+        if !outcomes.any(|it| is_locked(it.outcome.as_ref())) {
+            return;
+        }
+        let (mut queues, now) = (self.write(), Instant::now());
+        if let Some(queue) = queues.get_mut(key) {
+            for pending in sent.iter_mut().chain(queue.iter_mut()) {
+                pending.renew_if_acked(now);
+            }
+            give_up_late_ones(queue);
+        }
+    }
+
     /// Takes a request's worth from a queue; removes it if it is empty.
     fn take(&self, key: &Key) -> Option<VecDeque<Pending>> {
         let mut queues = self.write();
@@ -296,6 +310,22 @@ impl Forwarding {
         let count = fits.count();
         Some(queue.drain(..count).collect())
     }
+}
+
+fn is_locked(outcome: Option<&Outcome>) -> bool {
+    let Some(Outcome::Error(status)) = outcome else {
+        return false;
+    };
+    Error::from_peer(status).reason() == ErrorReason::TransactionConflict
+}
+
+/// A request with an acked batch outlasts the leader's wait for a lock, since only a known refusal allows another attempt.
+fn request_deadline(batches: &VecDeque<Pending>) -> Instant {
+    let now = Instant::now();
+    if batches.iter().any(|it| it.is_acked) {
+        return now + ROUTE_TIMEOUT;
+    }
+    batches.iter().map(|it| it.deadline).max().unwrap_or(now)
 }
 
 fn fail_all(batches: &mut VecDeque<Pending>, error: Error) {
@@ -338,23 +368,24 @@ fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<
     for pending in batches.drain(..) {
         let session = pending.session.as_ref().map(|it| it.id.clone());
         let outcome = outcomes.next().and_then(|it| it.outcome);
+        let was_locked = is_locked(outcome.as_ref());
         let verdict = judge(outcome, &pending, &again);
         if let Verdict::Again(error) = &verdict {
             leader = not_leader(error).or(leader);
             again.extend(session);
         }
-        judged.push((pending, verdict));
+        judged.push((pending, verdict, was_locked));
     }
     // Sequences keep the order of a session. Without one, a batch that was refused must not end up behind a later one:
     // unless all of those were refused too, it is the client's to decide whether it is still wanted.
     let mut overtaken = false;
-    for (pending, verdict) in judged.into_iter().rev() {
+    for (pending, verdict, was_locked) in judged.into_iter().rev() {
         let in_order = pending.session.is_some();
         match verdict {
             Verdict::Again(_) if in_order || !overtaken => batches.push_front(pending),
             Verdict::Again(error) => pending.fail(Failure::Broker(error)),
             Verdict::Done(result) => {
-                overtaken |= !in_order;
+                overtaken |= !in_order && !was_locked;
                 pending.respond(result);
             }
         }
@@ -387,7 +418,8 @@ fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -
             let gap = error.reason() == ErrorReason::SequenceOutOfOrder;
             let goes_along = gap && session.is_some_and(|id| again.contains(id));
             let repeats = pending.may_repeat() && is_passing(&error);
-            if not_leader(&error).is_some() || goes_along || repeats {
+            let waits = pending.is_acked && error.reason() == ErrorReason::TransactionConflict;
+            if not_leader(&error).is_some() || goes_along || repeats || waits {
                 Verdict::Again(error)
             } else {
                 Verdict::Done(Err(Failure::Broker(error)))

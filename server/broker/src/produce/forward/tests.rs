@@ -39,6 +39,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + Duration::from_secs(60),
         origin: Origin::Node,
+        is_acked: false,
     };
     (pending, response)
 }
@@ -194,4 +195,35 @@ fn a_batch_with_an_idempotency_key_is_sent_again_when_its_outcome_is_unknown() {
     let mut batches = VecDeque::from([pending(None).0, with_key]);
     give_up_unknown_ones(&mut batches);
     assert!(batches.iter().map(|it| it.idempotency.is_some()).eq([true]));
+}
+
+#[test]
+fn only_acked_batches_outlast_a_lock_at_the_leader() {
+    let late = |is_acked| Pending {
+        is_acked,
+        deadline: Instant::now(),
+        ..pending(None).0
+    };
+    let key = Key {
+        topic: "t".to_owned(),
+        topic_id: kelda_types::TopicId(1),
+        number: PartitionNumber(0),
+    };
+    let (forwarding, mut sent) = (
+        Forwarding::default(),
+        VecDeque::from([true, false].map(late)),
+    );
+    forwarding
+        .write()
+        .insert(key.clone(), [true, false].map(late).into());
+    let outcome = Some(refused(ErrorReason::TransactionConflict));
+    let response = ForwardResponse {
+        outcomes: vec![forward_response::Outcome { outcome }; 2],
+    };
+    forwarding.note_lock(&key, &mut sent, &response);
+    settle(&mut sent, response);
+    give_up_late_ones(&mut sent);
+    for left in [sent, forwarding.take(&key).expect("one is left")] {
+        assert!(left.iter().map(|it| it.is_acked).eq([true]));
+    }
 }
