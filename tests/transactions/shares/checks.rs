@@ -94,3 +94,50 @@ async fn the_share_of_a_deleted_topic_ends_and_does_not_reach_the_next_of_its_na
     until_metric(&node, "kelda_transactions_torn_total", 1.0).await;
     assert_eq!(node.produce_values("log", &["plain"]).await, 0);
 }
+
+#[tokio::test]
+async fn open_and_aborted_stages_count_in_retention_bytes() {
+    let node = TestNode::start(Config {
+        retention_interval: std::time::Duration::from_millis(100),
+        ..config(None)
+    })
+    .await;
+    let stage_in = async |name: &str, keeps| {
+        let request = v1::CreateTopicRequest {
+            name: name.to_owned(),
+            partition_count: 1,
+            config: Some(v1::TopicConfig {
+                retention_bytes: Some(1 << 20),
+                keep_until_settled: Some(keeps),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let created = node.topics().create_topic(request).await.unwrap();
+        let topic = created.into_inner().topic.unwrap();
+        node.produce_values(name, &["old"]).await;
+        let share = Share::new(&topic, 1, record(&"x".repeat(1 << 20)), false);
+        share.stage(&node).await.unwrap();
+        share
+    };
+    stage_in("queue", true).await;
+    let result = transact(&node.channel, appending([append("queue", 0, &["v"])])).await;
+    refused(result, ErrorReason::BacklogFull);
+
+    stage_in("log", false).await.discard(&node).await;
+    eventually("retention frees the aborted bytes", async || {
+        let request = v1::GetTopicRequest {
+            name: "log".to_owned(),
+            ..Default::default()
+        };
+        let topic = node
+            .topics()
+            .get_topic(request)
+            .await
+            .ok()?
+            .into_inner()
+            .topic?;
+        topic.partitions[0].size_bytes.filter(|it| *it == 0)
+    })
+    .await;
+}

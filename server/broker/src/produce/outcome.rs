@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use kelda_machine::{
     catalog::Topic,
-    partition::{Rejection, stages::STAGE_BATCHES_MAX},
+    partition::{
+        Rejection,
+        stages::{STAGE_BATCHES_MAX, STAGE_BYTES_MAX},
+    },
 };
 use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp, TransactionId};
 use kelda_types::PartitionNumber;
@@ -167,7 +170,9 @@ pub(super) fn explain(
         Rejection::StaleCondition => Error::NotReady,
         Rejection::Locked => TransactionError::Conflict.into(),
         // The other limits are shared, so they pass when other transactions end.
-        Rejection::StagesFull { what, limit } if limit == STAGE_BATCHES_MAX => {
+        Rejection::StagesFull { what, limit }
+            if [STAGE_BATCHES_MAX, STAGE_BYTES_MAX].contains(&limit) =>
+        {
             TransactionError::TooLarge { what, limit }.into()
         }
         Rejection::StagesFull { what, .. } => Error::Overloaded { limit: what },

@@ -81,7 +81,8 @@ impl Situation {
         let has_work = self.state.pass_count == 0
             || start.end_offset > base.end_offset
             || start.tombstones_before > base.tombstones_before
-            || self.trimmed_bytes.is_some();
+            || self.trimmed_bytes.is_some()
+            || self.aborted_bytes() > 0;
         (is_valid && has_work && (is_requested || self.is_due(&base))).then_some(start)
     }
 
@@ -100,7 +101,9 @@ impl Situation {
     fn is_due(&self, base: &Base) -> bool {
         let trimmed = self.trimmed_bytes.unwrap_or(0);
         let copied = base.bytes.saturating_sub(trimmed);
-        let has_doubled = self.backlog.bytes + trimmed >= copied.max(GAIN_BYTES_MIN);
+        // The backlog includes the aborted bytes after its first record.
+        let grown = self.backlog.bytes.max(self.aborted_bytes());
+        let has_doubled = grown + trimmed >= copied.max(GAIN_BYTES_MIN);
         let is_late = self
             .backlog_deadline_ms()
             .is_some_and(|it| it <= self.now_ms);
@@ -114,6 +117,14 @@ impl Situation {
             .next_index
             .is_none_or(|it| it >= base.first_index);
         has_doubled || (is_late || has_expired) && frees_copies
+    }
+
+    /// The aborted bytes that a pass would certainly free. The purge stops at a record that the pass leaves out.
+    fn aborted_bytes(&self) -> u64 {
+        match self.backlog.next_index {
+            None => self.state.aborted_bytes,
+            Some(_) => 0,
+        }
     }
 
     fn backlog_deadline_ms(&self) -> Option<i64> {

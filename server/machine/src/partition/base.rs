@@ -51,6 +51,7 @@ impl Partition {
         if is_valid {
             let state = self.state.compaction.get_or_insert_default();
             state.pass_count = start.number;
+            state.aborted_bytes = 0;
             state.pass = Some(Base {
                 first_index: index.0.saturating_add(1),
                 end_offset: start.end_offset,

@@ -170,7 +170,7 @@ impl Partition {
         offset(self.state.log_start_offset)
     }
 
-    /// Bytes of all batches ever accepted.
+    /// Bytes of all batches ever accepted, and of those that transactions have aborted.
     pub fn end_bytes(&self) -> u64 {
         self.state.end_bytes
     }

@@ -110,3 +110,16 @@ fn a_queue_in_the_base_stops_new_and_open_passes() {
     it.backlog.end_offset = 99;
     assert_eq!((it.may_resume(), it.next_pass(true)), (false, None));
 }
+
+#[test]
+fn aborted_bytes_start_a_pass_without_any_new_record() {
+    let mut it = situation(2 * MIB, 0);
+    for (aborted, next_index, is_due) in [
+        (MIB, None, false),
+        (2 * MIB, None, true),
+        (2 * MIB, Some(40), false),
+    ] {
+        (it.state.aborted_bytes, it.backlog.next_index) = (aborted, next_index);
+        assert_eq!(it.next_pass(false).is_some(), is_due, "{it:?}");
+    }
+}

@@ -31,6 +31,10 @@ pub const STAGES_MAX: usize = 4096;
 pub const STAGE_BATCHES_MAX: usize = 16_384;
 /// Most batches of all open stages of a partition. No single stage can take them all.
 pub const STAGED_BATCHES_MAX: usize = 2 * STAGE_BATCHES_MAX;
+/// Most bytes of the batches of one stage.
+pub const STAGE_BYTES_MAX: usize = 1 << 30;
+/// Most bytes of the batches of all open stages of a partition. Retention cannot free them.
+pub const STAGED_BYTES_MAX: usize = 2 * STAGE_BYTES_MAX;
 /// Most keys that the stages of a partition lock.
 pub const LOCKED_KEYS_MAX: usize = 65_536;
 /// Most publishes whose offsets a partition remembers.
@@ -145,6 +149,11 @@ impl Partition {
         let Stages { open, receipts } = &self.stages;
         let items = open.len() + open.batch_count() + receipts.len();
         (items * ITEM_BYTES + open.key_count() * size_of::<u64>()) as u64
+    }
+
+    /// The size of the batches of all open stages.
+    pub fn undecided_bytes(&self) -> u64 {
+        self.stages.open.bytes()
     }
 
     /// The open stage of a transaction.

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kelda_proto::internal::v1::{StageRow, TransactionId, stage_row::Batch};
 
-use super::{LOCKED_KEYS_MAX, OpenStage, STAGE_BATCHES_MAX, STAGED_BATCHES_MAX, STAGES_MAX};
+use super::{
+    LOCKED_KEYS_MAX, OpenStage, STAGE_BATCHES_MAX, STAGE_BYTES_MAX, STAGED_BATCHES_MAX,
+    STAGED_BYTES_MAX, STAGES_MAX,
+};
 use crate::partition::Rejection;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +38,7 @@ pub(super) struct OpenStages {
     keys: BTreeSet<u64>,
     is_end_locked: bool,
     batch_count: usize,
+    bytes: u64,
 }
 
 impl OpenStages {
@@ -62,6 +66,10 @@ impl OpenStages {
 
     pub(super) fn batch_count(&self) -> usize {
         self.batch_count
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(super) fn key_count(&self) -> usize {
@@ -117,6 +125,10 @@ impl OpenStages {
         within("batches of one transaction", own, STAGE_BATCHES_MAX)?;
         let batches = self.batch_count + row.batches.len();
         within("staged batches", batches, STAGED_BATCHES_MAX)?;
+        let with_row = |bytes: u64| usize::try_from(bytes + bytes_of(row)).unwrap_or(usize::MAX);
+        let own = with_row(stage.map_or(0, |it| it.summary.bytes));
+        within("bytes in one partition", own, STAGE_BYTES_MAX)?;
+        within("staged bytes", with_row(self.bytes), STAGED_BYTES_MAX)?;
         let stages = self.len() + usize::from(stage.is_none());
         within("open transactions", stages, STAGES_MAX)?;
         let keys = self.keys.len() + row.keys.len();
@@ -131,6 +143,7 @@ impl OpenStages {
         self.locking
             .extend(has_locks(&row).then_some((row.number, id)));
         self.batch_count += row.batches.len();
+        self.bytes += bytes_of(&row);
         let stage = self.by_id.entry(id).or_insert_with(|| Stage {
             summary: OpenStage {
                 transaction: id,
@@ -145,8 +158,8 @@ impl OpenStages {
         for batch in &row.batches {
             stage.summary.batch_count += 1;
             stage.summary.record_count += u64::from(batch.record_count);
-            stage.summary.bytes += batch.source.map_or(0, |it| u64::from(it.bytes));
         }
+        stage.summary.bytes += bytes_of(&row);
         stage.rows.push(row);
         self.by_first_index
             .extend(stage.first_index().map(|index| (index, id)));
@@ -161,6 +174,7 @@ impl OpenStages {
         }
         self.locking.remove(&(stage.summary.number, id));
         self.batch_count -= stage.summary.batch_count as usize;
+        self.bytes -= stage.summary.bytes;
         if let Some(index) = stage.first_index() {
             self.by_first_index.remove(&(index, id));
         }
@@ -170,4 +184,9 @@ impl OpenStages {
 
 fn has_locks(row: &StageRow) -> bool {
     row.locks_end || !row.keys.is_empty()
+}
+
+fn bytes_of(row: &StageRow) -> u64 {
+    let sources = row.batches.iter().filter_map(|it| it.source);
+    sources.map(|it| u64::from(it.bytes)).sum()
 }

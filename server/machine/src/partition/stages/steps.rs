@@ -82,12 +82,19 @@ impl Partition {
             first_part += step.batch_count;
             let outcome = match &step.action {
                 Some(Action::Stage(guard)) => {
-                    self.add_stage(&share, guard, &mut changed, &mut effects)
+                    let added = self.add_stage(&share, guard, &mut changed, &mut effects);
+                    if !matches!(added, Ok(StepOutcome::Staged { is_repeat, .. }) if !is_repeat) {
+                        self.count_aborted(share.part_bytes.iter().sum());
+                    }
+                    added
                 }
                 Some(Action::Publish(number)) => {
                     self.publish(&share, *number, clock_ms, &mut effects)
                 }
-                Some(Action::Drop(_)) => Ok(self.end_stage(share.id, &mut effects)),
+                Some(Action::Drop(_)) => {
+                    self.count_aborted(self.stage(share.id).map_or(0, |it| it.bytes));
+                    Ok(self.end_stage(share.id, &mut effects))
+                }
                 None => Err(Rejection::Malformed),
             };
             effects
@@ -99,6 +106,15 @@ impl Partition {
             .expire(clock_ms, &mut effects.stage_rows);
         self.note_sessions(append, changed, &mut effects);
         effects
+    }
+
+    /// Only the front of a log can be deleted, so these bytes must drive retention and compaction as those of records do.
+    fn count_aborted(&mut self, bytes: u64) {
+        let add = |total: &mut u64| *total = total.saturating_add(bytes).min(COUNTER_MAX);
+        add(&mut self.state.end_bytes);
+        if let Some(compaction) = &mut self.state.compaction {
+            add(&mut compaction.aborted_bytes);
+        }
     }
 
     fn tick_receipts(&mut self) -> i64 {

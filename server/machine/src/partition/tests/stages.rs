@@ -4,7 +4,9 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::partition::stages::{RECEIPTS_MAX, STAGE_BATCHES_MAX, StepEntry, StepOutcome};
+use crate::partition::stages::{
+    RECEIPTS_MAX, STAGE_BATCHES_MAX, STAGE_BYTES_MAX, StepEntry, StepOutcome,
+};
 
 const LOCKED: StepOutcome = StepOutcome::Rejected(Rejection::Locked);
 
@@ -143,7 +145,7 @@ fn records_get_offsets_at_their_publish_and_a_late_copy_gets_none() {
             replica.partition.next_offset(),
             replica.partition.end_bytes()
         ),
-        (Offset(4), 20)
+        (Offset(4), 40)
     );
 }
 
@@ -229,6 +231,27 @@ fn a_full_stage_leaves_room_for_others() {
         StepOutcome::Rejected(Rejection::StagesFull { .. })
     ));
     assert_eq!(replica.add(2, two_of_kafka(1, 0)), staged(3, 0, false));
+}
+
+#[test]
+fn open_bytes_have_a_limit_and_aborted_ones_count_in_the_size() {
+    let (mut replica, most) = (Replica::default(), STAGE_BYTES_MAX as u64);
+    for (of, bytes, fits) in [
+        (1, most + 1, false),
+        (1, most, true),
+        (2, most, true),
+        (3, 1, false),
+    ] {
+        let batches = [(batch(1), bytes)];
+        let outcome = replica.step(|it, _| it.stage(id(of), StageGuard::default(), batches));
+        assert_eq!(matches!(outcome, StepOutcome::Staged { .. }), fits);
+    }
+    assert_eq!(replica.partition.end_bytes(), most + 2);
+    replica.abort(1);
+    replica.abort(1);
+    assert_eq!(replica.partition.end_bytes(), 2 * most + 2);
+    assert_eq!(replica.partition.undecided_bytes(), most);
+    replica.assert_restores();
 }
 
 #[test]
