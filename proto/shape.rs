@@ -129,6 +129,28 @@ pub fn last_value(
     Err(Stopped::TooManyFields)
 }
 
+/// The first item of a list of strings, bytes or messages.
+///
+/// # Errors
+/// If the fields up to it are malformed, or more than `fields_max`.
+pub fn first_value(
+    encoded: &[u8],
+    number: u32,
+    fields_max: usize,
+) -> Result<Option<&[u8]>, Stopped> {
+    let (mut fields, mut depth) = (Fields(encoded), 0);
+    for _ in 0..=fields_max {
+        if fields.is_empty() {
+            return Ok(None);
+        }
+        let (found, value) = next(&mut fields, &mut depth)?;
+        if found == number && value.is_some() {
+            return Ok(value);
+        }
+    }
+    Err(Stopped::TooManyFields)
+}
+
 /// The number of the next field, and its value if it has a length. One group could have millions of fields, so this steps
 /// through groups, and gives their fields the number 0.
 #[inline]

@@ -14,6 +14,8 @@ use tokio::io::AsyncWriteExt as _;
 use crate::client::{Http, reason};
 
 const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
+const TRANSACT: &str = "/kelda.v1.TransactionService/Transact";
+const ADD_JOB: &str = "/kelda.v1.JobService/AddJob";
 /// The topic `t`, and a record that no decoder accepts.
 const UNDECODABLE: &[u8] = b"\x0a\x01t\x1a\x03\x0a\x01\xff";
 
@@ -39,10 +41,14 @@ async fn the_permission_is_checked_before_records_are_decoded() {
     let (at, legacy) = (node.address(), node.node.server().legacy_address().unwrap());
     let nobody = node.secrets.bearer(&node.token("nobody", Vec::new()).await);
     let json = br#"{"recordSet": {"records": [1]}, "topic": "t"}"#;
+    let appends = br#"{"appends": [{"records": [1], "topic": "t"}, {}]}"#;
+    let job = br#"{"record": 1, "topic": "t"}"#;
     for (caller, status, grpc) in [(nobody, 403, "7"), (node.secrets.admin(), 400, "3")] {
         for request in [
             post(at, PRODUCE, "application/proto", UNDECODABLE),
             post(at, PRODUCE, "application/json", json),
+            post(at, TRANSACT, "application/json", appends),
+            post(at, ADD_JOB, "application/json", job),
             Http::post(at, "/topics/t", "no gzip").header("content-encoding", "gzip"),
         ] {
             let page = request.caller(&caller).send().await;
@@ -50,6 +56,8 @@ async fn the_permission_is_checked_before_records_are_decoded() {
         }
         for request in [
             web(at, PRODUCE, UNDECODABLE),
+            web(at, TRANSACT, b"\x0a\x06\x0a\x01t\x1a\x01\xff"),
+            web(at, ADD_JOB, b"\x0a\x01t\x22\x01\xff"),
             web(legacy, PRODUCE, b"\x0a\x01t\x1a\x01\xff"),
         ] {
             assert_eq!(code(&request.caller(&caller).send().await), Some(grpc));

@@ -1,16 +1,27 @@
 //! Lets the service refuse a produce by its topic, or tell of its type, before the records are translated for it.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use futures::future::BoxFuture;
 use http::Extensions;
-use serde::Deserialize;
+use serde::{
+    Deserialize, Deserializer,
+    de::{IgnoredAny, SeqAccess, Visitor},
+};
 use tonic::Status;
 
 use crate::error::malformed;
 
-pub(crate) const PRODUCE_REQUESTS: [&str; 2] =
-    ["kelda.v1.ProduceRequest", "kelda.v1.PutKeyRequest"];
+const TRANSACT_REQUEST: &str = "kelda.v1.TransactRequest";
+pub(crate) const PRODUCE_REQUESTS: [&str; 4] = [
+    "kelda.v1.ProduceRequest",
+    "kelda.v1.PutKeyRequest",
+    "kelda.v1.AddJobRequest",
+    TRANSACT_REQUEST,
+];
 
 type Check = dyn Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync;
 type HasField =
@@ -28,6 +39,35 @@ pub struct FieldCheck(Arc<OnceLock<Box<HasField>>>);
 #[serde(expecting = "an object")]
 struct Addressed {
     topic: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object")]
+struct Appending {
+    appends: Option<First>,
+}
+
+/// The first item of a list.
+struct First(Option<Addressed>);
+
+impl<'de> Deserialize<'de> for First {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self(None))
+    }
+}
+
+impl<'de> Visitor<'de> for First {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
+        let first = items.next_element()?;
+        while items.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(Self(first))
+    }
 }
 
 impl Precheck {
@@ -84,13 +124,19 @@ impl FieldCheck {
     }
 }
 
-/// The topic of a produce in JSON. All else is skipped, which takes no memory.
-pub(crate) fn topic_in(json: &[u8], message_name: &str) -> Result<String, Status> {
+/// The topic of a produce in JSON, or of a transaction's first append. All else is skipped, which takes no memory.
+pub(crate) fn topic_in(json: &[u8], message_name: &str) -> Result<Option<String>, Status> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    let is_transaction = message_name == TRANSACT_REQUEST;
     if json.trim_ascii().is_empty() {
-        return Ok(String::new());
+        return Ok((!is_transaction).then(String::new));
     }
     let invalid = |error| malformed(&format!("the JSON is not a valid {message_name}: {error}"));
-    let found: Addressed = serde_json::from_slice(json).map_err(invalid)?;
-    Ok(found.topic.unwrap_or_default())
+    let found = if is_transaction {
+        let request: Appending = serde_json::from_slice(json).map_err(invalid)?;
+        request.appends.and_then(|it| it.0)
+    } else {
+        Some(serde_json::from_slice::<Addressed>(json).map_err(invalid)?)
+    };
+    Ok(found.map(|it| it.topic.unwrap_or_default()))
 }

@@ -187,7 +187,9 @@ impl Unread {
             let topic;
             let find = move |room| Ok((topic_in(&json, input.full_name())?, room));
             (topic, room) = room.offload(message.len(), find).await?;
-            precheck.run(&topic).await?;
+            if let Some(topic) = topic {
+                precheck.run(&topic).await?;
+            }
         }
         room.offload(message.len(), move |mut room| {
             from_json(&descriptor, &message, &mut room)

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use kelda_admission::{Client, ReceiveBody, Received, auth::Authorizer};
-use kelda_broker::{Broker, Jobs, Quotas, SCHEDULES_PAGE_BYTES_MAX, Throttle};
+use kelda_broker::{Broker, Error, Jobs, Quotas, SCHEDULES_PAGE_BYTES_MAX, Throttle};
 use kelda_proto::{
+    handlers::JobService,
     limits::REQUEST_BYTES_MAX,
     v1::{self, job_service_server::JobServiceServer},
 };
@@ -18,8 +19,9 @@ use super::{
     audited::audit,
     groups::{Answered, respond},
     measured::measured,
-    produce::{Answering, JSON_GROWTH_MAX},
+    produce::{Answering, JSON_GROWTH_MAX, serve_records},
     proofs::{identified, on_name},
+    status::status,
     transactions::text_key,
 };
 
@@ -37,19 +39,24 @@ impl JobApi {
         })
     }
 
-    pub(super) fn serve(
-        self: &Arc<Self>,
-        mut request: http::Request<ReceiveBody<Body>>,
-    ) -> Answering {
-        let room = request.body().received();
-        request.extensions_mut().insert(room);
+    pub(super) fn serve(self: &Arc<Self>, request: http::Request<ReceiveBody<Body>>) -> Answering {
+        if request.uri().path() == "/kelda.v1.JobService/AddJob" {
+            let service = Arc::clone(self);
+            let refuse = |error: Error| status(&error);
+            return serve_records::<v1::AddJobRequest, v1::AddJobResponse>(
+                request,
+                None,
+                refuse,
+                move |request| Box::pin(async move { service.add_job(request).await }),
+            );
+        }
         JobServiceServer::from_arc(Arc::clone(self))
             .max_decoding_message_size(REQUEST_BYTES_MAX)
             .call(measured(request, REQUEST_BYTES_MAX))
     }
 }
 
-impl kelda_proto::handlers::JobService for JobApi {
+impl JobService for JobApi {
     async fn add_job(&self, request: Request<v1::AddJobRequest>) -> Answered<v1::AddJobResponse> {
         let proof = on_name(&request, &request.get_ref().topic).await?;
         let key = text_key(&request, &request.get_ref().idempotency_key)?;

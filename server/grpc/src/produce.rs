@@ -5,7 +5,7 @@ use std::{convert::Infallible, future, sync::Arc};
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use kelda_admission::{Client, ReceiveBody, auth::Authorizer};
-use kelda_broker::{Content, Cost, Producer, Proof, Quotas, Throttle, may};
+use kelda_broker::{Content, Cost, Error, Producer, Proof, Quotas, Throttle, may};
 use kelda_connect::{FieldCheck, Precheck, Translated};
 use kelda_proto::{
     codec::GuardedCodec,
@@ -14,7 +14,7 @@ use kelda_proto::{
 };
 use kelda_types::access::{Operation, Resource};
 use tokio_util::sync::CancellationToken;
-use tonic::{Response, Status, body::Body};
+use tonic::{Request, Response, Status, body::Body};
 use tower::service_fn;
 
 use super::{
@@ -26,7 +26,7 @@ use super::{
     status::{status, unimplemented},
 };
 
-/// Field of `PutKeyRequest` and of `ProduceRequest`, also in the first release.
+/// Field of `PutKeyRequest`, `AddJobRequest`, `TransactAppend` and `ProduceRequest`, also in the first release.
 const TOPIC: u32 = 1;
 /// The binary form of a value has at most so many times the bytes of its JSON.
 pub(super) const JSON_GROWTH_MAX: usize = 6;
@@ -113,21 +113,34 @@ fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answeri
 
 /// Refuses a caller over plain HTTP before its records are translated.
 pub(super) fn set_precheck(authorizer: &Authorizer, extensions: &http::Extensions) {
+    set_precheck_with(authorizer, extensions, |error| status(&error));
+}
+
+/// The same, where `refuse` words the refusal.
+fn set_precheck_with(
+    authorizer: &Authorizer,
+    extensions: &http::Extensions,
+    refuse: fn(Error) -> Status,
+) {
     if authorizer.is_restricted()
         && let Some(precheck) = extensions.get::<Precheck>()
     {
         let authorizer = authorizer.clone();
-        precheck.set(move |topic| refuse_early(authorizer.clone(), topic.to_owned()).boxed());
+        precheck.set(move |topic| {
+            refuse_early(authorizer.clone(), topic.to_owned())
+                .map(move |it| it.map_err(refuse))
+                .boxed()
+        });
     }
 }
 
-async fn refuse_early(authorizer: Authorizer, topic: String) -> Result<(), Status> {
+async fn refuse_early(authorizer: Authorizer, topic: String) -> Result<(), Error> {
     // Otherwise the handler's own check would be the second one in the audit log.
     if authorizer.allows(Operation::Produce, Resource::Topic(&topic)) {
         return Ok(());
     }
     let proof = Proof::<may::Produce>::for_name(&authorizer, &topic).await;
-    proof.map(drop).map_err(|error| status(&error))
+    proof.map(drop)
 }
 
 async fn has_field(
@@ -159,6 +172,48 @@ pub(super) async fn permitted<M: WithRecords>(
         decoder.room.add_copies(converted)?;
     }
     Ok((proof, request))
+}
+
+/// Serves a call whose handler checks the grants. The generated server would decode the records for any caller, and on the
+/// thread of the connection.
+///
+/// If the topics are in the items of the field `list`, the first one decides: a caller who may produce to it can cause as much
+/// work with a produce.
+pub(super) fn serve_records<M: WithRecords, R: prost::Message + 'static>(
+    request: http::Request<ReceiveBody<Body>>,
+    list: Option<u32>,
+    refuse: fn(Error) -> Status,
+    handle: impl FnOnce(Request<M>) -> BoxFuture<'static, Result<Response<R>, Status>> + Send + 'static,
+) -> Answering {
+    let (mut head, body) = request.into_parts();
+    if let Some(refusal) = refuse_compression(&head.headers) {
+        return future::ready(Ok(refusal)).boxed();
+    }
+    let authorizer = Authorizer::of(&head.extensions);
+    set_precheck_with(&authorizer, &head.extensions, refuse);
+    let decoder = Decoder::new(body.received(), None);
+    head.extensions.insert(Arc::clone(&decoder.room));
+    let body = Body::new(Single::new(body));
+    let serving = async move {
+        let encoded = Requests::new(body).encoded().await?;
+        let encoded = encoded.ok_or_else(|| malformed("it has no message"))?;
+        let addressed = match list {
+            _ if !authorizer.is_restricted() => None,
+            Some(number) => decoder.first_item(&encoded, number).await?,
+            None => Some(encoded.clone()),
+        };
+        if let Some(addressed) = addressed {
+            let topic = decoder.field(&addressed, TOPIC).await?.unwrap_or_default();
+            let topic = str::from_utf8(&topic).map_err(|_| malformed("its topic is not UTF-8"))?;
+            refuse_early(authorizer, topic.to_owned())
+                .await
+                .map_err(refuse)?;
+        }
+        let message: M = decoder.decode(encoded).await?;
+        let response = handle(Request::from_http(http::Request::from_parts(head, message))).await?;
+        Ok::<_, Status>(single_response(response.get_ref()))
+    };
+    Box::pin(async move { Ok(serving.await.unwrap_or_else(Status::into_http)) })
 }
 
 /// `http` has the headers of a caller over plain HTTP.

@@ -15,10 +15,10 @@ use kelda_broker::Error;
 use kelda_legacy::{Call, old_form};
 use kelda_proto::{
     codec::Guard,
-    shape::{Shape, Size, Stopped, last_value},
+    shape::{Shape, Size, Stopped, first_value, last_value},
     v1::{
-        ProduceRequest, ProduceStreamRequest, PutKeyRequest, RecordBatch, produce_append,
-        produce_request, produce_stream_request,
+        AddJobRequest, ProduceRequest, ProduceStreamRequest, PutKeyRequest, RecordBatch,
+        TransactRequest, produce_append, produce_request, produce_stream_request,
     },
 };
 use kelda_types::lock::Locked as _;
@@ -42,6 +42,9 @@ const GROWTH_MAX: usize = 4;
 
 /// A message that is decoded, or will be by a task of its own: a stream that nobody polls must not keep a turn.
 type Decoding<M> = Either<Ready<Result<M, Status>>, BoxFuture<'static, Result<M, Status>>>;
+
+/// Finds the field with a number among at most so many.
+type Search = fn(&[u8], u32, usize) -> Result<Option<&[u8]>, Stopped>;
 
 /// A message with records.
 pub(super) trait WithRecords: Guard + 'static {
@@ -73,8 +76,26 @@ impl Decoder {
         encoded: &Bytes,
         number: u32,
     ) -> Result<Option<Bytes>, Status> {
+        self.find(last_value, encoded, number).await
+    }
+
+    /// The same for the first item of a list.
+    pub(super) async fn first_item(
+        &self,
+        encoded: &Bytes,
+        number: u32,
+    ) -> Result<Option<Bytes>, Status> {
+        self.find(first_value, encoded, number).await
+    }
+
+    async fn find(
+        &self,
+        search: Search,
+        encoded: &Bytes,
+        number: u32,
+    ) -> Result<Option<Bytes>, Status> {
         let find = move |encoded: &Bytes, fields_max| {
-            last_value(encoded, number, fields_max).map(|it| it.map(|it| encoded.slice_ref(it)))
+            search(encoded, number, fields_max).map(|it| it.map(|it| encoded.slice_ref(it)))
         };
         match find(encoded, INLINE_FIELDS_MAX) {
             Err(Stopped::TooManyFields) => {
@@ -191,6 +212,33 @@ impl WithRecords for PutKeyRequest {
 
     fn shape() -> Shape {
         static SHAPE: LazyLock<Shape> = LazyLock::new(|| shape_of("/kelda.v1.TableService/PutKey"));
+        *SHAPE
+    }
+
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        None
+    }
+}
+
+impl WithRecords for TransactRequest {
+    const CHECK: Check = |_| Ok(());
+
+    fn shape() -> Shape {
+        static SHAPE: LazyLock<Shape> =
+            LazyLock::new(|| shape_of("/kelda.v1.TransactionService/Transact"));
+        *SHAPE
+    }
+
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        None
+    }
+}
+
+impl WithRecords for AddJobRequest {
+    const CHECK: Check = |_| Ok(());
+
+    fn shape() -> Shape {
+        static SHAPE: LazyLock<Shape> = LazyLock::new(|| shape_of("/kelda.v1.JobService/AddJob"));
         *SHAPE
     }
 

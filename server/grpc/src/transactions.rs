@@ -6,6 +6,7 @@ use kelda_admission::{Client, ReceiveBody, Received};
 use kelda_broker::{Broker, Error, Quotas, Throttle, Transactions};
 use kelda_connect::Translated;
 use kelda_proto::{
+    handlers::TransactionService,
     limits::REQUEST_BYTES_MAX,
     v1::{self, transaction_service_server::TransactionServiceServer},
 };
@@ -17,11 +18,14 @@ use super::{
     audited::audit,
     groups::{Answered, respond},
     measured::measured,
-    produce::{Answering, JSON_GROWTH_MAX},
+    produce::{Answering, JSON_GROWTH_MAX, serve_records},
     produce_messages::idempotency_key,
     proofs::{identified, on_cluster},
     status::status,
 };
+
+/// Field of `TransactRequest`.
+const APPENDS: u32 = 1;
 
 /// Runs, lists and aborts transactions.
 pub(super) struct TransactionApi {
@@ -37,19 +41,24 @@ impl TransactionApi {
         })
     }
 
-    pub(super) fn serve(
-        self: &Arc<Self>,
-        mut request: http::Request<ReceiveBody<Body>>,
-    ) -> Answering {
-        let room = request.body().received();
-        request.extensions_mut().insert(room);
+    pub(super) fn serve(self: &Arc<Self>, request: http::Request<ReceiveBody<Body>>) -> Answering {
+        if request.uri().path() == "/kelda.v1.TransactionService/Transact" {
+            let service = Arc::clone(self);
+            let refuse = |error: Error| status(&error.in_item("appends[0]"));
+            return serve_records::<v1::TransactRequest, v1::TransactResponse>(
+                request,
+                Some(APPENDS),
+                refuse,
+                move |request| Box::pin(async move { service.transact(request).await }),
+            );
+        }
         TransactionServiceServer::from_arc(Arc::clone(self))
             .max_decoding_message_size(REQUEST_BYTES_MAX)
             .call(measured(request, REQUEST_BYTES_MAX))
     }
 }
 
-impl kelda_proto::handlers::TransactionService for TransactionApi {
+impl TransactionService for TransactionApi {
     async fn transact(
         &self,
         request: Request<v1::TransactRequest>,
