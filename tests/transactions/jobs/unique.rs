@@ -73,6 +73,24 @@ async fn one_of_many_callers_adds_the_job_and_its_key_outlasts_a_restart_and_a_r
 }
 
 #[tokio::test]
+async fn a_duplicate_takes_no_room_in_its_topic() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("orders", 1).await;
+    create_group(&node, "q", GroupMode::Queue).await;
+    let mut sizes = Vec::new();
+    for is_added in [true, false] {
+        assert_eq!(add(&node, job("q", "a")).await.unwrap(), (is_added, 0));
+        let request = v1::GetTopicRequest {
+            name: "orders".to_owned(),
+            topic_id: None,
+        };
+        let found = node.topics().get_topic(request).await.unwrap().into_inner();
+        sizes.push(found.topic.unwrap().partitions[0].size_bytes.unwrap());
+    }
+    assert_eq!(sizes[0], sizes[1]);
+}
+
+#[tokio::test]
 async fn a_job_that_no_queue_would_settle_is_refused() {
     let node = TestNode::ephemeral().await;
     node.create_topic("orders", 1).await;

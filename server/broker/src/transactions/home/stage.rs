@@ -93,7 +93,9 @@ impl Tenure {
         is_abandoned: impl Fn() -> bool,
     ) -> Result<(Open, TransactionStages), Error> {
         let (begin_time_ms, mut backoff_ms) = (self.now_ms(), BACKOFF_MS.0);
-        let (mut stages, mut contended) = (unnumbered(plan), None);
+        // A duplicate job is ordinary, and its aborted bytes would displace waiting jobs. So its record waits for the claim.
+        let has_claim = plan.groups.iter().any(|it| it.claim.is_some());
+        let (mut stages, mut contended) = (unnumbered(plan), has_claim.then(BTreeSet::new));
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
             let open = self.begin(summary(plan, begin_time_ms));
@@ -121,7 +123,7 @@ impl Tenure {
 
     /// Waits for all participants even after a refusal, or an abort could overtake its stage.
     ///
-    /// After the first attempt, `contended` has the indexes of the shares that have met a lock. The others then wait for these and
+    /// Once it is set, `contended` has the indexes of the shares that have met a lock. The others then wait for these and
     /// for the input, or each attempt would leave another aborted copy of their records on disk.
     async fn stage_once(
         &self,
