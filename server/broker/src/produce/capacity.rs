@@ -30,6 +30,7 @@ pub(crate) struct Capacity {
 
 /// A permit for each byte of a budget for produced records.
 struct Permits {
+    size: usize,
     all: Arc<Semaphore>,
     /// For small produces, while `all` has a line.
     reserved: Arc<Semaphore>,
@@ -70,6 +71,12 @@ impl Capacity {
         let _waiting = is_full.then(|| self.metrics.limits().waiting(budget));
         let permit = Arc::clone(&permits.all).acquire_many_owned(bytes).await;
         permit.map_err(|_| Error::NotReady)
+    }
+
+    /// Whether a produce that has its permit may be acked before its commit. Acked batches wait for a lock without a timeout, so
+    /// they must leave half of the budget to the others.
+    pub(super) fn may_ack_early(&self) -> bool {
+        self.in_flight.is_half_free()
     }
 
     /// Refuses records for partitions that are led here, if there is no free space on this disk, or on those of so many
@@ -113,7 +120,15 @@ impl Permits {
         budget.observe(metrics.instruments(), size, move || {
             size - parts.iter().map(|it| it.available_permits()).sum::<usize>()
         });
-        Self { all, reserved }
+        Self {
+            size,
+            all,
+            reserved,
+        }
+    }
+
+    fn is_half_free(&self) -> bool {
+        self.all.available_permits() >= self.size / 2
     }
 
     fn try_reserved(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
@@ -125,6 +140,15 @@ impl Permits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn early_acks_leave_half_of_the_budget_free() {
+        let permits = Permits::new(Budget::InFlight, 6400, &Metrics::new("1"));
+        let _most = permits.all.try_acquire_many(3100).unwrap();
+        assert!(permits.is_half_free());
+        let _more = permits.all.try_acquire().unwrap();
+        assert!(!permits.is_half_free());
+    }
 
     #[test]
     fn only_small_produces_get_the_reserved_part() {

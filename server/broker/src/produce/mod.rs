@@ -317,13 +317,14 @@ impl Producer {
             Err(error) => return repeat::answer(topic, &targets, session).ok_or(error),
         };
         drop(waiting);
+        let acks_early = conditions.acks_early && self.capacity.may_ack_early();
         let pace = self.pacer.pace(targets.len() + conditions.other_partitions);
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
             let (sender, mut pending_batch) = PendingBatch::new(topic, &batch, indexes);
             let mut pending = Pending::new(batch.batch, conditions, sender, &permit, trace, origin);
-            // Otherwise acked batches could pile up behind a lock until they have the whole in-flight budget.
-            pending.is_acked = conditions.acks_early && !target.has_locks();
+            // Batches that pile up behind a lock would use up the room for the early acks of all topics.
+            pending.is_acked = acks_early && !target.has_locks();
             pending_batch.is_acked = pending.is_acked;
             match target {
                 Target::Here(log, term) => log.accumulator.submit(pending, term, &self.forwarder),
