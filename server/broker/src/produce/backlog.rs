@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kelda_machine::partition::Partition;
 use kelda_proto::internal::v1::SessionStamp;
 use kelda_types::lock::Locked as _;
 use tokio::{
@@ -30,15 +29,15 @@ pub(crate) fn is_filling(log: &Log, limit_bytes: u64) -> bool {
 }
 
 fn bytes(log: &Log) -> u64 {
-    let (bounds, start_bytes) = (log.bounds(), log.backlog.locked().start_bytes);
+    let (view, start_bytes) = (log.raft_group.view(), log.backlog.locked().start_bytes);
     // A publish cannot be refused, so a stage takes its room at once.
-    let staged = log.raft_group.with_state(Partition::undecided_bytes);
-    if bounds.log_start == bounds.end {
+    let staged = view.stages.bytes;
+    if view.log_start == view.end {
         return staged;
     }
     // A replica that is behind delays the purge, and must not stop the producers.
     let stored = log.raft_group.stored_bytes();
-    staged + stored.min(bounds.end_bytes.saturating_sub(start_bytes))
+    staged + stored.min(view.end_bytes.saturating_sub(start_bytes))
 }
 
 impl BacklogGate {

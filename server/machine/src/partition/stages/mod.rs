@@ -99,6 +99,8 @@ pub struct StageCounts {
     pub open: usize,
     /// Those of them that lock the end or any key.
     pub locking: usize,
+    /// The size of the batches of all open stages.
+    pub bytes: u64,
     /// No stage has a higher number.
     pub last_number: u64,
 }
@@ -151,11 +153,6 @@ impl Partition {
         (items * ITEM_BYTES + open.key_count() * size_of::<u64>()) as u64
     }
 
-    /// The size of the batches of all open stages.
-    pub fn undecided_bytes(&self) -> u64 {
-        self.stages.open.bytes()
-    }
-
     /// The open stage of a transaction.
     pub fn stage(&self, id: TransactionId) -> Option<OpenStage> {
         self.stages.open.get(id).map(|it| it.summary)
@@ -171,6 +168,7 @@ impl Partition {
         StageCounts {
             open: self.stages.open.len(),
             locking: self.stages.open.locking_count(),
+            bytes: self.stages.open.bytes(),
             last_number: self.state.staging.as_ref().map_or(0, |it| it.last_number),
         }
     }

@@ -250,7 +250,7 @@ fn open_bytes_have_a_limit_and_aborted_ones_count_in_the_size() {
     replica.abort(1);
     replica.abort(1);
     assert_eq!(replica.partition.end_bytes(), 2 * most + 2);
-    assert_eq!(replica.partition.undecided_bytes(), most);
+    assert_eq!(replica.partition.stage_counts().bytes, most);
     replica.assert_restores();
 }
 
