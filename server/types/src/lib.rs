@@ -121,7 +121,7 @@ pub struct OffsetRow {
     pub append_time_ms: i64,
     /// Highest record timestamp in the partition so far.
     pub max_timestamp_ms: i64,
-    /// Bytes of all batches of the partition so far, this one included.
+    /// Bytes of all batches of the partition so far, this one and those of aborted transactions included.
     pub end_bytes: u64,
 }
 

@@ -39,7 +39,7 @@ pub struct PartitionView {
     pub trimmed_before: Offset,
     /// Offset behind the newest committed record.
     pub end: Offset,
-    /// Bytes of all batches ever accepted.
+    /// See [`Partition::end_bytes`].
     pub end_bytes: u64,
     /// Append time of the newest batch.
     pub append_time_ms: i64,
