@@ -122,7 +122,8 @@ impl Guard for crate::v1::AddJobRequest {
 impl Guard for crate::v1::PutScheduleRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         check_records(encoded, &[3, 6, 3])?;
-        check_access_request(encoded, &[&[7, 2]])
+        // Groups and certificates of the creator.
+        check_access_request(encoded, &[&[7, 2], &[7, 3]])
     }
 }
 

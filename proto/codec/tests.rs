@@ -161,6 +161,22 @@ fn a_request_about_a_consumer_group_is_bounded_in_bytes() {
 }
 
 #[test]
+fn both_lists_in_the_creator_of_a_schedule_are_bounded() {
+    let many = 20 * ACCESS_PAGE_ITEMS_MAX + 1;
+    for (groups, certificates, fits) in [(64, 4, true), (many, 0, false), (0, many, false)] {
+        let put = v1::PutScheduleRequest {
+            creator: Some(v1::ScheduleCreator {
+                principal: String::new(),
+                groups: vec![String::new(); groups],
+                certificates: vec![String::new(); certificates],
+            }),
+            ..Default::default()
+        };
+        assert_eq!(passes(&put), fits);
+    }
+}
+
+#[test]
 fn a_malformed_end_does_not_get_a_long_list_past_the_guard() {
     let list = b"\x12\x00".repeat(ITEMS_MAX + 1);
     for end in [&b"\x1a\xff"[..], b"\xff\xff\xff", b"\x12\x05"] {
