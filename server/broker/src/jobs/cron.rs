@@ -92,7 +92,7 @@ fn six_fields(text: &str) -> Result<Vec<&str>, &'static str> {
                 "has 6 fields, so it begins with the second: if it is from AWS and ends with the year, put it in cron(...)",
             );
         }
-        [_, _, _, day, _, _] => day == "?" && !is_crontab,
+        [_, _, _, day, _, _] => of_aws.is_some() || (day == "?" && !is_crontab),
         [_, _, _, _, _, _, "*" | "*/1"] => true,
         [_, _, _, _, _, _, year] if is_number(year) || year.starts_with('*') => {
             return Err("cannot be limited to some years: write * as its last field");
@@ -137,6 +137,10 @@ impl Field {
 
     /// Reads a number, or at least three letters of a name.
     fn value(&self, text: &str) -> Option<usize> {
+        // `+1` is no signed number: it tells `croner` that both days must match.
+        if text.starts_with('+') {
+            return None;
+        }
         let is_meant = |word: &str| text.len() >= 3 && word.starts_with(text);
         let named = self.words.split(' ').position(is_meant);
         let value = named
@@ -195,6 +199,12 @@ mod tests {
     }
 
     #[test]
+    fn a_plus_means_the_same_before_a_number_and_a_name() {
+        let pattern = |text| parse(text, 2037).unwrap().pattern.to_string();
+        assert_eq!(pattern("0 9 1-7 * +1"), pattern("0 9 1-7 * +MON"));
+    }
+
+    #[test]
     fn a_refusal_names_its_cause() {
         for (typed, cause) in [
             ("", "5 fields"),
@@ -210,6 +220,7 @@ mod tests {
             ("0 9 * * Montag", "day of the week: write"),
             ("0 0 9 ? * 2-6", "1 is Sunday"),
             ("cron(0 9 ? * 6L *)", "1 is Sunday"),
+            ("cron(0 9 ? * 2)", "1 is Sunday"),
             ("0/30 12 * * ? *", "AWS"),
             ("CRON_TZ=Asia/Tokyo 0 9 * * *", "--time-zone"),
             ("@reboot", "@daily"),
