@@ -30,6 +30,7 @@ type broker struct {
 	tables               keldav1.TableServiceServer
 	offsets              func() *keldav1.ListOffsetsResponse
 	isNotReady, isFrozen bool
+	statusDelay          time.Duration
 	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
 	call      func(context.Context) error
@@ -42,6 +43,7 @@ type broker struct {
 }
 
 func (b *broker) GetStatus(ctx context.Context, _ *keldav1.GetStatusRequest) (*keldav1.GetStatusResponse, error) {
+	time.Sleep(b.statusDelay)
 	if b.isFrozen {
 		return nil, hang(ctx)
 	}

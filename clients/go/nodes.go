@@ -13,6 +13,8 @@ import (
 const (
 	// probeTimeout is the time in which a node must say whether it can serve.
 	probeTimeout = 2 * time.Second
+	// slowProbeTimeout replaces it after no node has answered, until one answers quickly: all of them may be slow.
+	slowProbeTimeout = 8 * time.Second
 	// probeInterval is the age at which a call renews a probe in the background. An idle client sends none.
 	probeInterval = time.Second
 	// probeAgeMax is the age from which a call waits for a new probe.
@@ -39,6 +41,8 @@ type nodes struct {
 
 	mu   sync.Mutex
 	turn int
+	// areSlow gives probes the slowProbeTimeout.
+	areSlow bool
 	// probed is closed and replaced after each probe.
 	probed chan struct{}
 }
@@ -67,6 +71,7 @@ func (ns *nodes) pick(ctx context.Context, ageMax time.Duration) (*node, *Error)
 		} else if spare := ns.next(func(n *node) bool { return n.failure == nil }); spare != nil {
 			return spare, nil
 		} else {
+			ns.areSlow = true
 			return nil, ns.failure()
 		}
 	}
@@ -137,8 +142,12 @@ func (ns *nodes) probe(n *node) {
 	if n.isProbing {
 		return
 	}
+	start, timeout := time.Now(), probeTimeout
+	if ns.areSlow {
+		timeout = slowProbeTimeout
+	}
 	n.isProbing = ns.client.spawn(func() {
-		isReady, failure := ns.ask(n)
+		isReady, failure := ns.ask(n, timeout)
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
 		n.isProbing, n.probedAt, n.isReady, n.failure = false, time.Now(), isReady, nil
@@ -149,13 +158,16 @@ func (ns *nodes) probe(n *node) {
 				n.failure = failure
 			}
 		}
+		if n.failure == nil && time.Since(start) < probeTimeout {
+			ns.areSlow = false
+		}
 		close(ns.probed)
 		ns.probed = make(chan struct{})
 	})
 }
 
-func (ns *nodes) ask(n *node) (isReady bool, failure *Error) {
-	ctx, cancel := context.WithTimeout(ns.client.life, probeTimeout)
+func (ns *nodes) ask(n *node, timeout time.Duration) (isReady bool, failure *Error) {
+	ctx, cancel := context.WithTimeout(ns.client.life, timeout)
 	defer cancel()
 	r, failure := ns.client.newRoute(ctx, n, mainLane)
 	if failure != nil {

@@ -5,10 +5,11 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Client, type TlsOptions } from "../src/index.js";
 import { ClusterService, GroupService, TopicService } from "../src/proto.js";
-import { connect, refusal, serve } from "./support.js";
+import { connect, recorder, refusal, serve } from "./support.js";
 
 const { getTopic, createTopic, listTopics } = TopicService.method;
 
@@ -171,4 +172,15 @@ test("an address without its host or port is refused at once", () => {
   for (const servers of ["127.0.0.1", ":8080", "[::1]", "http://broker"]) {
     assert.throws(() => new Client({ servers }), { code: "INVALID_ARGUMENT" }, servers);
   }
+});
+
+test("a call succeeds if all nodes are slow", async (t) => {
+  const slow = () =>
+    serve(t, (router) => {
+      router.rpc(ClusterService.method.getStatus, () => setTimeout(3200, { ready: true }));
+      router.rpc(TopicService.method.deleteTopic, () => ({}));
+    });
+  const servers = [await slow(), await slow()];
+  await using client = new Client({ servers, timeoutMs: 30_000, logger: recorder() });
+  await client.admin.topics.delete({ name: "t" });
 });

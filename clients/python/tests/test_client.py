@@ -81,6 +81,14 @@ async def test_nodes_that_are_too_slow_for_a_probe_are_still_tried(
         assert await client.admin.list_topics()
 
 
+async def test_a_call_with_one_chance_succeeds_if_all_nodes_are_slow(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._net.nodes._PROBE_TIMEOUT", -1)
+    async with kelda.Client([broker.address] * 2, timeout=30) as client:
+        await client.admin.delete_topic("t")
+
+
 async def test_an_endless_timeout_works(broker: Broker) -> None:
     async with kelda.Client(broker.address, timeout=math.inf) as client:
         assert await client.admin.list_topics()

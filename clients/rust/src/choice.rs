@@ -15,8 +15,8 @@ use crate::transport::{Channel, Route, Unreached};
 
 /// How long a server has for itself before the next one is asked too: far more than one that is well needs.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// How long a server may take to say whether it can serve.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// How long a server may take to say whether it can serve, if the client has another one to use.
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// A server that answers.
 pub(crate) struct Choice {
@@ -27,11 +27,15 @@ pub(crate) struct Choice {
     pub(crate) is_ready: bool,
 }
 
-/// Asks the servers from `first` on; the one before it comes last.
+/// Asks the servers from `first` on; the one before it comes last. Once connected, each has `patience` for its answer.
 ///
 /// # Errors
 /// Why the last one did not answer, if none does.
-pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice, Unreached> {
+pub(crate) async fn choose(
+    routes: &[Arc<Route>],
+    first: usize,
+    patience: Duration,
+) -> Result<Choice, Unreached> {
     let mut next = (0..routes.len()).map(|turn| (first + turn) % routes.len());
     let mut asked = FuturesUnordered::new();
     let mut spare = None;
@@ -42,12 +46,13 @@ pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice
     loop {
         let has_more = match next.next() {
             Some(server) => {
-                asked.push(ask(server, &routes[server]));
+                asked.push(ask(server, &routes[server], patience));
                 true
             }
             None => false,
         };
-        // Both only wait.
+        let can_settle = !has_more && spare.is_some() && !asked.is_empty();
+        // All only wait.
         tokio::select! {
             Some(answer) = asked.next() => match answer {
                 Ok(choice) if choice.is_ready => return Ok(choice),
@@ -60,15 +65,20 @@ pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice
                 }
             },
             () = sleep(HEAD_START), if has_more => {}
+            () = sleep(ANSWER_MAX), if can_settle => return spare.ok_or(unreached),
             else => return spare.ok_or(unreached),
         }
     }
 }
 
 /// Connects to one server, and asks it.
-pub(crate) async fn ask(server: usize, route: &Arc<Route>) -> Result<Choice, Unreached> {
+pub(crate) async fn ask(
+    server: usize,
+    route: &Arc<Route>,
+    patience: Duration,
+) -> Result<Choice, Unreached> {
     let channel = route.connect().await?;
-    let is_ready = is_ready(channel.clone()).await;
+    let is_ready = is_ready(channel.clone(), patience).await;
     Ok(Choice {
         server,
         is_ready: is_ready.map_err(|error| Unreached {
@@ -83,11 +93,10 @@ pub(crate) async fn ask(server: usize, route: &Arc<Route>) -> Result<Choice, Unr
 ///
 /// # Errors
 /// If it says nothing.
-pub(crate) async fn is_ready(channel: Channel) -> Result<bool, Error> {
+pub(crate) async fn is_ready(channel: Channel, patience: Duration) -> Result<bool, Error> {
     let mut service = ClusterServiceClient::new(channel);
-    let after = ANSWER_MAX;
-    let answer = timeout(after, service.get_status(GetStatusRequest {})).await;
-    match answer.map_err(|_| Error::Timeout { after })? {
+    let answer = timeout(patience, service.get_status(GetStatusRequest {})).await;
+    match answer.map_err(|_| Error::Timeout { after: patience })? {
         Ok(status) => Ok(status.into_inner().ready),
         Err(status) => match Error::from(status) {
             // It waits for its cluster, and may serve before a call's timeout.

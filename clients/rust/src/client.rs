@@ -58,7 +58,7 @@ pub struct Options {
     pub tls: Option<Tls>,
     /// A token of the cluster, or a JWT. Without TLS it is sent in the clear.
     pub token: Option<Token>,
-    /// How long one attempt to connect may take; with several servers, 2 seconds at most.
+    /// How long one attempt to connect may take; with several servers, 8 seconds at most.
     pub connect_timeout: Duration,
     /// How long to wait for the answer to one attempt of a call. A connection that goes silent meanwhile is given up
     /// after `keepalive_timeout`, whatever this says.

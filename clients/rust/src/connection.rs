@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::task::AbortHandle;
 
-use crate::choice::{self, Choice};
+use crate::choice::{self, ANSWER_MAX, Choice};
 use crate::client::Options;
 use crate::credentials::Credentials;
 use crate::error::{Error, UNVERIFIED};
-use crate::transport::{Channel, Route};
+use crate::transport::{Channel, Route, TURN_MAX};
 
 /// Pause between two probes of a server that is not in use, when calls are spread.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -65,6 +65,8 @@ impl Pool {
 pub(crate) struct Connections {
     pub(crate) credentials: Arc<Credentials>,
     servers: Arc<Servers>,
+    /// How long each server may take to answer while the client has none to use.
+    patience: Duration,
     /// Held while a new pool is made: those who find the old one broken wait for one of them.
     replacing: tokio::sync::Mutex<()>,
     /// If calls are spread: the task that brings servers into use.
@@ -93,12 +95,14 @@ impl Connections {
             in_use: Mutex::default(),
             generations: AtomicU64::new(0),
         });
-        servers.take(servers.choose(0).await?, None);
+        let patience = options.connect_timeout.clamp(ANSWER_MAX, TURN_MAX);
+        servers.take(servers.choose(0, patience).await?, None);
         let prober = (options.spread && servers.routes.len() > 1)
             .then(|| tokio::spawn(Arc::clone(&servers).probe_all()).abort_handle());
         Ok(Connections {
             credentials,
             servers,
+            patience,
             replacing: tokio::sync::Mutex::new(()),
             prober,
         })
@@ -124,14 +128,17 @@ impl Connections {
         if current.generation != failed {
             return Ok(current);
         }
-        let next = self.servers.choose(current.server + 1).await?;
+        let next = self
+            .servers
+            .choose(current.server + 1, self.patience)
+            .await?;
         Ok(self.servers.take(next, Some(failed)))
     }
 
     /// Whether the server of `pool` does not say that it can serve, while another one does. That one is in use then.
     pub(crate) async fn is_outdone(&self, pool: &Pool) -> bool {
         let is_alone = self.servers.routes.len() < 2;
-        if is_alone || matches!(choice::is_ready(pool.channel()).await, Ok(true)) {
+        if is_alone || matches!(choice::is_ready(pool.channel(), ANSWER_MAX).await, Ok(true)) {
             return false;
         }
         let _replacing = self.replacing.lock().await;
@@ -139,7 +146,8 @@ impl Connections {
         if current.generation != pool.generation && current.is_ready {
             return true;
         }
-        match self.servers.choose(current.server + 1).await {
+        // A server that is just as slow is no better.
+        match self.servers.choose(current.server + 1, ANSWER_MAX).await {
             Ok(next) if next.is_ready => {
                 self.servers.take(next, Some(current.generation));
                 true
@@ -173,7 +181,7 @@ impl Servers {
     }
 
     /// Connects to the first of the servers, from `first` on, that can serve, or else to one that answers.
-    async fn choose(&self, first: usize) -> Result<Choice, Error> {
+    async fn choose(&self, first: usize, patience: Duration) -> Result<Choice, Error> {
         let chosen = match self.routes.as_slice() {
             // There is no choice, and so nothing to ask.
             [only] => only.connect().await.map(|channel| Choice {
@@ -182,7 +190,7 @@ impl Servers {
                 is_ready: true,
             }),
             // Seldom needed, and large for every call to carry along.
-            several => Box::pin(choice::choose(several, first)).await,
+            several => Box::pin(choice::choose(several, first, patience)).await,
         };
         // After a first connection, a bad certificate may pass: a CA may be in rotation.
         let is_first = self.in_use().is_empty();
@@ -229,7 +237,7 @@ impl Servers {
         loop {
             let is_in_use = self.in_use().iter().any(is_it);
             if !is_in_use
-                && let Ok(choice) = choice::ask(server, &self.routes[server]).await
+                && let Ok(choice) = choice::ask(server, &self.routes[server], ANSWER_MAX).await
                 && choice.is_ready
             {
                 self.take(choice, None);

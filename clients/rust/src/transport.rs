@@ -30,8 +30,9 @@ const FRAME_BYTES: u32 = 256 << 10;
 /// How long nothing may come while an answer is awaited before the server is asked for a sign of life: one that is
 /// frozen or cut off closes nothing. A connection that waits for nothing costs nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// How long one of several servers may take to connect.
-const TURN_MAX: Duration = Duration::from_secs(2);
+/// How long one of several servers may take to connect, and again to answer. Those that have failed are not tried again
+/// meanwhile.
+pub(crate) const TURN_MAX: Duration = Duration::from_secs(8);
 
 /// A connection that adds the token to each call: the transport of the bare stubs, such as
 /// [`crate::Client::topic_service`].

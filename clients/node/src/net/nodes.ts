@@ -5,6 +5,8 @@ import { blamesNode, fromTransport, isUnverified, silence } from "./failures.js"
 import { Scope } from "./scope.js";
 
 const PROBE_MS_MAX = 3000;
+/** Replaces it after no node has answered, until one answers quickly: all of them may be slow. */
+const SLOW_PROBE_MS_MAX = 8000;
 /** While some node serves, the others are probed at most this often. */
 const PROBE_INTERVAL_MS = 1000;
 
@@ -18,6 +20,8 @@ export class Node {
   isReady = false;
   hasConnected = false;
   probedAt = Number.NEGATIVE_INFINITY;
+  /** When it has last answered a probe within the usual limit. */
+  quickAt = Number.NEGATIVE_INFINITY;
   #probe: Promise<Finding> | undefined;
 
   constructor(
@@ -28,22 +32,26 @@ export class Node {
   ) {}
 
   /** Asks for the status. Callers share a probe that is under way. */
-  probe(parent: Scope, headers: RequestHeaders): Promise<Finding> {
-    this.#probe ??= this.#ask(new Scope(parent), headers).then((finding) => {
+  probe(parent: Scope, headers: RequestHeaders, limitMs: number): Promise<Finding> {
+    const start = performance.now();
+    this.#probe ??= this.#ask(new Scope(parent), headers, limitMs).then((finding) => {
       this.#probe = undefined;
       this.probedAt = performance.now();
+      if (!KeldaError.is(finding) && this.probedAt - start < PROBE_MS_MAX) {
+        this.quickAt = this.probedAt;
+      }
       this.isReady = finding === "ready";
       return finding;
     });
     return this.#probe;
   }
 
-  async #ask(scope: Scope, headers: RequestHeaders): Promise<Finding> {
+  async #ask(scope: Scope, headers: RequestHeaders, limitMs: number): Promise<Finding> {
     // The user may just have corrected the CA file.
     if (!this.hasConnected) this.tls?.(true);
     const controller = new AbortController();
     scope.onAbort(() => controller.abort());
-    scope.abortAfter(PROBE_MS_MAX, () => silence(this.address, PROBE_MS_MAX));
+    scope.abortAfter(limitMs, () => silence(this.address, limitMs));
     try {
       const method = ClusterService.method.getStatus;
       const answer = this.transport.unary(method, controller.signal, undefined, headers, {});
@@ -61,6 +69,7 @@ export class Node {
 /** Chooses the node for each call. */
 export class Nodes {
   #turn = 0;
+  #unansweredAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     readonly all: readonly Node[],
@@ -76,7 +85,7 @@ export class Nodes {
     if (!chosen) return this.firstToAnswer(headers);
     for (const node of this.all) {
       const isDue = !node.isReady && performance.now() - node.probedAt >= PROBE_INTERVAL_MS;
-      if (isDue) void node.probe(this.scope, headers);
+      if (isDue) void this.#probe(node, headers);
     }
     return chosen;
   }
@@ -88,6 +97,7 @@ export class Nodes {
     const spares = this.all.filter((_, index) => ready.findings[index] === "unready");
     const spare = spares[this.#turn++ % spares.length];
     if (spare) return spare;
+    this.#unansweredAt = performance.now();
     const error = ready.findings.find((finding) => KeldaError.is(finding));
     // After a first connection, a bad certificate may pass: a CA may be in rotation.
     if (this.all.some((node) => node.hasConnected) || !ready.findings.every(isUnverified))
@@ -100,8 +110,13 @@ export class Nodes {
   /** Finds out whether `node` does not serve while another one does. */
   async isOutdone(node: Node, headers: RequestHeaders): Promise<boolean> {
     const others = this.all.filter((other) => other !== node);
-    if (others.length === 0 || (await node.probe(this.scope, headers)) === "ready") return false;
+    if (others.length === 0 || (await this.#probe(node, headers)) === "ready") return false;
     return (await this.#firstReady(others, headers)).node !== undefined;
+  }
+
+  #probe(node: Node, headers: RequestHeaders): Promise<Finding> {
+    const areSlow = this.all.every(({ quickAt }) => quickAt < this.#unansweredAt);
+    return node.probe(this.scope, headers, areSlow ? SLOW_PROBE_MS_MAX : PROBE_MS_MAX);
   }
 
   #firstReady(
@@ -110,7 +125,7 @@ export class Nodes {
   ): Promise<{ node?: Node; findings: Finding[] }> {
     return new Promise((resolve) => {
       const probes = nodes.map(async (node) => {
-        const finding = await node.probe(this.scope, headers);
+        const finding = await this.#probe(node, headers);
         if (finding === "ready") resolve({ node, findings: [] });
         return finding;
       });

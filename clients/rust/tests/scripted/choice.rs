@@ -25,6 +25,8 @@ struct Server {
     asked: Arc<Notify>,
     /// It answers all calls with AUTH_UNAVAILABLE.
     is_stale: Arc<AtomicBool>,
+    /// How long it takes to say whether it can serve.
+    delay: Duration,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -32,6 +34,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl ClusterService for Server {
     async fn get_status(&self, _: Request<GetStatusRequest>) -> Answer<GetStatusResponse> {
+        tokio::time::sleep(self.delay).await;
         self.authenticate()?;
         Ok(Response::new(GetStatusResponse {
             ready: self.is_ready.load(Ordering::Relaxed),
@@ -269,4 +272,14 @@ async fn a_server_that_cannot_authenticate_is_left_and_not_chosen() {
     // A bare stub has one attempt.
     let mut stub = connect(&servers).await.cluster_service();
     stub.list_nodes(ListNodesRequest {}).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_connects_if_all_servers_are_slow() {
+    let slow = Server {
+        delay: Duration::from_millis(2200),
+        ..Server::new(Some("slow"), true)
+    };
+    let servers = [slow.start().await, slow.start().await];
+    assert_eq!(answering(&connect(&servers).await).await, "slow");
 }

@@ -32,6 +32,8 @@ AnyCall = TypeVar("AnyCall", bound=grpc.aio.Call)
 CLIENT_VERSION = f"kelda-python/{__version__}"
 
 _PROBE_TIMEOUT = 2.0
+# Replaces it after no node has answered, until one answers quickly: all of them may be slow.
+_SLOW_PROBE_TIMEOUT = 8.0
 _PROBE_AGE_MAX = 1.0
 _OPTIONS = (
     ("grpc.primary_user_agent", CLIENT_VERSION),
@@ -82,7 +84,7 @@ class Node:
         self._connect()
         self.is_ready = self.has_answered = False
         self.probe_error: KeldaError | None = None
-        self.probed_at = -math.inf
+        self.probed_at = self.quick_at = -math.inf
         self.probe: asyncio.Task[None] | None = None
 
     def _connect(self) -> None:
@@ -144,16 +146,17 @@ class Node:
             self.is_ready = False
             self.probed_at = monotonic()
 
-    def start_probe(self) -> asyncio.Task[None]:
+    def start_probe(self, *, is_slow: bool = False) -> asyncio.Task[None]:
         """Asks the node whether it can serve, unless that question is under way."""
         if self.probe is None or self.probe.done():
-            self.probe = asyncio.create_task(self._probe())
+            self.probe = asyncio.create_task(self._probe(is_slow=is_slow))
         return self.probe
 
-    async def _probe(self) -> None:
+    async def _probe(self, *, is_slow: bool) -> None:
+        start, timeout = monotonic(), _SLOW_PROBE_TIMEOUT if is_slow else _PROBE_TIMEOUT
         request = GetStatusRequest()
         call, version = self.start(
-            lambda metadata: self.cluster.GetStatus(request, timeout=_PROBE_TIMEOUT, metadata=metadata)
+            lambda metadata: self.cluster.GetStatus(request, timeout=timeout, metadata=metadata)
         )
         try:
             status = await call
@@ -167,6 +170,8 @@ class Node:
             is_answer = self.is_ready or isinstance(error, errors.AuthUnavailableError)
             self.probe_error = None if is_answer else error
         self.probed_at = monotonic()
+        if not self.probe_error and self.probed_at - start < _PROBE_TIMEOUT:
+            self.quick_at = self.probed_at
 
     def _status(self, cause: grpc.aio.AioRpcError) -> Status:
         details = (cause.trailing_metadata() or grpc.aio.Metadata()).get("grpc-status-details-bin")
@@ -185,6 +190,7 @@ class Nodes:
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes
         self._turn = random.randrange(len(nodes))
+        self._unanswered_at = -math.inf
         self._is_closed = False
 
     async def pick(self, deadline: float, *, sure: bool = False) -> Node:
@@ -201,7 +207,7 @@ class Nodes:
                 return only
         for node in self._nodes:
             if not node.is_ready and monotonic() >= node.probed_at + _PROBE_AGE_MAX:
-                node.start_probe()
+                self._start_probe(node)
         ready = [] if sure else [node for node in self._nodes if node.is_ready]
         return self._next(ready or await self._ask_all(deadline, sure=sure))
 
@@ -223,7 +229,7 @@ class Nodes:
             return False
         for each in self._nodes:
             if monotonic() >= each.probed_at + _PROBE_AGE_MAX:
-                each.start_probe()
+                self._start_probe(each)
         return not node.is_ready and any(other.is_ready for other in self._nodes)
 
     async def close(self) -> None:
@@ -236,12 +242,15 @@ class Nodes:
         for node in self._nodes:
             await node.close()
 
+    def _start_probe(self, node: Node) -> asyncio.Task[None]:
+        return node.start_probe(is_slow=all(it.quick_at < self._unanswered_at for it in self._nodes))
+
     def _next(self, nodes: Sequence[Node]) -> Node:
         self._turn += 1
         return nodes[self._turn % len(nodes)]
 
     async def _ask_all(self, deadline: float, *, sure: bool) -> list[Node]:
-        probes = {node.start_probe(): node for node in self._nodes}
+        probes = {self._start_probe(node): node for node in self._nodes}
         pending = set(probes)
         while pending and (left := deadline - monotonic()) > 0:
             done, pending = await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
@@ -253,6 +262,7 @@ class Nodes:
             return answering
         if pending:
             raise errors.TimedOutError("no node answered in time")
+        self._unanswered_at = monotonic()
         # A node that is too slow for a probe may still make the deadline of the call.
         slow = [node for node in self._nodes if isinstance(node.probe_error, errors.TimedOutError)]
         if slow and not sure:

@@ -14,11 +14,16 @@ import io.kelda.v1.GetStatusResponse;
 import java.security.cert.CertificateException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** The connection to one address, and the probe that asks whether its node can serve. */
 final class Node {
   private static final long PROBE_MS = 3_000;
+
+  /** Replaces it after no node has answered, until one answers quickly: all may be slow. */
+  private static final long SLOW_PROBE_MS = 8_000;
+
   private static final long SHUN_MS = 5_000;
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
@@ -42,10 +47,14 @@ final class Node {
   private final AtomicReference<CompletableFuture<Health>> probe = new AtomicReference<>();
   private volatile long shunnedUntil;
 
-  Node(String address, Tls tls, Token token) {
+  /** Shared by all nodes of a client. */
+  private final AtomicBoolean areSlow;
+
+  Node(String address, Tls tls, Token token, AtomicBoolean areSlow) {
     this.address = address;
     this.tls = tls;
     this.token = token;
+    this.areSlow = areSlow;
     this.connection = new Connection(address, tls);
   }
 
@@ -88,7 +97,8 @@ final class Node {
       // The pauses of gRPC grow to minutes, and our callers have their own.
       channel.enterIdle();
     }
-    var options = CallOptions.DEFAULT.withDeadlineAfter(PROBE_MS, TimeUnit.MILLISECONDS);
+    long limit = areSlow.get() ? SLOW_PROBE_MS : PROBE_MS;
+    var options = CallOptions.DEFAULT.withDeadlineAfter(limit, TimeUnit.MILLISECONDS);
     var request = GetStatusRequest.getDefaultInstance();
     start(
             ClusterServiceGrpc.getGetStatusMethod(),
@@ -126,6 +136,7 @@ final class Node {
 
   private final class Answer extends ClientCall.Listener<GetStatusResponse> {
     private final CompletableFuture<Health> result;
+    private final long askedAt = Clock.now();
     private boolean isReady;
 
     Answer(CompletableFuture<Health> result) {
@@ -149,6 +160,9 @@ final class Node {
     }
 
     private Health answered(boolean isServing) {
+      if (Clock.now() - askedAt < PROBE_MS) {
+        areSlow.set(false);
+      }
       return new Health(Node.this, isServing ? State.SERVING : State.NOT_READY, null);
     }
 

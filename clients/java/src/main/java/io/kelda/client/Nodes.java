@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 
@@ -30,11 +31,12 @@ final class Nodes {
   private final Log log = new Log(Client.class);
   private final Reminder callReminder = new Reminder(Outage.REMINDER_MS);
   private final AtomicInteger turn = new AtomicInteger();
+  private final AtomicBoolean areSlow = new AtomicBoolean();
   private volatile boolean hasConnected;
   private volatile boolean isClosed;
 
   Nodes(List<String> addresses, Tls tls, Token token, long timeout, long followTimeout) {
-    this.nodes = addresses.stream().map(it -> new Node(it, tls, token)).toList();
+    this.nodes = addresses.stream().map(it -> new Node(it, tls, token, areSlow)).toList();
     this.tls = tls;
     this.token = token;
     this.timeout = timeout;
@@ -85,6 +87,7 @@ final class Nodes {
       tls.expire();
       throw chosen.error().asFinal();
     } else {
+      areSlow.set(true);
       throw chosen.error();
     }
   }
