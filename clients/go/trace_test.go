@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/kelda-io/kelda/clients/go/internal/outputs"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -54,4 +56,14 @@ func TestAProcessSpanIsBelowThatOfItsRecordAndHasTheError(t *testing.T) {
 	is(t, member.Run(t.Context(), func(context.Context, ConsumedRecord) error { return failure }), failure)
 	equal(t, describe(spans.Ended()[0]), "process t, consumer, b7ad6b7169203331, Error, system=kelda operation.name=process "+
 		"operation.type=process destination.name=t destination.partition.id=0 kelda.offset=0 consumer.group.name=g error.type=_OTHER")
+}
+
+func TestTracesCountForTheSizeOfTheBatchesOfATransaction(t *testing.T) {
+	ctx := Record{Headers: []Header{{"traceparent", []byte(traceparent)}}}.TraceContext(t.Context())
+	all := slices.Repeat([]Output{{Topic: "t", Partition: new(int32)}}, 10_000)
+	appends, _ := outputs.Join(must(encodeOutputs(ctx, make([]byte, 0, encodedSize(all)), all)), true)
+	equal(t, len(appends) > 1, true)
+	for _, it := range appends {
+		equal(t, len(it.GetBatch().GetRecords()) <= 512<<10, true)
+	}
 }

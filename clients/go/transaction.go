@@ -94,7 +94,7 @@ func explainUnimplemented(err *Error, feature string) *Error {
 	return err
 }
 
-// encodedSize estimates the buffer that outputs need. Traces and delays add to it.
+// encodedSize estimates the buffer that outputs need. Traces and delays make it grow; limits count the bytes that were encoded.
 func encodedSize(all []Output) (size int) {
 	for i := range all {
 		size += fieldSize(recordSize(&all[i].Record))
