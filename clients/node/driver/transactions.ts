@@ -1,11 +1,11 @@
 // The driver's transactions, unique jobs and schedules.
 
-import type { Client, Output } from "@kelda/client";
+import { type Client, Output } from "@kelda/client";
 import { newRecord } from "./json.js";
 import type { Request } from "./request.js";
 
 export function outputsOf({ outputs = [] }: Request): Output[] {
-  return outputs.map((it) => ({ topic: it.topic, partition: it.partition, record: newRecord(it) }));
+  return outputs.map((it) => new Output(it.topic, newRecord(it), { partition: it.partition }));
 }
 
 export async function transact(client: Client, request: Request) {

@@ -40,4 +40,4 @@ export type { Delivery } from "./producer/batch.js";
 export type { ProducerOptions, SendOptions } from "./producer/options.js";
 export type { Producer } from "./producer/producer.js";
 export * from "./shared.js";
-export type { Output, Transaction, UniqueJob } from "./transaction.js";
+export { Output, type Transaction, type UniqueJob } from "./transaction.js";

@@ -30,14 +30,29 @@ const APPEND_BYTES = 512 << 10;
 const OVERHEAD_BYTES = 32;
 const HEADERS_MAX = 64;
 
-/** A record for a topic, in a transaction. */
-export interface Output {
+/**
+ * A record for a topic, in a transaction. It is a class, so that a member can tell it from any other
+ * value that a handler returns.
+ */
+export class Output {
   /** The topic, which must exist. */
-  topic: string;
+  readonly topic: string;
   /** The record. */
-  record: NewRecord;
+  readonly record: NewRecord;
   /** By default the key of the record decides. */
-  partition?: number | undefined;
+  readonly partition: number | undefined;
+  /** Makes the compiler refuse a plain object. */
+  declare protected readonly isOutput: never;
+
+  /** @throws KeldaError INVALID_ARGUMENT for an argument of a wrong type. */
+  constructor(topic: string, record: NewRecord, options: { partition?: number | undefined } = {}) {
+    check("the topic", topic, TEXT);
+    check("the record", record, OBJECT);
+    const rules = { partition: PARTITION };
+    this.topic = topic;
+    this.record = record;
+    this.partition = strictlyChecked("the options of an output", options, rules).partition;
+  }
 }
 
 /** A transaction. `TransactRequest` of `@kelda/client/proto` has its limits. */
@@ -77,14 +92,15 @@ export interface Encoded extends Omit<Output, "record"> {
 
 /** `undefined` is refused, since a forgotten `return` would lose the outputs in silence. */
 export function encodeOutputs(outputs: readonly Output[], tracing?: Tracing): Encoded[] {
-  check("outputs", outputs, ["an array of { topic, record }, which may be empty", Array.isArray]);
-  const rules = { topic: TEXT, record: OBJECT, partition: PARTITION };
-  return outputs.map((output) => encode(strictlyChecked("an output", output, rules), tracing));
+  check("outputs", outputs, ["an array of Output, which may be empty", Array.isArray]);
+  return outputs.map((output) => {
+    check("an output", output, ["a new Output(topic, record)", (it) => it instanceof Output]);
+    return encode(output, tracing);
+  });
 }
 
 /** It copies the record, so the caller may reuse its buffers. */
 function encode({ topic, record, partition }: Output, tracing?: Tracing): Encoded {
-  check("the topic", topic, TEXT);
   const plain = checkedRecord(record, { partition });
   const traced = tracing?.send(topic, plain, HEADERS_MAX);
   traced?.endSpan?.();
@@ -169,7 +185,10 @@ export function addJob(
   const rules = { topic: TEXT, group: TEXT, uniqueKey: TEXT, record: OBJECT, idempotencyKey: TEXT };
   const fields = strictlyChecked("a job", job, rules);
   checkIdempotencyKey(job.idempotencyKey);
-  const request = { ...fields, record: encode(fields, tracing).record };
+  const request = {
+    ...fields,
+    record: encode(new Output(fields.topic, fields.record), tracing).record,
+  };
   const call = fields.idempotencyKey ? "call" : "callOnce";
   return explained(channel[call](JobService.method.addJob, request, options));
 }

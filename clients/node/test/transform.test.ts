@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KeldaError, type Output } from "../src/index.js";
-import { Deferred } from "../src/net/scope.js";
+import { KeldaError, Output } from "../src/index.js";
+import { ConsumeService, SettleAction } from "../src/proto.js";
 import { encodeOutputs } from "../src/transaction.js";
 import { Play } from "./play.js";
-import { connect, lease, refusal, subscribing, welcome } from "./support.js";
+import { connect, lease, recorder, welcome } from "./support.js";
 
 /** The transaction for the offsets 0 and 1 is under way. */
 function committing(mode: "log" | "queue"): Play {
@@ -14,7 +14,7 @@ function committing(mode: "log" | "queue"): Play {
   play.records([0, 1]);
   for (const offset of [0, 1]) {
     const [task] = play.start(offset);
-    task.outputs = encodeOutputs([{ topic: "out", record: { value: "v" } }]);
+    task.outputs = encodeOutputs([new Output("out", { value: "v" })]);
     play.finish(task);
   }
   const { work, hello } = play.session;
@@ -41,27 +41,46 @@ test("the commit past a gap waits for the transaction before it", () => {
 
 test("outputs are copied, and a wrong shape is refused", () => {
   const value = Uint8Array.of(1);
-  const [encoded] = encodeOutputs([{ topic: "out", record: { value } }]);
+  const [encoded] = encodeOutputs([new Output("out", { value })]);
   value.fill(2);
   assert.equal(encoded?.record.value?.[0], 1);
-  for (const wrong of [undefined, [{ topic: "out", value }], [{ record: { value } }]]) {
-    assert.throws(() => encodeOutputs(wrong as Output[]), { code: "INVALID_ARGUMENT" });
+  for (const wrong of [
+    undefined,
+    [{ topic: "out", value }],
+    [{ topic: "out", record: { value } }],
+  ]) {
+    assert.throws(() => encodeOutputs(wrong as unknown as Output[]), { code: "INVALID_ARGUMENT" });
   }
 });
 
-for (const shape of ["a list", "one output"]) {
-  test(`run warns when it drops ${shape}`, async (t) => {
-    const warned = new Deferred<string>();
-    const logger = { warn: warned.resolve, error() {} };
-    const broker = subscribing(async function* () {
-      yield* [welcome(), lease({})];
-      await warned.promise;
-      throw refusal(9, "MEMBER_FENCED");
-    });
-    await using client = await connect(t, broker, { logger });
+const output = new Output("out", { value: "v" });
+for (const [name, result, action] of [
+  ["ends without an ack at an output", output, SettleAction.RELEASE],
+  ["ends without an ack at a list of outputs", [undefined, output], SettleAction.RELEASE],
+  ["acks and warns at a plain object of that shape", { ...output }, SettleAction.ACK],
+] as const) {
+  test(`run ${name}`, async (t) => {
+    const [logger, stop] = [recorder(), new AbortController()];
+    const actions: SettleAction[] = [];
+    await using client = await connect(
+      t,
+      (router) =>
+        router.rpc(ConsumeService.method.subscribe, async function* (requests) {
+          for await (const { message } of requests) {
+            if (message.case === "hello") yield* [{ event: welcome() }, { event: lease({}) }];
+            if (message.case !== "settle") continue;
+            const { settlements, correlationId } = message.value;
+            actions.push(...settlements.map((it) => it.action));
+            stop.abort();
+            yield { event: { case: "confirm", value: { correlationId } } };
+          }
+        }),
+      { logger },
+    );
     const member = client.member({ group: "g", mode: "queue" });
-    const output = { topic: "out", record: { value: "v" } };
-    await assert.rejects(member.run(() => (shape === "a list" ? [output] : output)));
-    assert.match(await warned.promise, /use transform/);
+    const run = member.run(() => result, { signal: stop.signal });
+    await (action === SettleAction.ACK ? run : assert.rejects(run, /use transform/));
+    assert.deepEqual(actions, [action]);
+    assert.match(logger.lines.join(), /use transform/);
   });
 }

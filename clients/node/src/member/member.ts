@@ -7,12 +7,12 @@ import {
   unsetIn,
   whole,
 } from "../check/options.js";
-import { KeldaError } from "../errors.js";
+import { invalid, KeldaError } from "../errors.js";
 import { Log, type Logger } from "../log.js";
 import type { Channel } from "../net/channel.js";
 import { Deferred, Scope } from "../net/scope.js";
 import { Tracing } from "../tracing.js";
-import { encodeOutputs, type Output } from "../transaction.js";
+import { encodeOutputs, Output } from "../transaction.js";
 import type { Claims } from "./backlog.js";
 import { isAwaitedBy, newCaller } from "./caller.js";
 import type { BatchHandler, BatchTransformer, Handler, Transformer } from "./handler.js";
@@ -80,8 +80,8 @@ export class Member implements AsyncDisposable {
 
   /**
    * Joins, and gives records to `handler` until the member is closed or `signal` aborts. Both end it
-   * gracefully, without an error. A member runs once. What the handler returns is not stored: see
-   * {@link Member.transform} for that.
+   * gracefully, without an error. A member runs once. If the handler returns an {@link Output}, the
+   * member ends without an ack: use {@link Member.transform}. Any other result is ignored.
    *
    * While a handler blocks the event loop, no heartbeat and no extension is sent. If one call blocks
    * for half of the session timeout or of the lease, its record may come again.
@@ -212,8 +212,7 @@ export class Member implements AsyncDisposable {
     const handle = async (task: Task) => {
       const returned = await call(task);
       if (transforms) task.outputs = encodeOutputs(returned as Output[], tracing);
-      // Only a warning: `run` has always taken any result.
-      else if (hasOutputs(returned)) this.#log.ignoredOutputs();
+      else this.#refuseOutputs(returned);
     };
     this.#handle = tracing
       ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
@@ -234,6 +233,18 @@ export class Member implements AsyncDisposable {
     await this.#idle.promise;
     if (!work.failure || this.#run?.isWatched) this.#onEnd();
     if (work.failure) throw work.failure.error;
+  }
+
+  /** The handler would lose the outputs of every record, so the member ends at no cost of an attempt. */
+  #refuseOutputs(returned: unknown): void {
+    const all = Array.isArray(returned) ? returned : [returned];
+    if (all.some((it) => it instanceof Output)) {
+      const error = invalid("the handler returns outputs, which run cannot store: use transform");
+      this.#session.work.stop({ error });
+      throw error;
+    }
+    // Only a warning: a program of an earlier release may return such an object by chance.
+    if (all[0]?.topic && all[0].record) this.#log.ignoredOutputs();
   }
 
   /** A turn of the event loop between handlers lets messages and heartbeats through. */
@@ -315,9 +326,4 @@ export class Member implements AsyncDisposable {
 
 function recordsOf({ jobs }: Task) {
   return jobs.map((job) => job.record);
-}
-
-function hasOutputs(returned: unknown): boolean {
-  const first = Array.isArray(returned) ? returned[0] : returned;
-  return Boolean(first?.topic && first.record);
 }

@@ -75,7 +75,10 @@ export class NoticeLog {
   }
 
   ignoredOutputs(): void {
-    this.#remind("outputs", "the handler returns outputs, which run drops: use transform");
+    this.#remind(
+      "outputs",
+      "run ignores the result of its handler: use transform to store outputs",
+    );
   }
 
   slowClose(): void {

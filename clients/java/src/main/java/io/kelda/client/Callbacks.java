@@ -32,7 +32,11 @@ final class Callbacks {
 
     static Work of(BatchHandler handler) {
       return (records, context) -> {
+        Worker.setUnsentOutputs(false);
         handler.handle(records, context);
+        if (Worker.hasUnsentOutputs()) {
+          throw new UnsentOutputsException();
+        }
         return Optional.empty();
       };
     }
@@ -41,6 +45,15 @@ final class Callbacks {
       String advice = "a transformer has returned null: return an empty list for no outputs";
       return (records, context) ->
           Optional.of(Objects.requireNonNull(handler.transform(records, context), advice));
+    }
+  }
+
+  /** No record is to blame, so it ends the member and costs no attempt. */
+  private static final class UnsentOutputsException extends IllegalStateException {
+    private static final long serialVersionUID = 1;
+
+    UnsentOutputsException() {
+      super("the handler has not sent its outputs: use transform, or send them on its thread");
     }
   }
 
@@ -160,6 +173,15 @@ final class Callbacks {
     run.nanos = System.nanoTime() - start;
     if (error == null) {
       return true;
+    }
+    if (error instanceof UnsentOutputsException) {
+      run.hasYielded = true;
+      report(
+          () -> {
+            session.fail(error);
+            session.finish(run, error);
+          });
+      return false;
     }
     // A program that stops often closes what its handlers need, whether they see the signal or not.
     run.hasYielded =

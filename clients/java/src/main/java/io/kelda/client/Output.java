@@ -5,6 +5,9 @@ import java.util.Objects;
 /**
  * A record for a topic, in a transaction.
  *
+ * <p>Only a {@link Transformer} can return outputs. If any other handler creates one, and does not
+ * then call {@link Transaction#send} on its thread, its member ends without an ack.
+ *
  * @param topic it must exist
  * @param record it may name its partition
  */
@@ -18,5 +21,6 @@ public record Output(String topic, ProducerRecord record) {
   public Output {
     Objects.requireNonNull(topic);
     Objects.requireNonNull(record);
+    Worker.setUnsentOutputs(true);
   }
 }

@@ -38,14 +38,14 @@ final class Outputs {
   private Outputs() {}
 
   static List<Encoded> encode(List<Output> outputs, Tracing tracing) {
-    return outputs.stream().map(it -> encode(it, tracing)).toList();
+    return outputs.stream().map(it -> encode(it.topic(), it.record(), tracing)).toList();
   }
 
-  static Encoded encode(Output output, Tracing tracing) {
-    LogRecord plain = output.record().message();
+  static Encoded encode(String topic, ProducerRecord record, Tracing tracing) {
+    LogRecord plain = record.message();
     LogRecord traced = tracing.propagate(plain);
     return new Encoded(
-        new Destination(output.topic(), output.record().partition()),
+        new Destination(topic, record.partition()),
         traced.getHeadersCount() > Append.HEADERS_MAX ? plain : traced);
   }
 

@@ -89,6 +89,7 @@ public final class Transaction {
    *     After a retryable error, the transaction may have committed
    */
   public Appended send(List<Output> outputs) {
+    Worker.setUnsentOutputs(false);
     TransactRequest.Builder sent = request.clone();
     List<List<Integer>> indexes = Outputs.addTo(sent, Outputs.encode(outputs, Tracing.create()));
     TransactResponse response = transact(admin, sent.build());

@@ -35,7 +35,7 @@ public final class UniqueJob {
     if (record.partition().isPresent()) {
       throw KeldaException.invalid("the key of a unique job chooses its partition: name none");
     }
-    var encoded = Outputs.encode(new Output(request.getTopic(), record), Tracing.create());
+    var encoded = Outputs.encode(request.getTopic(), record, Tracing.create());
     AddJobRequest sent = request.clone().setRecord(encoded.record()).build();
     boolean isIdempotent = !sent.getIdempotencyKey().isEmpty();
     return Transaction.call(admin, JobServiceGrpc.getAddJobMethod(), sent, isIdempotent);

@@ -12,6 +12,9 @@ final class Worker extends Thread {
   /** The worker that this one waits for, or null. {@code WAITS} guards it. */
   private Worker awaited;
 
+  /** Java discards the value of a lambda for a void method, so only this shows lost outputs. */
+  private boolean hasUnsentOutputs;
+
   Worker(Nodes owner, String name, boolean isDaemon, Runnable task) {
     super(task, "kelda-" + name);
     this.owner = owner;
@@ -24,6 +27,17 @@ final class Worker extends Thread {
 
   static boolean isCurrentOf(Nodes owner) {
     return currentThread() instanceof Worker current && current.owner == owner;
+  }
+
+  /** Notes whether the current thread has created outputs since it has last sent some. */
+  static void setUnsentOutputs(boolean hasSome) {
+    if (currentThread() instanceof Worker current) {
+      current.hasUnsentOutputs = hasSome;
+    }
+  }
+
+  static boolean hasUnsentOutputs() {
+    return currentThread() instanceof Worker current && current.hasUnsentOutputs;
   }
 
   /** Finishes a close that the current worker cannot wait for. The JVM stays alive until then. */

@@ -4,6 +4,8 @@ import static io.kelda.client.Fixtures.failure;
 import static io.kelda.client.Fixtures.status;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.grpc.Status;
 import io.kelda.client.ScriptedBroker.Exchange;
@@ -58,17 +60,48 @@ class MemberTest {
     try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
         var client = Client.builder(broker.address()).build()) {
       Member member = client.member("g", "t").transform((record, context) -> List.of());
-      var stream = broker.accept();
-      deliver(stream, 1);
-      SubscribeRequest request = stream.take();
-      while (!request.hasSettle()) {
-        request = stream.take();
-      }
-      assertEquals(
-          SettleAction.SETTLE_ACTION_RELEASE, request.getSettle().getSettlements(0).getAction());
-      stream.fail(FENCED);
+      assertEquals(SettleAction.SETTLE_ACTION_RELEASE, settleOneAndEnd(broker.accept()));
       assertEquals(Status.Code.UNIMPLEMENTED, failure(member.ended()).code());
     }
+  }
+
+  @Test
+  void outputsThatAreReturnedToStartEndTheMemberWithoutAnAck() throws Exception {
+    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
+        var client = Client.builder(broker.address()).build()) {
+      Member member = client.member("g", "t").start(record -> outputs());
+      assertEquals(SettleAction.SETTLE_ACTION_RELEASE, settleOneAndEnd(broker.accept()));
+      var error = assertThrows(RuntimeException.class, member.ended()::join);
+      assertTrue(error.getMessage().contains("use transform"), error::toString);
+    }
+  }
+
+  @Test
+  void aHandlerMaySendItsOutputsItself() throws Exception {
+    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
+        var client = Client.builder(broker.address()).build()) {
+      // This broker has no transactions.
+      Handler handler =
+          record -> assertThrows(KeldaException.class, () -> client.transact().send(outputs()));
+      Member member = client.member("g", "t").start(handler);
+      assertEquals(SettleAction.SETTLE_ACTION_ACK, settleOneAndEnd(broker.accept()));
+      assertEquals(ErrorReason.ERROR_REASON_MEMBER_FENCED, failure(member.ended()).reason());
+    }
+  }
+
+  private static List<Output> outputs() {
+    return List.of(new Output("out", ProducerRecord.of(null, "v")));
+  }
+
+  private static SettleAction settleOneAndEnd(Exchange<SubscribeRequest, SubscribeResponse> stream)
+      throws Exception {
+    deliver(stream, 1);
+    SubscribeRequest request = stream.take();
+    while (!request.hasSettle()) {
+      request = stream.take();
+    }
+    stream.fail(FENCED);
+    return request.getSettle().getSettlements(0).getAction();
   }
 
   @Test
