@@ -342,8 +342,11 @@ type ExportedPartition struct {
 	RestoredEndOffset *int64 `protobuf:"varint,12,opt,name=restored_end_offset,json=restoredEndOffset,proto3,oneof" json:"restored_end_offset,omitempty"`
 	// LOG: the records before this offset that did not match the filter are counted.
 	FilteredEndOffset int64 `protobuf:"varint,13,opt,name=filtered_end_offset,json=filteredEndOffset,proto3" json:"filtered_end_offset,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The jobs that hold a unique key, in any order, also those that the queue has not read. An import ignores them until all nodes
+	// are upgraded.
+	UniqueJobs    []*ExportedUniqueJob `protobuf:"bytes,14,rep,name=unique_jobs,json=uniqueJobs,proto3" json:"unique_jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExportedPartition) Reset() {
@@ -467,6 +470,68 @@ func (x *ExportedPartition) GetFilteredEndOffset() int64 {
 	return 0
 }
 
+func (x *ExportedPartition) GetUniqueJobs() []*ExportedUniqueJob {
+	if x != nil {
+		return x.UniqueJobs
+	}
+	return nil
+}
+
+// An unsettled job that holds its unique key.
+type ExportedUniqueJob struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Offset.
+	Offset int64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// SHA-256 of AddJobRequest.unique_key: 32 bytes.
+	KeyHash       []byte `protobuf:"bytes,2,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportedUniqueJob) Reset() {
+	*x = ExportedUniqueJob{}
+	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportedUniqueJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportedUniqueJob) ProtoMessage() {}
+
+func (x *ExportedUniqueJob) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportedUniqueJob.ProtoReflect.Descriptor instead.
+func (*ExportedUniqueJob) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ExportedUniqueJob) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ExportedUniqueJob) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
 // Records that ended in the same way.
 type ExportedEnding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -482,7 +547,7 @@ type ExportedEnding struct {
 
 func (x *ExportedEnding) Reset() {
 	*x = ExportedEnding{}
-	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +559,7 @@ func (x *ExportedEnding) String() string {
 func (*ExportedEnding) ProtoMessage() {}
 
 func (x *ExportedEnding) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_export_proto_msgTypes[3]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +572,7 @@ func (x *ExportedEnding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedEnding.ProtoReflect.Descriptor instead.
 func (*ExportedEnding) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ExportedEnding) GetStartOffset() int64 {
@@ -569,7 +634,7 @@ type ExportedRecord struct {
 
 func (x *ExportedRecord) Reset() {
 	*x = ExportedRecord{}
-	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +646,7 @@ func (x *ExportedRecord) String() string {
 func (*ExportedRecord) ProtoMessage() {}
 
 func (x *ExportedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_export_proto_msgTypes[4]
+	mi := &file_kelda_v1_group_export_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +659,7 @@ func (x *ExportedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedRecord.ProtoReflect.Descriptor instead.
 func (*ExportedRecord) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_group_export_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExportedRecord) GetOffset() int64 {
@@ -732,7 +797,7 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\x16\n" +
 	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
-	"only_chose\x18\x04 \x01(\bR\tonlyChose\"\xc4\x04\n" +
+	"only_chose\x18\x04 \x01(\bR\tonlyChose\"\x82\x05\n" +
 	"\x11ExportedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -747,10 +812,15 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	" \x03(\v2\x18.kelda.v1.ExportedEndingR\aendings\x122\n" +
 	"\arecords\x18\v \x03(\v2\x18.kelda.v1.ExportedRecordR\arecords\x123\n" +
 	"\x13restored_end_offset\x18\f \x01(\x03H\x02R\x11restoredEndOffset\x88\x01\x01\x12.\n" +
-	"\x13filtered_end_offset\x18\r \x01(\x03R\x11filteredEndOffsetB\t\n" +
+	"\x13filtered_end_offset\x18\r \x01(\x03R\x11filteredEndOffset\x12<\n" +
+	"\vunique_jobs\x18\x0e \x03(\v2\x1b.kelda.v1.ExportedUniqueJobR\n" +
+	"uniqueJobsB\t\n" +
 	"\a_offsetB\x12\n" +
 	"\x10_lost_end_offsetB\x16\n" +
-	"\x14_restored_end_offset\"\x7f\n" +
+	"\x14_restored_end_offset\"F\n" +
+	"\x11ExportedUniqueJob\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x19\n" +
+	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"\x7f\n" +
 	"\x0eExportedEnding\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
 	"\n" +
@@ -791,45 +861,47 @@ func file_kelda_v1_group_export_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_group_export_proto_rawDescData
 }
 
-var file_kelda_v1_group_export_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_kelda_v1_group_export_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_kelda_v1_group_export_proto_goTypes = []any{
 	(*GroupExport)(nil),       // 0: kelda.v1.GroupExport
 	(*QueueConsumer)(nil),     // 1: kelda.v1.QueueConsumer
 	(*ExportedPartition)(nil), // 2: kelda.v1.ExportedPartition
-	(*ExportedEnding)(nil),    // 3: kelda.v1.ExportedEnding
-	(*ExportedRecord)(nil),    // 4: kelda.v1.ExportedRecord
-	(GroupMode)(0),            // 5: kelda.v1.GroupMode
-	(*GroupTopics)(nil),       // 6: kelda.v1.GroupTopics
-	(*QueueConfig)(nil),       // 7: kelda.v1.QueueConfig
-	(ThrottleReason)(0),       // 8: kelda.v1.ThrottleReason
-	(*GroupCounts)(nil),       // 9: kelda.v1.GroupCounts
-	(*OffsetRange)(nil),       // 10: kelda.v1.OffsetRange
-	(*QueuePriorities)(nil),   // 11: kelda.v1.QueuePriorities
-	(RecordState)(0),          // 12: kelda.v1.RecordState
-	(RedeliveryCause)(0),      // 13: kelda.v1.RedeliveryCause
-	(DeadLetterReason)(0),     // 14: kelda.v1.DeadLetterReason
+	(*ExportedUniqueJob)(nil), // 3: kelda.v1.ExportedUniqueJob
+	(*ExportedEnding)(nil),    // 4: kelda.v1.ExportedEnding
+	(*ExportedRecord)(nil),    // 5: kelda.v1.ExportedRecord
+	(GroupMode)(0),            // 6: kelda.v1.GroupMode
+	(*GroupTopics)(nil),       // 7: kelda.v1.GroupTopics
+	(*QueueConfig)(nil),       // 8: kelda.v1.QueueConfig
+	(ThrottleReason)(0),       // 9: kelda.v1.ThrottleReason
+	(*GroupCounts)(nil),       // 10: kelda.v1.GroupCounts
+	(*OffsetRange)(nil),       // 11: kelda.v1.OffsetRange
+	(*QueuePriorities)(nil),   // 12: kelda.v1.QueuePriorities
+	(RecordState)(0),          // 13: kelda.v1.RecordState
+	(RedeliveryCause)(0),      // 14: kelda.v1.RedeliveryCause
+	(DeadLetterReason)(0),     // 15: kelda.v1.DeadLetterReason
 }
 var file_kelda_v1_group_export_proto_depIdxs = []int32{
-	5,  // 0: kelda.v1.GroupExport.mode:type_name -> kelda.v1.GroupMode
-	6,  // 1: kelda.v1.GroupExport.topics:type_name -> kelda.v1.GroupTopics
-	7,  // 2: kelda.v1.GroupExport.config:type_name -> kelda.v1.QueueConfig
-	8,  // 3: kelda.v1.GroupExport.paused:type_name -> kelda.v1.ThrottleReason
-	9,  // 4: kelda.v1.GroupExport.counts:type_name -> kelda.v1.GroupCounts
+	6,  // 0: kelda.v1.GroupExport.mode:type_name -> kelda.v1.GroupMode
+	7,  // 1: kelda.v1.GroupExport.topics:type_name -> kelda.v1.GroupTopics
+	8,  // 2: kelda.v1.GroupExport.config:type_name -> kelda.v1.QueueConfig
+	9,  // 3: kelda.v1.GroupExport.paused:type_name -> kelda.v1.ThrottleReason
+	10, // 4: kelda.v1.GroupExport.counts:type_name -> kelda.v1.GroupCounts
 	2,  // 5: kelda.v1.GroupExport.partitions:type_name -> kelda.v1.ExportedPartition
-	10, // 6: kelda.v1.GroupExport.redriven:type_name -> kelda.v1.OffsetRange
+	11, // 6: kelda.v1.GroupExport.redriven:type_name -> kelda.v1.OffsetRange
 	1,  // 7: kelda.v1.GroupExport.consumers:type_name -> kelda.v1.QueueConsumer
-	11, // 8: kelda.v1.GroupExport.priorities:type_name -> kelda.v1.QueuePriorities
-	3,  // 9: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
-	4,  // 10: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
-	12, // 11: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
-	12, // 12: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
-	13, // 13: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
-	14, // 14: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	12, // 8: kelda.v1.GroupExport.priorities:type_name -> kelda.v1.QueuePriorities
+	4,  // 9: kelda.v1.ExportedPartition.endings:type_name -> kelda.v1.ExportedEnding
+	5,  // 10: kelda.v1.ExportedPartition.records:type_name -> kelda.v1.ExportedRecord
+	3,  // 11: kelda.v1.ExportedPartition.unique_jobs:type_name -> kelda.v1.ExportedUniqueJob
+	13, // 12: kelda.v1.ExportedEnding.state:type_name -> kelda.v1.RecordState
+	13, // 13: kelda.v1.ExportedRecord.state:type_name -> kelda.v1.RecordState
+	14, // 14: kelda.v1.ExportedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
+	15, // 15: kelda.v1.ExportedRecord.reason:type_name -> kelda.v1.DeadLetterReason
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_export_proto_init() }
@@ -843,14 +915,14 @@ func file_kelda_v1_group_export_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_group_export_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kelda_v1_group_export_proto_msgTypes[2].OneofWrappers = []any{}
-	file_kelda_v1_group_export_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_group_export_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_export_proto_rawDesc), len(file_kelda_v1_group_export_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -239,6 +239,8 @@ type ScheduleConfig struct {
 	// It ticks at each multiple of this time since the Unix epoch. From 1 second to 366 days.
 	IntervalMs int64 `protobuf:"varint,1,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	// Five fields from the minute to the day of the week, six with the second in front, or a name such as "@daily". At most 256 bytes.
+	// The forms of Quartz and AWS MUST name their days of the week, and allow every year. "@every 15m" and "rate(15 minutes)" tick
+	// as interval_ms does, and take no time zone but UTC.
 	//
 	// A time of day without a wildcard or a step ticks once when daylight saving time changes: right after a skipped hour, and in the
 	// first pass of a repeated one. Other expressions tick whenever the local clock matches.
@@ -343,7 +345,9 @@ type ScheduleCreator struct {
 	// Its principal.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The groups of principals that its credentials named.
-	Groups        []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Opaque ids of its client certificate and the intermediate CAs. Ticks fail while one is revoked. Shown only with the groups.
+	Certificates  []string `protobuf:"bytes,3,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -388,6 +392,13 @@ func (x *ScheduleCreator) GetPrincipal() string {
 func (x *ScheduleCreator) GetGroups() []string {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *ScheduleCreator) GetCertificates() []string {
+	if x != nil {
+		return x.Certificates
 	}
 	return nil
 }
@@ -1026,10 +1037,11 @@ const file_kelda_v1_job_service_proto_rawDesc = "" +
 	"\bgrace_ms\x18\x05 \x01(\x03R\agraceMs\x12+\n" +
 	"\x06record\x18\x06 \x01(\v2\x13.kelda.v1.LogRecordR\x06record\x12\x1d\n" +
 	"\n" +
-	"json_value\x18\a \x01(\bR\tjsonValue\"G\n" +
+	"json_value\x18\a \x01(\bR\tjsonValue\"k\n" +
 	"\x0fScheduleCreator\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\tR\x06groups\"\xbc\x03\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\x12\"\n" +
+	"\fcertificates\x18\x03 \x03(\tR\fcertificates\"\xbc\x03\n" +
 	"\bSchedule\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +

@@ -33,6 +33,8 @@ const (
 	Acks_ACKS_QUORUM Acks = 1
 	// The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
 	// take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
+	// While a transaction has a lock in the partition, or half of the node's memory for produces is in use,
+	// the ack may wait for the commit.
 	Acks_ACKS_NONE Acks = 2
 )
 

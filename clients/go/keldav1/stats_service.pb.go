@@ -780,7 +780,7 @@ type TopicStats struct {
 	SizeBytes int64 `protobuf:"varint,5,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Records that it has ever taken: the sum of its end offsets.
 	ProducedRecords int64 `protobuf:"varint,6,opt,name=produced_records,json=producedRecords,proto3" json:"produced_records,omitempty"`
-	// Their payload bytes.
+	// Their payload bytes, and those of aborted transactions.
 	ProducedBytes int64 `protobuf:"varint,7,opt,name=produced_bytes,json=producedBytes,proto3" json:"produced_bytes,omitempty"`
 	// Number of consumer groups that read it, and that the caller may describe.
 	GroupCount int32 `protobuf:"varint,8,opt,name=group_count,json=groupCount,proto3" json:"group_count,omitempty"`

@@ -409,6 +409,7 @@ type TopicConfig struct {
 	// is -1, and an update that turns both off keeps that value.
 	RetentionMs *int64 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
 	// The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit.
+	// Records of aborted transactions count too.
 	RetentionBytes *int64 `protobuf:"varint,2,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
 	// Largest record, at most the broker's limit. Default 1 MiB.
 	RecordBytesMax *int32 `protobuf:"varint,3,opt,name=record_bytes_max,json=recordBytesMax,proto3,oneof" json:"record_bytes_max,omitempty"`

@@ -822,6 +822,8 @@ type QueueConsumer = stubs.QueueConsumer
 
 type ExportedPartition = stubs.ExportedPartition
 
+type ExportedUniqueJob = stubs.ExportedUniqueJob
+
 type ExportedEnding = stubs.ExportedEnding
 
 type ExportedRecord = stubs.ExportedRecord

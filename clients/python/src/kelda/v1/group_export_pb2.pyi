@@ -201,6 +201,7 @@ class ExportedPartition(_message.Message):
     RECORDS_FIELD_NUMBER: _builtins.int
     RESTORED_END_OFFSET_FIELD_NUMBER: _builtins.int
     FILTERED_END_OFFSET_FIELD_NUMBER: _builtins.int
+    UNIQUE_JOBS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
@@ -231,6 +232,12 @@ class ExportedPartition(_message.Message):
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExportedRecord]:
         """Unsettled records, in ascending order."""
 
+    @_builtins.property
+    def unique_jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExportedUniqueJob]:
+        """The jobs that hold a unique key, in any order, also those that the queue has not read. An import ignores them until all nodes
+        are upgraded.
+        """
+
     def __init__(
         self,
         *,
@@ -247,10 +254,11 @@ class ExportedPartition(_message.Message):
         records: _abc.Iterable[Global___ExportedRecord] | None = ...,
         restored_end_offset: _builtins.int | None = ...,
         filtered_end_offset: _builtins.int = ...,
+        unique_jobs: _abc.Iterable[Global___ExportedUniqueJob] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "lost_end_offset", b"lost_end_offset", "offset", b"offset", "restored_end_offset", b"restored_end_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "filtered_end_offset", b"filtered_end_offset", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "restored_end_offset", b"restored_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "filtered_end_offset", b"filtered_end_offset", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "restored_end_offset", b"restored_end_offset", "topic", b"topic", "topic_id", b"topic_id", "unique_jobs", b"unique_jobs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__lost_end_offset: _TypeAlias = _typing.Literal["lost_end_offset"]  # noqa: Y015
     _WhichOneofArgType__lost_end_offset: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset"]  # noqa: Y015
@@ -266,6 +274,32 @@ class ExportedPartition(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__restored_end_offset) -> _WhichOneofReturnType__restored_end_offset | None: ...
 
 Global___ExportedPartition: _TypeAlias = ExportedPartition  # noqa: Y015
+
+@_typing.final
+class ExportedUniqueJob(_message.Message):
+    """An unsettled job that holds its unique key."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OFFSET_FIELD_NUMBER: _builtins.int
+    KEY_HASH_FIELD_NUMBER: _builtins.int
+    offset: _builtins.int
+    """Offset."""
+    key_hash: _builtins.bytes
+    """SHA-256 of AddJobRequest.unique_key: 32 bytes."""
+    def __init__(
+        self,
+        *,
+        offset: _builtins.int = ...,
+        key_hash: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key_hash", b"key_hash", "offset", b"offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportedUniqueJob: _TypeAlias = ExportedUniqueJob  # noqa: Y015
 
 @_typing.final
 class ExportedEnding(_message.Message):

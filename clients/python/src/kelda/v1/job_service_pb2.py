@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akelda/v1/job_service.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\"\x93\x01\n\rAddJobRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05group\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12#\n\x06record\x18\x04 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x12\n\njson_value\x18\x05 \x01(\x08\x12\x17\n\x0fidempotency_key\x18\x06 \x01(\t\"t\n\x0e\x41\x64\x64JobResponse\x12\x12\n\x05\x61\x64\x64\x65\x64\x18\x01 \x01(\x08H\x00\x88\x01\x01\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x13\n\x06offset\x18\x03 \x01(\x03H\x02\x88\x01\x01\x42\x08\n\x06_addedB\x0c\n\n_partitionB\t\n\x07_offset\"\xbe\x01\n\x0eScheduleConfig\x12\x13\n\x0binterval_ms\x18\x01 \x01(\x03\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12+\n\x0cmissed_ticks\x18\x04 \x01(\x0e\x32\x15.kelda.v1.MissedTicks\x12\x10\n\x08grace_ms\x18\x05 \x01(\x03\x12#\n\x06record\x18\x06 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x12\n\njson_value\x18\x07 \x01(\x08\"4\n\x0fScheduleCreator\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x0e\n\x06groups\x18\x02 \x03(\t\"\xd3\x02\n\x08Schedule\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12(\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x18.kelda.v1.ScheduleConfig\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12*\n\x07\x63reator\x18\x05 \x01(\x0b\x32\x19.kelda.v1.ScheduleCreator\x12\x1e\n\x11next_tick_time_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1e\n\x11last_tick_time_ms\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x1e\n\x11last_skip_time_ms\x18\x08 \x01(\x03H\x02\x88\x01\x01\x12\x11\n\tjob_count\x18\t \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\n \x01(\tB\x14\n\x12_next_tick_time_msB\x14\n\x12_last_tick_time_msB\x14\n\x12_last_skip_time_ms\"\xd5\x01\n\x12PutScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12(\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x18.kelda.v1.ScheduleConfig\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x15\n\rif_not_exists\x18\x05 \x01(\x08\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\x12*\n\x07\x63reator\x18\x07 \x01(\x0b\x32\x19.kelda.v1.ScheduleCreatorB\t\n\x07_paused\"L\n\x13PutScheduleResponse\x12$\n\x08schedule\x18\x01 \x01(\x0b\x32\x12.kelda.v1.Schedule\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\"L\n\x14ListSchedulesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"W\n\x15ListSchedulesResponse\x12%\n\tschedules\x18\x01 \x03(\x0b\x32\x12.kelda.v1.Schedule\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"C\n\x14PauseScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06resume\x18\x03 \x01(\x08\"=\n\x15PauseScheduleResponse\x12$\n\x08schedule\x18\x01 \x01(\x0b\x32\x12.kelda.v1.Schedule\"4\n\x15\x44\x65leteScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x18\n\x16\x44\x65leteScheduleResponse*q\n\x0bMissedTicks\x12\x1c\n\x18MISSED_TICKS_UNSPECIFIED\x10\x00\x12\x17\n\x13MISSED_TICKS_LATEST\x10\x01\x12\x14\n\x10MISSED_TICKS_ALL\x10\x02\x12\x15\n\x11MISSED_TICKS_SKIP\x10\x03\x32\x93\x03\n\nJobService\x12;\n\x06\x41\x64\x64Job\x12\x17.kelda.v1.AddJobRequest\x1a\x18.kelda.v1.AddJobResponse\x12J\n\x0bPutSchedule\x12\x1c.kelda.v1.PutScheduleRequest\x1a\x1d.kelda.v1.PutScheduleResponse\x12U\n\rListSchedules\x12\x1e.kelda.v1.ListSchedulesRequest\x1a\x1f.kelda.v1.ListSchedulesResponse\"\x03\x90\x02\x01\x12P\n\rPauseSchedule\x12\x1e.kelda.v1.PauseScheduleRequest\x1a\x1f.kelda.v1.PauseScheduleResponse\x12S\n\x0e\x44\x65leteSchedule\x12\x1f.kelda.v1.DeleteScheduleRequest\x1a .kelda.v1.DeleteScheduleResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akelda/v1/job_service.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\"\x93\x01\n\rAddJobRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05group\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12#\n\x06record\x18\x04 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x12\n\njson_value\x18\x05 \x01(\x08\x12\x17\n\x0fidempotency_key\x18\x06 \x01(\t\"t\n\x0e\x41\x64\x64JobResponse\x12\x12\n\x05\x61\x64\x64\x65\x64\x18\x01 \x01(\x08H\x00\x88\x01\x01\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x13\n\x06offset\x18\x03 \x01(\x03H\x02\x88\x01\x01\x42\x08\n\x06_addedB\x0c\n\n_partitionB\t\n\x07_offset\"\xbe\x01\n\x0eScheduleConfig\x12\x13\n\x0binterval_ms\x18\x01 \x01(\x03\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12+\n\x0cmissed_ticks\x18\x04 \x01(\x0e\x32\x15.kelda.v1.MissedTicks\x12\x10\n\x08grace_ms\x18\x05 \x01(\x03\x12#\n\x06record\x18\x06 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12\x12\n\njson_value\x18\x07 \x01(\x08\"J\n\x0fScheduleCreator\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\x0e\n\x06groups\x18\x02 \x03(\t\x12\x14\n\x0c\x63\x65rtificates\x18\x03 \x03(\t\"\xd3\x02\n\x08Schedule\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12(\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x18.kelda.v1.ScheduleConfig\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12*\n\x07\x63reator\x18\x05 \x01(\x0b\x32\x19.kelda.v1.ScheduleCreator\x12\x1e\n\x11next_tick_time_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1e\n\x11last_tick_time_ms\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x1e\n\x11last_skip_time_ms\x18\x08 \x01(\x03H\x02\x88\x01\x01\x12\x11\n\tjob_count\x18\t \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\n \x01(\tB\x14\n\x12_next_tick_time_msB\x14\n\x12_last_tick_time_msB\x14\n\x12_last_skip_time_ms\"\xd5\x01\n\x12PutScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12(\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x18.kelda.v1.ScheduleConfig\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x15\n\rif_not_exists\x18\x05 \x01(\x08\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\x12*\n\x07\x63reator\x18\x07 \x01(\x0b\x32\x19.kelda.v1.ScheduleCreatorB\t\n\x07_paused\"L\n\x13PutScheduleResponse\x12$\n\x08schedule\x18\x01 \x01(\x0b\x32\x12.kelda.v1.Schedule\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\"L\n\x14ListSchedulesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"W\n\x15ListSchedulesResponse\x12%\n\tschedules\x18\x01 \x03(\x0b\x32\x12.kelda.v1.Schedule\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"C\n\x14PauseScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06resume\x18\x03 \x01(\x08\"=\n\x15PauseScheduleResponse\x12$\n\x08schedule\x18\x01 \x01(\x0b\x32\x12.kelda.v1.Schedule\"4\n\x15\x44\x65leteScheduleRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x18\n\x16\x44\x65leteScheduleResponse*q\n\x0bMissedTicks\x12\x1c\n\x18MISSED_TICKS_UNSPECIFIED\x10\x00\x12\x17\n\x13MISSED_TICKS_LATEST\x10\x01\x12\x14\n\x10MISSED_TICKS_ALL\x10\x02\x12\x15\n\x11MISSED_TICKS_SKIP\x10\x03\x32\x93\x03\n\nJobService\x12;\n\x06\x41\x64\x64Job\x12\x17.kelda.v1.AddJobRequest\x1a\x18.kelda.v1.AddJobResponse\x12J\n\x0bPutSchedule\x12\x1c.kelda.v1.PutScheduleRequest\x1a\x1d.kelda.v1.PutScheduleResponse\x12U\n\rListSchedules\x12\x1e.kelda.v1.ListSchedulesRequest\x1a\x1f.kelda.v1.ListSchedulesResponse\"\x03\x90\x02\x01\x12P\n\rPauseSchedule\x12\x1e.kelda.v1.PauseScheduleRequest\x1a\x1f.kelda.v1.PauseScheduleResponse\x12S\n\x0e\x44\x65leteSchedule\x12\x1f.kelda.v1.DeleteScheduleRequest\x1a .kelda.v1.DeleteScheduleResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,8 +35,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
   _globals['_JOBSERVICE'].methods_by_name['ListSchedules']._loaded_options = None
   _globals['_JOBSERVICE'].methods_by_name['ListSchedules']._serialized_options = b'\220\002\001'
-  _globals['_MISSEDTICKS']._serialized_start=1593
-  _globals['_MISSEDTICKS']._serialized_end=1706
+  _globals['_MISSEDTICKS']._serialized_start=1615
+  _globals['_MISSEDTICKS']._serialized_end=1728
   _globals['_ADDJOBREQUEST']._serialized_start=64
   _globals['_ADDJOBREQUEST']._serialized_end=211
   _globals['_ADDJOBRESPONSE']._serialized_start=213
@@ -44,25 +44,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SCHEDULECONFIG']._serialized_start=332
   _globals['_SCHEDULECONFIG']._serialized_end=522
   _globals['_SCHEDULECREATOR']._serialized_start=524
-  _globals['_SCHEDULECREATOR']._serialized_end=576
-  _globals['_SCHEDULE']._serialized_start=579
-  _globals['_SCHEDULE']._serialized_end=918
-  _globals['_PUTSCHEDULEREQUEST']._serialized_start=921
-  _globals['_PUTSCHEDULEREQUEST']._serialized_end=1134
-  _globals['_PUTSCHEDULERESPONSE']._serialized_start=1136
-  _globals['_PUTSCHEDULERESPONSE']._serialized_end=1212
-  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1214
-  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1290
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1292
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1379
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=1381
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=1448
-  _globals['_PAUSESCHEDULERESPONSE']._serialized_start=1450
-  _globals['_PAUSESCHEDULERESPONSE']._serialized_end=1511
-  _globals['_DELETESCHEDULEREQUEST']._serialized_start=1513
-  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1565
-  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1567
-  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1591
-  _globals['_JOBSERVICE']._serialized_start=1709
-  _globals['_JOBSERVICE']._serialized_end=2112
+  _globals['_SCHEDULECREATOR']._serialized_end=598
+  _globals['_SCHEDULE']._serialized_start=601
+  _globals['_SCHEDULE']._serialized_end=940
+  _globals['_PUTSCHEDULEREQUEST']._serialized_start=943
+  _globals['_PUTSCHEDULEREQUEST']._serialized_end=1156
+  _globals['_PUTSCHEDULERESPONSE']._serialized_start=1158
+  _globals['_PUTSCHEDULERESPONSE']._serialized_end=1234
+  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1236
+  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1312
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1314
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1401
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=1403
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=1470
+  _globals['_PAUSESCHEDULERESPONSE']._serialized_start=1472
+  _globals['_PAUSESCHEDULERESPONSE']._serialized_end=1533
+  _globals['_DELETESCHEDULEREQUEST']._serialized_start=1535
+  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1587
+  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1589
+  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1613
+  _globals['_JOBSERVICE']._serialized_start=1731
+  _globals['_JOBSERVICE']._serialized_end=2134
 # @@protoc_insertion_point(module_scope)

@@ -150,6 +150,8 @@ class ScheduleConfig(_message.Message):
     """It ticks at each multiple of this time since the Unix epoch. From 1 second to 366 days."""
     cron: _builtins.str
     """Five fields from the minute to the day of the week, six with the second in front, or a name such as "@daily". At most 256 bytes.
+    The forms of Quartz and AWS MUST name their days of the week, and allow every year. "@every 15m" and "rate(15 minutes)" tick
+    as interval_ms does, and take no time zone but UTC.
 
     A time of day without a wildcard or a step ticks once when daylight saving time changes: right after a skipped hour, and in the
     first pass of a repeated one. Other expressions tick whenever the local clock matches.
@@ -195,21 +197,27 @@ class ScheduleCreator(_message.Message):
 
     PRINCIPAL_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    CERTIFICATES_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
     """Its principal."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The groups of principals that its credentials named."""
 
+    @_builtins.property
+    def certificates(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Opaque ids of its client certificate and the intermediate CAs. Ticks fail while one is revoked. Shown only with the groups."""
+
     def __init__(
         self,
         *,
         principal: _builtins.str = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
+        certificates: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "principal", b"principal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "groups", b"groups", "principal", b"principal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -37,6 +37,8 @@ class _AcksEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Acks.ValueType],
     ACKS_NONE: _Acks.ValueType  # 2
     """The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
     take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
+    While a transaction has a lock in the partition, or half of the node's memory for produces is in use,
+    the ack may wait for the commit.
     """
 
 class Acks(_Acks, metaclass=_AcksEnumTypeWrapper):
@@ -51,6 +53,8 @@ minority, and a power failure everywhere.
 ACKS_NONE: Acks.ValueType  # 2
 """The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
 take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
+While a transaction has a lock in the partition, or half of the node's memory for produces is in use,
+the ack may wait for the commit.
 """
 Global___Acks: _TypeAlias = Acks  # noqa: Y015
 

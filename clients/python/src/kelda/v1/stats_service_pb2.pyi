@@ -393,7 +393,7 @@ class TopicStats(_message.Message):
     produced_records: _builtins.int
     """Records that it has ever taken: the sum of its end offsets."""
     produced_bytes: _builtins.int
-    """Their payload bytes."""
+    """Their payload bytes, and those of aborted transactions."""
     group_count: _builtins.int
     """Number of consumer groups that read it, and that the caller may describe."""
     @_builtins.property

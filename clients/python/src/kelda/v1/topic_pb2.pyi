@@ -241,7 +241,9 @@ class TopicConfig(_message.Message):
     is -1, and an update that turns both off keeps that value.
     """
     retention_bytes: _builtins.int
-    """The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit."""
+    """The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit.
+    Records of aborted transactions count too.
+    """
     record_bytes_max: _builtins.int
     """Largest record, at most the broker's limit. Default 1 MiB."""
     batch_bytes_max: _builtins.int

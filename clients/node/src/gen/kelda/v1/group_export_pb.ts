@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group_export.proto.
  */
 export const file_kelda_v1_group_export: GenFile = /*@__PURE__*/
-  fileDesc("ChtrZWxkYS92MS9ncm91cF9leHBvcnQucHJvdG8SCGtlbGRhLnYxIpkFCgtHcm91cEV4cG9ydBINCgVncm91cBgBIAEoCRIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgEIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEhYKDmFkZGVkX3ByZWZpeGVzGAUgAygJEiUKBmNvbmZpZxgGIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEigKBnBhdXNlZBgHIAEoDjIYLmtlbGRhLnYxLlRocm90dGxlUmVhc29uEhQKDHNraXBfZGFtYWdlZBgIIAEoCBINCgVlcG9jaBgJIAEoBBIQCghsZWFzZV9pZBgKIAEoBBIlCgZjb3VudHMYCyABKAsyFS5rZWxkYS52MS5Hcm91cENvdW50cxIvCgpwYXJ0aXRpb25zGAwgAygLMhsua2VsZGEudjEuRXhwb3J0ZWRQYXJ0aXRpb24SHAoUZGVhZF9sZXR0ZXJfdG9waWNfaWQYDSABKAQSIgoaZGVhZF9sZXR0ZXJfY3JlYXRlX3RpbWVfbXMYAiABKAMSJwoIcmVkcml2ZW4YDiADKAsyFS5rZWxkYS52MS5PZmZzZXRSYW5nZRIOCgZmaWx0ZXIYDyABKAkSKgoJY29uc3VtZXJzGBAgAygLMhcua2VsZGEudjEuUXVldWVDb25zdW1lchIQCghkZWNsYXJlZBgRIAMoCRIgChNrYWZrYV9wcm90b2NvbF90eXBlGBIgASgJSACIAQESLQoKcHJpb3JpdGllcxgWIAEoCzIZLmtlbGRhLnYxLlF1ZXVlUHJpb3JpdGllcxIXCg9rZXlfaW50ZXJ2YWxfbXMYFyABKAVCFgoUX2thZmthX3Byb3RvY29sX3R5cGUiVgoNUXVldWVDb25zdW1lchIRCglwcmluY2lwYWwYASABKAkSDgoGZ3JvdXBzGAIgAygJEg4KBnRvcGljcxgDIAMoCRISCgpvbmx5X2Nob3NlGAQgASgIIqIDChFFeHBvcnRlZFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSEwoGb2Zmc2V0GAQgASgDSACIAQESEAoIbWV0YWRhdGEYBSABKAkSFAoMbG9zdF9yZWNvcmRzGAYgASgDEhwKD2xvc3RfZW5kX29mZnNldBgHIAEoA0gBiAEBEhoKEmRhbWFnZWRfZW5kX29mZnNldBgIIAEoAxIWCg5oaXN0b3J5X29mZnNldBgJIAEoAxIpCgdlbmRpbmdzGAogAygLMhgua2VsZGEudjEuRXhwb3J0ZWRFbmRpbmcSKQoHcmVjb3JkcxgLIAMoCzIYLmtlbGRhLnYxLkV4cG9ydGVkUmVjb3JkEiAKE3Jlc3RvcmVkX2VuZF9vZmZzZXQYDCABKANIAogBARIbChNmaWx0ZXJlZF9lbmRfb2Zmc2V0GA0gASgDQgkKB19vZmZzZXRCEgoQX2xvc3RfZW5kX29mZnNldEIWChRfcmVzdG9yZWRfZW5kX29mZnNldCJgCg5FeHBvcnRlZEVuZGluZxIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAxIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlIqsDCg5FeHBvcnRlZFJlY29yZBIOCgZvZmZzZXQYASABKAMSJAoFc3RhdGUYAiABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIVCghrZXlfaGFzaBgDIAEoBkgAiAEBEhIKCnNpemVfYnl0ZXMYBCABKA0SEwoLZHVlX3RpbWVfbXMYBSABKAMSDgoGdHRsX21zGAYgASgDEhAKCGF0dGVtcHRzGAcgASgNEhUKDXJldHJ5X3RpbWVfbXMYCCABKAMSHQoQd2FpdF9lbmRfdGltZV9tcxgJIAEoA0gBiAEBEi0KCmxhc3RfY2F1c2UYCiABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2USEAoIaXNvbGF0ZWQYCyABKAgSKgoGcmVhc29uGAwgASgOMhoua2VsZGEudjEuRGVhZExldHRlclJlYXNvbhIOCgZkZXRhaWwYDSABKAkSGgoNbGV0dGVyX29mZnNldBgOIAEoA0gCiAEBQgsKCV9rZXlfaGFzaEITChFfd2FpdF9lbmRfdGltZV9tc0IQCg5fbGV0dGVyX29mZnNldEJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_group_service, file_kelda_v1_record]);
+  fileDesc("ChtrZWxkYS92MS9ncm91cF9leHBvcnQucHJvdG8SCGtlbGRhLnYxIpkFCgtHcm91cEV4cG9ydBINCgVncm91cBgBIAEoCRIhCgRtb2RlGAMgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgEIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEhYKDmFkZGVkX3ByZWZpeGVzGAUgAygJEiUKBmNvbmZpZxgGIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEigKBnBhdXNlZBgHIAEoDjIYLmtlbGRhLnYxLlRocm90dGxlUmVhc29uEhQKDHNraXBfZGFtYWdlZBgIIAEoCBINCgVlcG9jaBgJIAEoBBIQCghsZWFzZV9pZBgKIAEoBBIlCgZjb3VudHMYCyABKAsyFS5rZWxkYS52MS5Hcm91cENvdW50cxIvCgpwYXJ0aXRpb25zGAwgAygLMhsua2VsZGEudjEuRXhwb3J0ZWRQYXJ0aXRpb24SHAoUZGVhZF9sZXR0ZXJfdG9waWNfaWQYDSABKAQSIgoaZGVhZF9sZXR0ZXJfY3JlYXRlX3RpbWVfbXMYAiABKAMSJwoIcmVkcml2ZW4YDiADKAsyFS5rZWxkYS52MS5PZmZzZXRSYW5nZRIOCgZmaWx0ZXIYDyABKAkSKgoJY29uc3VtZXJzGBAgAygLMhcua2VsZGEudjEuUXVldWVDb25zdW1lchIQCghkZWNsYXJlZBgRIAMoCRIgChNrYWZrYV9wcm90b2NvbF90eXBlGBIgASgJSACIAQESLQoKcHJpb3JpdGllcxgWIAEoCzIZLmtlbGRhLnYxLlF1ZXVlUHJpb3JpdGllcxIXCg9rZXlfaW50ZXJ2YWxfbXMYFyABKAVCFgoUX2thZmthX3Byb3RvY29sX3R5cGUiVgoNUXVldWVDb25zdW1lchIRCglwcmluY2lwYWwYASABKAkSDgoGZ3JvdXBzGAIgAygJEg4KBnRvcGljcxgDIAMoCRISCgpvbmx5X2Nob3NlGAQgASgIItQDChFFeHBvcnRlZFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSEwoGb2Zmc2V0GAQgASgDSACIAQESEAoIbWV0YWRhdGEYBSABKAkSFAoMbG9zdF9yZWNvcmRzGAYgASgDEhwKD2xvc3RfZW5kX29mZnNldBgHIAEoA0gBiAEBEhoKEmRhbWFnZWRfZW5kX29mZnNldBgIIAEoAxIWCg5oaXN0b3J5X29mZnNldBgJIAEoAxIpCgdlbmRpbmdzGAogAygLMhgua2VsZGEudjEuRXhwb3J0ZWRFbmRpbmcSKQoHcmVjb3JkcxgLIAMoCzIYLmtlbGRhLnYxLkV4cG9ydGVkUmVjb3JkEiAKE3Jlc3RvcmVkX2VuZF9vZmZzZXQYDCABKANIAogBARIbChNmaWx0ZXJlZF9lbmRfb2Zmc2V0GA0gASgDEjAKC3VuaXF1ZV9qb2JzGA4gAygLMhsua2VsZGEudjEuRXhwb3J0ZWRVbmlxdWVKb2JCCQoHX29mZnNldEISChBfbG9zdF9lbmRfb2Zmc2V0QhYKFF9yZXN0b3JlZF9lbmRfb2Zmc2V0IjUKEUV4cG9ydGVkVW5pcXVlSm9iEg4KBm9mZnNldBgBIAEoAxIQCghrZXlfaGFzaBgCIAEoDCJgCg5FeHBvcnRlZEVuZGluZxIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAxIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlIqsDCg5FeHBvcnRlZFJlY29yZBIOCgZvZmZzZXQYASABKAMSJAoFc3RhdGUYAiABKA4yFS5rZWxkYS52MS5SZWNvcmRTdGF0ZRIVCghrZXlfaGFzaBgDIAEoBkgAiAEBEhIKCnNpemVfYnl0ZXMYBCABKA0SEwoLZHVlX3RpbWVfbXMYBSABKAMSDgoGdHRsX21zGAYgASgDEhAKCGF0dGVtcHRzGAcgASgNEhUKDXJldHJ5X3RpbWVfbXMYCCABKAMSHQoQd2FpdF9lbmRfdGltZV9tcxgJIAEoA0gBiAEBEi0KCmxhc3RfY2F1c2UYCiABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2USEAoIaXNvbGF0ZWQYCyABKAgSKgoGcmVhc29uGAwgASgOMhoua2VsZGEudjEuRGVhZExldHRlclJlYXNvbhIOCgZkZXRhaWwYDSABKAkSGgoNbGV0dGVyX29mZnNldBgOIAEoA0gCiAEBQgsKCV9rZXlfaGFzaEITChFfd2FpdF9lbmRfdGltZV9tc0IQCg5fbGV0dGVyX29mZnNldEJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_group_service, file_kelda_v1_record]);
 
 /**
  * A page of the state of a consumer group, without members and leases. Backups store these messages, so every later version
@@ -314,6 +314,14 @@ export type ExportedPartition = Message<"kelda.v1.ExportedPartition"> & {
    * @generated from field: int64 filtered_end_offset = 13;
    */
   filteredEndOffset: bigint;
+
+  /**
+   * The jobs that hold a unique key, in any order, also those that the queue has not read. An import ignores them until all nodes
+   * are upgraded.
+   *
+   * @generated from field: repeated kelda.v1.ExportedUniqueJob unique_jobs = 14;
+   */
+  uniqueJobs: ExportedUniqueJob[];
 };
 
 /**
@@ -322,6 +330,34 @@ export type ExportedPartition = Message<"kelda.v1.ExportedPartition"> & {
  */
 export const ExportedPartitionSchema: GenMessage<ExportedPartition> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group_export, 2);
+
+/**
+ * An unsettled job that holds its unique key.
+ *
+ * @generated from message kelda.v1.ExportedUniqueJob
+ */
+export type ExportedUniqueJob = Message<"kelda.v1.ExportedUniqueJob"> & {
+  /**
+   * Offset.
+   *
+   * @generated from field: int64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * SHA-256 of AddJobRequest.unique_key: 32 bytes.
+   *
+   * @generated from field: bytes key_hash = 2;
+   */
+  keyHash: Uint8Array;
+};
+
+/**
+ * Describes the message kelda.v1.ExportedUniqueJob.
+ * Use `create(ExportedUniqueJobSchema)` to create a new message.
+ */
+export const ExportedUniqueJobSchema: GenMessage<ExportedUniqueJob> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_export, 3);
 
 /**
  * Records that ended in the same way.
@@ -356,7 +392,7 @@ export type ExportedEnding = Message<"kelda.v1.ExportedEnding"> & {
  * Use `create(ExportedEndingSchema)` to create a new message.
  */
 export const ExportedEndingSchema: GenMessage<ExportedEnding> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_export, 3);
+  messageDesc(file_kelda_v1_group_export, 4);
 
 /**
  * An unsettled record of a queue.
@@ -469,5 +505,5 @@ export type ExportedRecord = Message<"kelda.v1.ExportedRecord"> & {
  * Use `create(ExportedRecordSchema)` to create a new message.
  */
 export const ExportedRecordSchema: GenMessage<ExportedRecord> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_group_export, 4);
+  messageDesc(file_kelda_v1_group_export, 5);
 

@@ -422,7 +422,7 @@ export type TopicStats = Message<"kelda.v1.TopicStats"> & {
   producedRecords: bigint;
 
   /**
-   * Their payload bytes.
+   * Their payload bytes, and those of aborted transactions.
    *
    * @generated from field: int64 produced_bytes = 7;
    */

@@ -161,6 +161,7 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
 
   /**
    * The oldest records of a partition may be deleted while it has more bytes than this. Default -1: no limit.
+   * Records of aborted transactions count too.
    *
    * @generated from field: optional int64 retention_bytes = 2;
    */
