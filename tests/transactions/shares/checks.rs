@@ -116,7 +116,8 @@ async fn open_and_aborted_stages_count_in_retention_bytes() {
         let created = node.topics().create_topic(request).await.unwrap();
         let topic = created.into_inner().topic.unwrap();
         node.produce_values(name, &["old"]).await;
-        let share = Share::new(&topic, 1, record(&"x".repeat(1 << 20)), false);
+        let largest = record(&"x".repeat((1 << 20) - 4));
+        let share = Share::new(&topic, 1, largest, false);
         share.stage(&node).await.unwrap();
         share
     };
