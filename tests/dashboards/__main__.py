@@ -46,6 +46,13 @@ def healthy_load(stack):
     stack.holds("no alert reports a fault before it is caused", f"absent({faults})")
 
 
+def tier(stack: Stack) -> None:
+    stack.run("topic", "create", "history", "--partitions=1", "--replication-factor=3", "--tiered", "--local-retention=2s")
+    stack.start_load("history")
+    stack.holds("all nodes use the tier", "sum(kelda_tier_usable) == 3", "kelda_tier_stored_bytes > 0")
+    stack.holds("a sound tier does not alert", f"absent({alerts('TierUploadsBehind|TierDamaged')[0]})")
+
+
 def losses(stack: Stack) -> None:
     """The consumer group `stopped` reads one record, and falls behind."""
     stack.holds("no record is at risk yet", f"absent({alerts('GroupRecordsLost|GroupNearRetention')[0]})")
@@ -108,7 +115,7 @@ def check_rules(stack):
             require(f"## {name}\n" in runbook, f"docs/run/alerts.md has no section on {name}")
             require(f"- alertname: {name}\n" in cases, f"{name} has no case in which it fires")
     # These are absent by now if the faults have left a partition without a leader.
-    measured = ("kelda_group_lag", "kelda_group_retention", "kelda_group_waiting")
+    measured = ("kelda_group_lag", "kelda_group_retention", "kelda_group_waiting", "kelda_tier_")
     needed = {f"last_over_time({it}[1h])" if it.startswith(measured) else it for it in needed}
     stack.holds(f"all {len(rules)} rules run, and their {len(needed)} selectors find series", *needed)
 
@@ -126,6 +133,7 @@ def main():
         promtool("check", "config", "--syntax-only", SHIPPED / "prometheus-secure.yml")
         promtool("test", "rules", *CASES)
         healthy_load(stack)
+        tier(stack)
         losses(stack)
         faults(stack)
         panels.check(stack, since)

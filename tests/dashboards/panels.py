@@ -12,7 +12,7 @@ VALUES = {"job": "kelda", "instance": "node1", "topic": "orders", "group": "work
 # Queries of these metrics must return numbers, but the load and the faults need not raise them above 0.
 MAY_BE_ZERO = re.compile(
     "kelda_(budget_|clock_skew|closed_replicas|gossip_announcements|otlp_exported|peer_throttled|shed|storage_reusable)"
-    "|kelda_group_(expired|rebalances)|kelda_(compaction_|key_calls|key_index_used)"
+    "|kelda_group_(expired|rebalances)|kelda_(compaction_|key_calls|key_index_used)|kelda_tier_(damaged|request_failures|upload_lag)"
 )
 
 
@@ -64,7 +64,8 @@ def has_data(stack, since, query, legend):
 def check(stack, since):
     """Every query must have had data at some time after `since`."""
     paths = sorted((SHIPPED / "grafana/dashboards").glob("*.json"))
-    require({path.stem for path in paths} >= {"clients", "groups", "idle", "node", "overview", "topic"}, "a dashboard is missing")
+    expected = {"clients", "groups", "idle", "node", "overview", "tier", "topic"}
+    require({path.stem for path in paths} >= expected, "a dashboard is missing")
     for path in paths:
         dashboard = json.loads(path.read_text())
         require(dashboard["uid"] == f"kelda-{path.stem}", f"{path.name}: links need the uid kelda-{path.stem}")

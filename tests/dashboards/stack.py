@@ -77,6 +77,7 @@ class Stack:
 
     def __init__(self, kelda, work):
         self.kelda, self.work = kelda, work
+        (work / "tier").mkdir()
         self.port = free_ports()
         self.processes, self.nodes = [], {}
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("KELDA_", "OTEL_"))}
@@ -107,6 +108,7 @@ class Stack:
             f"--port={self.port + n}", f"--cluster-port={self.port + 3 + n}", f"--kafka-port={self.port + 7 + n}",
             "--bootstrap-expect=3", "--seeds=" + ",".join(self.address(3 + other) for other in NODES),
             f"--free-floor-bytes={floor}", "--quotas=topic/limited:records-in=3", f"--otlp-endpoint=http://{self.address(7)}",
+            f"--tier={self.work / 'tier'}",
         )
 
     def kill_node(self, n):

@@ -108,6 +108,34 @@ groups:
           summary: "{{ $labels.instance }} takes no records because its disk is full."
           runbook: docs/run/alerts.md#keldadiskfull
 
+      - alert: KeldaTierUploadsBehind
+        expr: |
+          kelda_tier_upload_lag_seconds > 600
+          or (kelda_tier_upload_lag_seconds > 30 and kelda_tier_pending_bytes > 0.1 * instance:kelda_storage_headroom:bytes)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The uploads of {{ $labels.instance }} to the tier are behind."
+          runbook: docs/run/alerts.md#keldatieruploadsbehind
+
+      - alert: KeldaTierFailing
+        expr: |
+          kelda_tier_usable == 0
+          or sum without (operation) (rate(kelda_tier_request_failures_total[2m]))
+            > 0.25 * sum without (operation) (rate(kelda_tier_request_duration_seconds_count[2m]))
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the tier."
+          runbook: docs/run/alerts.md#keldatierfailing
+
+      - alert: KeldaTierDamaged
+        expr: increase(kelda_tier_damaged_reads_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met a missing or damaged object in the tier."
+          runbook: docs/run/alerts.md#keldatierdamaged
+
       - alert: KeldaCompactionNeedsSpace
         expr: instance:kelda_storage_headroom:bytes < 2 * kelda_compaction_largest_replica_bytes
         for: 5m

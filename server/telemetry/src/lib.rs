@@ -28,6 +28,7 @@ mod table_metrics;
 #[cfg(feature = "testing")]
 mod testing;
 mod thread;
+mod tier_metrics;
 mod topic_metrics;
 mod trace;
 pub mod trace_context;
@@ -50,5 +51,6 @@ pub use scrub_metrics::ScrubMetrics;
 pub use stream_trace::StreamTrace;
 pub use table_metrics::TableMetrics;
 pub use thread::{Thread, on_each_worker};
+pub use tier_metrics::{TierMetrics, TierUsage};
 pub use topic_metrics::{Direction, TopicMetrics};
 pub use trace::{LINKS_MAX, Span, SpanKind, Trace, Within};

@@ -21,7 +21,7 @@ use prometheus::{Registry, TextEncoder};
 
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
-    ScheduleMetrics, TableMetrics, TopicMetrics, Trace, Traffic, clock,
+    ScheduleMetrics, TableMetrics, TierMetrics, TopicMetrics, Trace, Traffic, clock,
     history::{NODE_COUNTS, NodeHistory, Past, Sharded},
     instruments::DURATION_BOUNDS,
     logging, network,
@@ -59,6 +59,7 @@ pub struct Metrics {
     topics: Arc<TopicMetrics>,
     groups: GroupMetrics,
     tables: TableMetrics,
+    tier: TierMetrics,
     schedules: ScheduleMetrics,
     log: LogMetrics,
     limits: LimitMetrics,
@@ -137,6 +138,7 @@ impl Metrics {
             topics: TopicMetrics::new(&instruments, named_max.topics),
             groups: GroupMetrics::new(&instruments, named_max.groups),
             tables: TableMetrics::new(&instruments),
+            tier: TierMetrics::new(&instruments),
             schedules: ScheduleMetrics::new(&instruments),
             log: LogMetrics::new(&instruments),
             limits: LimitMetrics::new(&instruments),
@@ -247,6 +249,11 @@ impl Metrics {
     /// Compaction, the key index and the calls about keys.
     pub fn tables(&self) -> &TableMetrics {
         &self.tables
+    }
+
+    /// Tiered storage.
+    pub fn tier(&self) -> &TierMetrics {
+        &self.tier
     }
 
     /// Those of schedules.

@@ -34,6 +34,8 @@ const SHOWN_ONCE_USED: [&str; 15] = [
 const CLUSTERS_ONLY: &str = "only in clusters |";
 /// The same for a node without TLS and authentication.
 const SECURE_ONLY: &str = "only with security |";
+/// The same for a node without `--tier`.
+const TIER_ONLY: &str = "only with a tier |";
 
 /// Names and types of the metrics on the page.
 fn shown(page: &str) -> BTreeMap<&str, &str> {
@@ -45,9 +47,10 @@ fn shown(page: &str) -> BTreeMap<&str, &str> {
 
 /// Names and types of the metrics in the tables of the document that a single node shows.
 fn documented(document: &str) -> BTreeMap<&str, &str> {
+    let marks = [CLUSTERS_ONLY, SECURE_ONLY, TIER_ONLY];
     let rows = document
         .lines()
-        .filter(|line| !line.ends_with(CLUSTERS_ONLY) && !line.ends_with(SECURE_ONLY));
+        .filter(|line| !marks.iter().any(|mark| line.ends_with(*mark)));
     rows.filter_map(|row| {
         let mut cells = row.strip_prefix("| `")?.split(" | ");
         let name = cells.next()?.strip_suffix('`')?;
