@@ -46,6 +46,18 @@ kafka:
   # Where clients reach a pod, as host:port; it may contain $(POD_NAME). Empty: the pod's name in the service NAME-nodes.
   advertisedAddress: ""
 
+# Tiered storage; see docs/run/tiering.md.
+tier:
+  # Such as s3://bucket/prefix.
+  location: ""
+  # An existing secret whose entries become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  secret: ""
+  # Instead of a bucket: an existing claim with the access mode ReadWriteMany.
+  claim: ""
+
+# An existing service account for the pods, such as one with a role for the tier's bucket.
+serviceAccountName: ""
+
 # Threads that serve connections, and as many that run partitions. Raise it with the CPU request.
 workers: 2
 # No CPU limit: throttling delays heartbeats, which causes elections.

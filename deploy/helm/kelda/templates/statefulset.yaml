@@ -6,6 +6,13 @@
 {{- if and (not (.Values.kafka).enabled) (or (.Values.kafka).autoCreate (.Values.kafka).advertisedAddress) -}}
 {{- fail "the values under kafka have no effect without kafka.enabled=true" -}}
 {{- end -}}
+{{- $tier := .Values.tier | default dict -}}
+{{- if and $tier.location $tier.claim -}}
+{{- fail "set tier.location or tier.claim, not both" -}}
+{{- end -}}
+{{- if and $tier.secret (not $tier.location) -}}
+{{- fail "tier.secret has no effect without tier.location" -}}
+{{- end -}}
 {{- $scheme := include "kelda.scrapesWithTLS" . | empty | ternary dict (dict "prometheus.io/scheme" "https") -}}
 # The nodes. They need your image and a secret with their keys; see docs/run/kubernetes.md.
 apiVersion: apps/v1
@@ -63,7 +70,9 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      {{- if $security.kubernetes.enabled }}
+      {{- if .Values.serviceAccountName }}
+      serviceAccountName: {{ quote .Values.serviceAccountName }}
+      {{- else if $security.kubernetes.enabled }}
       serviceAccountName: {{ $name }}
       {{- end }}
       automountServiceAccountToken: {{ $security.kubernetes.enabled }}
@@ -136,6 +145,9 @@ spec:
             - --kafka-auto-create
             {{- end }}
             {{- end }}
+            {{- if or $tier.location $tier.claim }}
+            - {{ print "--tier=" ($tier.location | default "/mnt/tier") | quote }}
+            {{- end }}
             {{- with .Values.extraArgs }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -160,6 +172,10 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with $tier.secret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           ports:
             - {name: client, containerPort: 8080, protocol: TCP}
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
@@ -208,7 +224,15 @@ spec:
             - {name: gossip, mountPath: /etc/kelda, readOnly: true}
             {{- end }}
             - {name: tmp, mountPath: /tmp}
+            {{- if $tier.claim }}
+            - {name: tier, mountPath: /mnt/tier}
+            {{- end }}
       volumes:
+        {{- with $tier.claim }}
+        - name: tier
+          persistentVolumeClaim:
+            claimName: {{ quote . }}
+        {{- end }}
         {{- if $security.enabled }}
         {{- include "kelda.securityVolumes" . | nindent 8 }}
         {{- else }}
