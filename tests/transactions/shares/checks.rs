@@ -123,6 +123,8 @@ async fn open_and_aborted_stages_count_in_retention_bytes() {
     };
     stage_in("queue", true).await;
     let result = transact(&node.channel, appending([append("queue", 0, &["v"])])).await;
+    let message = result.as_ref().unwrap_err().message();
+    assert!(message.contains("of open transactions"), "{message}");
     refused(result, ErrorReason::BacklogFull);
 
     stage_in("log", false).await.discard(&node).await;

@@ -29,15 +29,23 @@ pub(crate) fn is_filling(log: &Log, limit_bytes: u64) -> bool {
 }
 
 fn bytes(log: &Log) -> u64 {
-    let (view, start_bytes) = (log.raft_group.view(), log.backlog.locked().start_bytes);
     // A publish cannot be refused, so a stage takes its room at once.
-    let staged = view.stages.bytes;
+    log.raft_group.view().stages.bytes + unsettled_bytes(log)
+}
+
+/// Whether open transactions have most of a backlog that would not be full without them.
+fn is_mostly_staged(log: &Log, limit_bytes: u64) -> bool {
+    unsettled_bytes(log) < limit_bytes.min(log.raft_group.view().stages.bytes)
+}
+
+fn unsettled_bytes(log: &Log) -> u64 {
+    let (view, start_bytes) = (log.raft_group.view(), log.backlog.locked().start_bytes);
     if view.log_start == view.end {
-        return staged;
+        return 0;
     }
     // A replica that is behind delays the purge, and must not stop the producers.
     let stored = log.raft_group.stored_bytes();
-    staged + stored.min(view.end_bytes.saturating_sub(start_bytes))
+    stored.min(view.end_bytes.saturating_sub(start_bytes))
 }
 
 impl BacklogGate {
@@ -74,6 +82,7 @@ impl BacklogGate {
                 .checked
                 .is_some_and(|it| it.elapsed() < FRESH);
             if is_fresh || timeout_at(deadline, checked).await.is_err() {
+                let is_staged = is_mostly_staged(log, limit_bytes);
                 let mut backlog = log.backlog.locked();
                 if !is_fresh {
                     // The produces behind this one must not wait as long each.
@@ -83,8 +92,9 @@ impl BacklogGate {
                     topic: log.topic.clone(),
                     partition: log.number,
                     limit_bytes,
-                    group: backlog.group.clone(),
+                    group: backlog.group.clone().filter(|_| !is_staged),
                     is_held,
+                    is_staged,
                 });
             }
         }
@@ -92,8 +102,9 @@ impl BacklogGate {
 }
 
 /// The cause and the advice of [`Error::BacklogFull`].
-pub(crate) fn backlog_advice(group: Option<&str>, is_held: bool) -> String {
+pub(crate) fn backlog_advice(group: Option<&str>, is_held: bool, is_staged: bool) -> String {
     match group {
+        _ if is_staged => "with the records of open transactions: commit or abort them".to_owned(),
         _ if is_held => "while a restore holds its retention: run kelda topic release".to_owned(),
         Some(group) => {
             format!("of unsettled records: let consumer group {group} catch up, delete it")

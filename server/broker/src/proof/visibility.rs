@@ -108,6 +108,7 @@ impl Visibility {
             group: None,
             // Only then does the advice not name the consumer group. Its name may be cut off, and no name has a space.
             is_held: !backlog_full.message().contains(" consumer group "),
+            is_staged: false,
         })
     }
 }
