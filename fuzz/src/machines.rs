@@ -2,7 +2,7 @@
 
 use kelda_machine::catalog::{Catalog, TopicRange};
 use kelda_machine::consumer_group::{ConsumerGroup, Defaults, Found, Now, PartitionId, summary};
-use kelda_machine::partition::Partition;
+use kelda_machine::partition::{Partition, tier::Verdict};
 use kelda_machine::table::Table;
 use kelda_proto::internal::v1::partition_command::Command;
 use kelda_proto::internal::v1::{
@@ -57,6 +57,11 @@ pub fn partition_machine(input: &[u8]) {
             effects
         );
         assert_eq!(late, partition);
+
+        let sweep = before.sweep(0);
+        for object in partition.tier_objects() {
+            assert_ne!(sweep.judge(&object.into()), Verdict::Delete);
+        }
     }
 }
 

@@ -45,6 +45,7 @@ impl Partition {
         let pass_count = self.compaction().map_or(0, |it| it.pass_count);
         let log_start = self.state.log_start_offset;
         let is_valid = pass_count.checked_add(1) == Some(start.number)
+            && self.state.tier.is_none()
             && start.end_offset > log_start
             && (base.end_offset..=self.state.next_offset).contains(&start.end_offset)
             && (0..=base.end_offset).contains(&start.tombstones_before);

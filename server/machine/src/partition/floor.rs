@@ -6,6 +6,8 @@
 //! ```
 //!
 //! A stage holds the index as a base does: while it is open, and until its published records are before the offset.
+//!
+//! The local start of a tiered partition does not count here. Each replica passes it as `superseded` after it has checked its store.
 
 use kelda_proto::internal::v1::compaction_state::Base;
 use kelda_types::{LogIndex, Offset};
@@ -32,8 +34,8 @@ impl Partition {
     /// A replica may purge its applied entries up to any position that [is at most](LogPosition::is_at_most) this one. The
     /// result says nothing about entries that are applied later.
     ///
-    /// `superseded` is what the replica knows beyond this state, from a snapshot or its leader: committed entries have trimmed
-    /// or replaced all records before that position.
+    /// `superseded` is what the replica knows beyond this state, from a snapshot, its leader or its store: committed entries have
+    /// trimmed, replaced or uploaded all records before that position.
     pub fn keep_from(&self, superseded: LogPosition) -> LogPosition {
         let bases = self.base().into_iter().chain(self.pass());
         let needed = bases.filter(|base| is_current(base, superseded));
@@ -50,9 +52,12 @@ impl Partition {
 
     /// The oldest offset that such a replica can serve. It is the log start again once the replica has caught up.
     pub fn readable_from(&self, superseded: LogPosition) -> Offset {
+        let kept = self.keep_from(superseded).offset;
         match self.base() {
             Some(base) if is_current(base, superseded) => self.log_start(),
-            _ => self.keep_from(superseded).offset,
+            // A snapshot is older than the commands that describe its last records.
+            _ if kept <= self.upload_from() => self.log_start(),
+            _ => kept,
         }
     }
 }

@@ -18,6 +18,7 @@ mod outcome;
 pub mod record_sequences;
 pub mod shedding;
 pub mod stages;
+pub mod tier;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use kelda_proto::internal::v1::partition_command::{Append, Command};
 use kelda_proto::internal::v1::partition_state::Fall;
 use kelda_proto::internal::v1::{
     BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionStamp,
-    SessionState,
+    SessionState, TierObject,
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
@@ -49,6 +50,7 @@ pub struct Partition {
     sessions: Sessions,
     keys: Keys,
     stages: Stages,
+    objects: Vec<TierObject>,
 }
 
 impl Partition {
@@ -95,6 +97,7 @@ impl Partition {
             sessions,
             keys: Keys::default(),
             stages: Stages::default(),
+            objects: Vec::new(),
         })
     }
 
@@ -105,6 +108,7 @@ impl Partition {
     pub fn from_snapshot(snapshot: PartitionSnapshot) -> Result<Self, Invalid> {
         Self::restore(snapshot.state.unwrap_or_default(), snapshot.sessions)?
             .with_idempotency_keys(snapshot.idempotency_keys)?
+            .with_tier_objects(snapshot.tier_objects)?
             .with_stages(snapshot.stages)
     }
 
@@ -116,10 +120,11 @@ impl Partition {
             sessions: self.sessions.iter().map(session).collect(),
             idempotency_keys: self.keys.iter().map(|(key, it)| it.stored(key)).collect(),
             stages: self.stages.rows().collect(),
+            tier_objects: self.objects.clone(),
         }
     }
 
-    /// Returns the state without the sessions, the idempotency keys and the stages.
+    /// Returns the state without the sessions, the idempotency keys, the stages and the descriptions of objects.
     pub fn state(&self) -> PartitionState {
         self.state.clone()
     }
@@ -234,6 +239,7 @@ impl Partition {
                 carry_row: self.carry(index, carry, part_bytes),
                 ..Effects::default()
             },
+            Some(Command::Tier(command)) => self.apply_tier(command),
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Effects::default(),
             None => Effects::default(),
@@ -457,6 +463,7 @@ impl Partition {
         }
         Effects {
             log_start_moved: self.state.log_start_offset != before,
+            tier_rows: self.trim_objects(),
             ..Effects::default()
         }
     }

@@ -20,6 +20,8 @@ pub struct Effects {
     pub key_rows: Vec<idempotency::Row>,
     /// Rows of transactions, to be written in this order.
     pub stage_rows: Vec<idempotency::Row>,
+    /// Rows that describe objects, to be written in this order.
+    pub tier_rows: Vec<idempotency::Row>,
     /// Where an accepted carry is.
     pub carry_row: Option<CarryRow>,
     /// Whether the log's start is another one than before.

@@ -68,6 +68,7 @@ impl Trial {
             sessions: full.sessions.clone(),
             keys: kept.chain(last).collect(),
             stages: full.stages.clone(),
+            objects: full.objects.clone(),
         };
         Self {
             lean: start.clone(),

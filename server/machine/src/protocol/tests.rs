@@ -13,11 +13,12 @@ use super::schema::{Item, PATH_IN};
 use super::*;
 
 /// The files whose messages are stored.
-const STORED: [&str; 4] = [
+const STORED: [&str; 5] = [
     "kelda/internal/v1/catalog.proto",
     "kelda/internal/v1/group.proto",
     "kelda/internal/v1/partition.proto",
     "kelda/internal/v1/storage.proto",
+    "kelda/internal/v1/tier.proto",
 ];
 
 /// The checksum of the lines of each version that is final. Stored data and older nodes depend on them, so no line may come, go or

@@ -17,6 +17,17 @@ impl Partition {
         held.into_iter().chain(self.stages.open.first_index()).min()
     }
 
+    /// Joins the holds of records that only a lagging replica has in its log. Otherwise the uploaded history would use up all
+    /// holds, and a sixteenth of it could stay on the disk.
+    pub(in crate::partition) fn join_holds_before(&mut self, offset: u64) {
+        let Some(holds) = self.state.staging.as_mut().map(|it| &mut it.holds) else {
+            return;
+        };
+        while holds.get(1).is_some_and(|it| it.end_offset <= offset) {
+            join(holds, 1);
+        }
+    }
+
     /// Adds the hold of the stage that was published last.
     pub(super) fn hold(&mut self, mut hold: Hold) {
         let start = self.keep_from(LogPosition::default()).offset;
@@ -30,9 +41,14 @@ impl Partition {
         if holds.len() > HOLDS_MAX
             && let Some(at) = (1..holds.len()).min_by_key(span)
         {
-            let later = holds.remove(at);
-            let joined = &mut holds[at - 1];
-            (joined.end_offset, joined.end_bytes) = (later.end_offset, later.end_bytes);
+            join(holds, at);
         }
     }
+}
+
+/// Joins a hold with the one before it.
+fn join(holds: &mut Vec<Hold>, at: usize) {
+    let later = holds.remove(at);
+    let joined = &mut holds[at - 1];
+    (joined.end_offset, joined.end_bytes) = (later.end_offset, later.end_bytes);
 }
