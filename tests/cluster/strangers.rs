@@ -96,7 +96,7 @@ fn messages_with(term: u64, node: u64, index: u64) -> Vec<Message> {
             previous: None,
             entries: Vec::new(),
             commit: last,
-            log_start_offset: 0,
+            ..Default::default()
         }),
         Message::Snapshot(SnapshotRequest {
             vote: leader,

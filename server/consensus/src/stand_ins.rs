@@ -140,7 +140,7 @@ impl StandIns {
         let (blank, is_exact) = self.blank(index, last).await?;
         // Of an applied entry, openraft wants only the id.
         let is_applied = index < self.unapplied.start;
-        // Storage has a second head of each unapplied entry with records, so this one takes no offsets: at worst a trim or a pass is lost.
+        // Storage has a second head of each unapplied entry with records, so this one takes no offsets: at worst a trim, a pass or an upload is lost.
         // With learners, it may have made them voters. After a read error that passes, a new replica would apply it.
         let is_dispensable = self.has_records
             && damage.damage() != Some(storage::Damage::Unreadable)

@@ -10,6 +10,7 @@ pub(super) mod leaving;
 pub(super) mod life;
 mod published;
 pub(super) mod recovery;
+mod tier;
 mod unapplied;
 
 use std::{

@@ -47,7 +47,7 @@ impl PartitionGroup {
         let rows: Vec<_> = sources.iter().copied().flatten().collect();
         let first_kept = self.machine.superseded().index;
         if let Some(row) = rows.iter().rfind(|row| row.index < first_kept) {
-            // Nobody purges a stage before a committed trim or base has replaced its records.
+            // Nobody purges a stage before a committed trim, base or segment has replaced its records.
             let (end, mut views) = (row.end_offset(), self.watch());
             self.machine.hide_before(end);
             let hiding = views.wait_for(|view| view.keep_from.offset >= end);

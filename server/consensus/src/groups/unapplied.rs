@@ -5,8 +5,9 @@
 use bytes::Bytes;
 use kelda_proto::internal::v1::{
     PartitionCommand, PartitionState,
-    partition_command::Command::{Append, StartPass},
+    partition_command::Command::{Append, StartPass, Tier},
     raft_request::AppendRequest,
+    tier_command::Action,
 };
 use kelda_storage::{Applied, RaftGroupState, RaftGroupStore};
 use kelda_types::LogIndex;
@@ -55,7 +56,7 @@ pub(super) async fn take(
     let end = encode::whole::<PartitionState>(&applied.machine, "partition state")?.next_offset;
     let commands = entries.into_iter().filter_map(command);
     let (indexes, commands): (Vec<_>, Vec<_>) =
-        commands.filter(|(_, it)| !compacts_beyond(it, end)).unzip();
+        commands.filter(|(_, it)| !copies_beyond(it, end)).unzip();
     Ok(commands
         .into_iter()
         .map(|it| repoint(it, &indexes, to))
@@ -77,10 +78,18 @@ fn repoint(mut command: Command, indexes: &[u64], to: LogIndex) -> Command {
     command
 }
 
-/// Such a pass would keep the moved records at their old offsets too. Without its start, its carries are ignored.
-fn compacts_beyond(command: &Command, end: i64) -> bool {
+/// Such a pass or segment would keep the moved records at their old offsets too. Without it, its carries or pages are ignored.
+fn copies_beyond(command: &Command, end: i64) -> bool {
     let decoded = PartitionCommand::decode(&*command.header).map(|it| it.command);
-    matches!(decoded, Ok(Some(StartPass(start))) if start.end_offset > end)
+    match decoded {
+        Ok(Some(StartPass(start))) => start.end_offset > end,
+        Ok(Some(Tier(tier))) => match tier.action {
+            Some(Action::AddSegment(it)) => it.end_offset > end.cast_unsigned(),
+            Some(Action::SkipLost(it)) => it.end_offset > end.cast_unsigned(),
+            _ => false,
+        },
+        _ => false,
+    }
 }
 
 async fn read(store: &RaftGroupStore, from: LogIndex) -> Result<Vec<RaftEntry>, OpenError> {

@@ -43,12 +43,13 @@ impl Inbox {
             }
             request::Message::Append(append) => {
                 let log_start = Offset(append.log_start_offset);
+                let local_start = Offset(append.local_start_offset);
                 let mut append = wire::from_append_request(append, known)?;
                 traces.give_to(&mut append.entries);
                 speaks_for_itself(from, append.vote.leader_id().node_id)?;
                 self.losses.check_append(groups, seat, &append).await?;
                 if !groups.takes_entries(seat, &append) {
-                    return follow_without_room(seat, append, log_start).await;
+                    return follow_without_room(seat, append, log_start, local_start).await;
                 }
                 let answer = follow(seat, append).await?;
                 Ok(wire::append_response(&answer))
@@ -132,6 +133,7 @@ async fn follow_without_room(
     seat: &Seat,
     mut append: AppendEntriesRequest<TypeConfig>,
     log_start: Offset,
+    local_start: Offset,
 ) -> Result<response::Message, Refusal> {
     append.entries.clear();
     let answer = follow(seat, append).await?;
@@ -141,6 +143,7 @@ async fn follow_without_room(
     }
     if let Some(partition) = &seat.partition {
         partition.hide_before(log_start);
+        partition.note_leader_local_start(local_start);
     }
     Ok(NO_ROOM)
 }

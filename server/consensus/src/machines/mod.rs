@@ -7,6 +7,7 @@ mod catalog;
 mod counter;
 mod partition;
 mod partition_rows;
+mod partition_view;
 mod retention_point;
 mod saved_states;
 mod table;
@@ -21,8 +22,8 @@ use kelda_types::LogIndex;
 
 pub(super) use catalog::CatalogMachine;
 pub use catalog::CatalogView;
-pub use partition::PartitionView;
 pub(super) use partition::{Extent, PartitionMachine};
+pub use partition_view::PartitionView;
 pub(super) use retention_point::RetentionPoint;
 pub use table::TableGroup;
 

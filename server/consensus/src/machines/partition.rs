@@ -8,7 +8,7 @@ use std::sync::{
 use bytes::Bytes;
 use kelda_machine::{
     compaction::{self, CarryRows},
-    partition::{LogPosition, Partition, stages::StageCounts},
+    partition::{LogPosition, Partition},
 };
 use kelda_proto::internal::v1 as stored;
 use kelda_storage::{Applied, RaftGroupState};
@@ -19,6 +19,7 @@ use tokio::sync::{Notify, watch};
 use super::{
     Home, Machine, RetentionPoint,
     partition_rows::{saved_partition, saved_rows},
+    partition_view::{PartitionView, view_of},
     retention_point::position_after,
     saved_states::SavedStates,
 };
@@ -29,29 +30,6 @@ use crate::{
     session_memory::SessionShare,
     shedding::Shedding,
 };
-
-/// What readers may see of a partition: `[log_start, end)`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionView {
-    /// Oldest offset. A replica that catches up may lack the base: then it is later than on the leader, and falls afterwards.
-    pub log_start: Offset,
-    /// The replicated log start. `log_start` exceeds it while this replica lacks records.
-    pub trimmed_before: Offset,
-    /// Offset behind the newest committed record.
-    pub end: Offset,
-    /// See [`Partition::end_bytes`].
-    pub end_bytes: u64,
-    /// Append time of the newest batch.
-    pub append_time_ms: i64,
-    /// See [`Partition::keep_from`]. The records before its offset are in the base.
-    pub keep_from: LogPosition,
-    /// See [`Partition::carried_bytes`].
-    pub carried_bytes: u64,
-    /// The offset after the newest tombstone that compaction has dropped; 0 without a base.
-    pub tombstone_horizon: Offset,
-    /// Its open transactions.
-    pub stages: StageCounts,
-}
 
 /// All that decides up to where a partition's log is to be deleted. As long as it is the same, so is the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +55,8 @@ pub(crate) struct PartitionMachine {
     partition: Mutex<Partition>,
     /// See [`Partition::keep_from`]. It changes only while `partition` is locked.
     superseded: Mutex<LogPosition>,
+    /// The highest local start that a leader has sent while this replica had no room for its entries.
+    leader_local_start: AtomicU64,
     carries: Mutex<CarryRows>,
     retention_point: Mutex<RetentionPoint>,
     saved: Mutex<SavedStates>,
@@ -110,6 +90,7 @@ impl PartitionMachine {
             opened_with,
             partition: Mutex::new(partition),
             superseded: Mutex::default(),
+            leader_local_start: AtomicU64::default(),
             carries: Mutex::default(),
             saved: Mutex::default(),
             start_bytes: retention_point.end_bytes.into(),
@@ -223,8 +204,18 @@ impl PartitionMachine {
         (!self.may_purge(point)).then_some(point.offset)
     }
 
-    /// Takes records out of sight for a trim or a base that is committed, but not applied here yet. The replicated state stays as
-    /// it is.
+    pub(crate) fn note_leader_local_start(&self, offset: Offset) {
+        self.leader_local_start.fetch_max(offset.0, Relaxed);
+    }
+
+    /// The highest committed local start that this replica knows, within its own records.
+    pub(crate) fn releasable(&self) -> Offset {
+        let (view, told) = (self.view(), self.leader_local_start.load(Relaxed));
+        view.tier.local_start.max(Offset(told).min(view.end))
+    }
+
+    /// Gives up the records before an offset for a trim, a base or a local start that is committed, but perhaps not applied here
+    /// yet. The replicated state stays as it is.
     pub(crate) fn hide_before(&self, offset: Offset) {
         let (partition, mut superseded) = (self.partition(), self.superseded.locked());
         superseded.offset = superseded.offset.max(offset.min(self.view().end));
@@ -282,21 +273,6 @@ fn needs_no_entry(partition: &Partition, newest: Option<&LogId>) -> bool {
         .is_at_most(partition.keep_from(LogPosition::default()))
 }
 
-fn view_of(partition: &Partition, superseded: LogPosition) -> PartitionView {
-    let base = partition.compaction().and_then(|it| it.base);
-    PartitionView {
-        log_start: partition.readable_from(superseded),
-        trimmed_before: partition.log_start(),
-        end: partition.next_offset(),
-        end_bytes: partition.end_bytes(),
-        append_time_ms: partition.append_time_ms(),
-        keep_from: partition.keep_from(superseded),
-        carried_bytes: partition.carried_bytes(),
-        tombstone_horizon: Offset(base.map_or(0, |it| it.tombstone_horizon.cast_unsigned())),
-        stages: partition.stage_counts(),
-    }
-}
-
 impl Machine for Arc<PartitionMachine> {
     fn restore(
         home: &Home,
@@ -324,8 +300,11 @@ impl Machine for Arc<PartitionMachine> {
         *machine.saved.locked() = saved;
         if is_half_installed || at.map(|id| id.index) <= state.purged.map(|id| id.index.0) {
             *machine.superseded.locked() = position;
-            machine.publish();
+        } else if state.purged.is_some() {
+            // A purge has passed damage, so the snapshot does not tell which uploaded records are gone.
+            machine.superseded.locked().offset = machine.opened_with.tier.local_start;
         }
+        machine.publish();
         Ok(machine)
     }
 
@@ -350,6 +329,7 @@ impl Machine for Arc<PartitionMachine> {
         applied.rows.extend(effects.rows);
         applied.state_rows.extend(effects.key_rows);
         applied.state_rows.extend(effects.stage_rows);
+        applied.state_rows.extend(effects.tier_rows);
         let forgotten = effects.sessions.iter().filter(|(_, state)| state.is_none());
         self.sessions.forgot(forgotten.count() as u64);
         let sessions = effects.sessions.into_iter();
@@ -432,14 +412,15 @@ impl Machine for Arc<PartitionMachine> {
         let mut current = self.partition();
         let old = std::mem::replace(&mut *current, partition);
         let gone = old.idempotency_rows().chain(old.stage_rows());
-        let gone = gone.map(|(key, _)| (key, None));
+        let gone = gone.chain(old.tier_rows()).map(|(key, _)| (key, None));
         applied.state_rows.extend(
             gone.chain(current.idempotency_rows())
-                .chain(current.stage_rows()),
+                .chain(current.stage_rows())
+                .chain(current.tier_rows()),
         );
         self.carries.locked().clear(&mut applied.state_rows);
         self.note_purge(at.copied(), current.end_bytes());
-        // Its sender has trimmed or compacted all these records.
+        // Its sender has trimmed, compacted or uploaded all these records.
         *self.superseded.locked() = point.position();
         self.set_view(view_of(&current, point.position()));
         self.set_point(&mut self.retention_point(), point);

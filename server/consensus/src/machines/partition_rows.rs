@@ -2,7 +2,7 @@
 
 use kelda_machine::{
     compaction,
-    partition::{Partition, idempotency, stages},
+    partition::{Partition, idempotency, stages, tier},
 };
 use kelda_proto::internal::v1 as stored;
 use kelda_storage::RaftGroupState;
@@ -33,6 +33,7 @@ pub(super) fn saved_partition(
         idempotency::ROW_PREFIX,
         compaction::ROW_PREFIX,
         stages::ROW_PREFIX,
+        tier::ROW_PREFIX,
     ];
     let sessions = state
         .state_rows
@@ -45,7 +46,9 @@ pub(super) fn saved_partition(
         .collect::<Result<Vec<_>, Invalid>>()?;
     let keys = saved_rows(state, idempotency::ROW_PREFIX, "idempotency key")?;
     let stages = saved_rows(state, stages::ROW_PREFIX, "stage")?;
+    let objects = saved_rows(state, tier::ROW_PREFIX, "description of an object")?;
     Partition::restore(partition, sessions)
         .and_then(|it| it.with_idempotency_keys(keys)?.with_stages(stages))
+        .and_then(|it| it.with_tier_objects(objects))
         .map_err(|_| invalid())
 }

@@ -19,7 +19,7 @@ pub(super) const KEY_PREFIX: &[u8] = &[0xff];
 const DISTANCE_MIN: u64 = 256 << 10;
 /// and this part of the log, so that their number grows with the logarithm of its size,
 const LOG_PART: u64 = 32;
-/// and so many times the memory of the sessions, idempotency keys and stages, so that saving costs producers nothing.
+/// and so many times the memory of the state rows that each of them copies, so that saving costs producers nothing.
 const SESSIONS_FACTOR: u64 = 512;
 /// No state is saved while those of the partition take so much memory.
 const BYTES_MAX: usize = 4 << 20;
@@ -79,8 +79,10 @@ impl SavedStates {
             .state_rows
             .extend(self.obsolete.drain(..).map(|key| (key, None)));
         let since = |bytes| partition.end_bytes().saturating_sub(bytes);
-        let row_bytes =
-            partition.session_bytes() + partition.idempotency_bytes() + partition.stage_bytes();
+        let row_bytes = partition.session_bytes()
+            + partition.idempotency_bytes()
+            + partition.stage_bytes()
+            + partition.tier_row_bytes();
         let distance = DISTANCE_MIN
             .max(since(start_bytes) / LOG_PART)
             .max(row_bytes * SESSIONS_FACTOR);

@@ -194,11 +194,10 @@ impl Way {
             Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
             Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
         };
+        let view = self.partition.as_ref().map(|it| it.view());
         let message = request::Message::Append(request::AppendRequest {
-            log_start_offset: self
-                .partition
-                .as_ref()
-                .map_or(0, |it| it.view().log_start.0),
+            log_start_offset: view.map_or(0, |it| it.trimmed_before.0),
+            local_start_offset: view.map_or(0, |it| it.tier.local_start.0),
             ..wire::append_request(append)
         });
         let (spans, known) = (self.spans(append), Known::of(&append.vote));

@@ -153,7 +153,9 @@ impl PartitionGroup {
         if !now.is_urgent && entries < keys / KEYS_PER_ENTRY && remainder <= keys * BYTES_PER_KEY {
             return Ok(());
         }
-        if now.view.log_start == now.view.end && machine.advance(self.newest_state().await?) {
+        let has_no_record = now.view.log_start == now.view.end
+            || keep_from.offset.min(now.view.tier.uploaded_end) == now.view.end;
+        if has_no_record && machine.advance(self.newest_state().await?) {
             return Ok(());
         }
         let retained = now.view.end_bytes.saturating_sub(trimmed.bytes);

@@ -5,8 +5,10 @@ use kelda_machine::{
     catalog::Catalog, compaction::Source, partition::stages::StepEntry, protocol::PROTOCOL,
 };
 use kelda_proto::internal::v1::{
-    BatchHeader, CatalogState, IdempotencyStamp, StageGuard, TransactionId,
+    BatchHeader, CatalogState, IdempotencyStamp, StageGuard, TierCommand, TierObject,
+    TransactionId,
     partition_command::{Append, Carry, Command as Kind, StartPass, Trim},
+    tier_command::Action,
 };
 use kelda_storage::{Config, Hooks, Part, Storage};
 use kelda_types::RaftGroupId;
@@ -376,4 +378,60 @@ async fn a_replica_that_lacks_a_stage_hides_its_records_and_is_not_damaged() {
     assert_eq!(partition.view().log_start, Offset(2));
     assert_eq!(read(&partition, 2, 100).await, [2]);
     assert!(partition.store().damage().is_none());
+}
+
+/// Commits a segment of the first records, and a local start at its end.
+async fn upload(partition: &PartitionGroup, end_offset: u64) -> TierObject {
+    let segment = TierObject {
+        end_offset,
+        ..TierObject::default()
+    };
+    for action in [
+        Action::AddSegment(segment),
+        Action::LocalStartOffset(end_offset),
+    ] {
+        let action = Some(action);
+        propose(partition, Kind::Tier(TierCommand { action }), Vec::new()).await;
+    }
+    segment
+}
+
+#[tokio::test]
+async fn uploaded_records_are_purged_only_after_their_release_and_stay_visible() {
+    let groups = groups_of_this_protocol();
+    let founders = [groups.node()];
+    let open = || groups.open_partition(RaftGroupId(1), &founders);
+    let partition = open().await.expect("opened");
+    for _ in 0..3 {
+        append(&partition).await;
+    }
+    partition.release_before(Offset(3));
+    let segment = upload(&partition, 2).await;
+    assert!(!partition.purge().await.expect("looked"));
+    partition.release_before(Offset(3));
+    assert!(partition.purge().await.expect("purged"));
+    partition.group().stop().await;
+
+    let partition = open().await.expect("opened");
+    assert_eq!(partition.machine().point_ahead(), None);
+    assert_eq!(partition.stored_bytes(), 1);
+    let cold = [0, 1, 2].map(|it| partition.view().is_cold(Offset(it)));
+    assert_eq!(cold, [true, true, false]);
+    assert_eq!(partition.tier_object_from(Offset(1)), Some(segment));
+}
+
+#[tokio::test]
+async fn a_full_follower_hides_released_records_until_it_has_their_descriptions() {
+    let groups = groups_of_this_protocol();
+    let founders = [groups.node()];
+    let opened = groups.open_partition(RaftGroupId(1), &founders).await;
+    let partition = opened.expect("opened");
+    append(&partition).await;
+    partition.machine().note_leader_local_start(Offset(1));
+    assert!(!partition.purge().await.expect("looked"));
+    partition.release_before(partition.releasable());
+    assert!(partition.purge().await.expect("purged"));
+    assert_eq!(partition.view().log_start, Offset(1));
+    upload(&partition, 1).await;
+    assert_eq!(partition.view().log_start, Offset(0));
 }

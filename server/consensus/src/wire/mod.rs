@@ -117,6 +117,7 @@ pub(super) fn append_request(append: &AppendEntriesRequest<TypeConfig>) -> reque
         entries: append.entries.iter().map(replicated).collect(),
         commit: log_id(append.leader_commit.as_ref()),
         log_start_offset: 0,
+        local_start_offset: 0,
     }
 }
 

@@ -3,11 +3,13 @@
 use kelda_machine::access::{GRANTS_BYTES_MAX, GRANTS_MAX, TOKENS_BYTES_MAX, TOKENS_MAX};
 use kelda_machine::catalog::{
     ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, CLUSTER_SCHEMA_BYTES_MAX, Catalog,
-    DELETIONS_BYTES_MAX, NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
+    DELETED_TIERED_TOPICS_MAX, DELETIONS_BYTES_MAX, NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX,
+    REPLICAS_MAX, TOPICS_MAX,
 };
 use kelda_machine::partition::stages::{
     LOCKED_KEYS_MAX, RECEIPTS_MAX, STAGED_BATCHES_MAX, STAGES_MAX,
 };
+use kelda_machine::partition::tier::OBJECTS_MAX;
 use kelda_machine::protocol::PROTOCOL;
 use kelda_machine::recovery::RECOVERIES_MAX;
 use kelda_machine::table::{self, Table};
@@ -16,7 +18,7 @@ use kelda_proto::{
         CatalogNode, CatalogPartition, CatalogState, CatalogTopic, IdempotencyStamp,
         IdempotencyState, MachineKind, PartitionRecovery, PartitionSnapshot, RaftRequest,
         RecentAppend, SessionState, Snapshot, StageRow, StagedPart, TableRow, TableWrite,
-        TopicGrowth, TransactionId, raft_request, stage_row,
+        TierObject, TopicGrowth, TransactionId, raft_request, stage_row,
     },
     limits::{
         PARTITION_IDEMPOTENCY_KEYS_MAX, PARTITION_SESSIONS_MAX, SESSION_ID_BYTES_MAX,
@@ -96,6 +98,7 @@ fn topic(number: usize) -> CatalogTopic {
             })
             .collect(),
         longer_keys_end_ms: i64::MAX,
+        tier_id: id,
         machine: MachineKind::Log.into(),
         restore: Some(TopicRestore {
             state: 3,
@@ -159,6 +162,7 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
         descriptor_sets: Vec::new(),
         deletions: Vec::new(),
         forgotten_deletion_ms: i64::MAX,
+        tier: None,
         access_version: COUNTER_MAX - 1,
         next_node_id: COUNTER_MAX,
         next_topic_id: COUNTER_MAX,
@@ -174,7 +178,8 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     let deletions = vec![0; 2 * DELETIONS_BYTES_MAX];
     // The broker's four topics may come on top of the limits.
     let own = vec![0; 16 << 10];
-    assert_fits([full.state().encode_to_vec(), schemas, deletions, own].concat());
+    let tier = vec![0; 10 * DELETED_TIERED_TOPICS_MAX + 32 * NODES_MAX];
+    assert_fits([full.state().encode_to_vec(), schemas, deletions, own, tier].concat());
 }
 
 #[test]
@@ -192,6 +197,21 @@ fn a_full_table_fits_into_a_message_to_a_node_that_is_far_behind() {
     full.apply(&write(table::BYTES_MAX - full.bytes())).unwrap();
     assert_fits(full.snapshot().encode_to_vec());
 }
+
+const LONGEST_DESCRIPTION: TierObject = TierObject {
+    start_offset: u64::MAX,
+    end_offset: u64::MAX,
+    generation: u64::MAX,
+    bytes: u64::MAX,
+    start_bytes: u64::MAX,
+    end_bytes: u64::MAX,
+    crc32c: 1,
+    index_bytes: u32::MAX,
+    segment_count: u32::MAX,
+    first_append_time_ms: -1,
+    append_time_ms: -1,
+    max_timestamp_ms: -1,
+};
 
 #[test]
 fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
@@ -253,6 +273,7 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         sessions: (0..PARTITION_SESSIONS_MAX).map(named).collect(),
         idempotency_keys: vec![key; PARTITION_IDEMPOTENCY_KEYS_MAX as usize],
         stages: vec![staged; STAGES_MAX + STAGED_BATCHES_MAX + RECEIPTS_MAX],
+        tier_objects: vec![LONGEST_DESCRIPTION; OBJECTS_MAX],
     };
     assert_fits(full.encode_to_vec());
 }
