@@ -26,6 +26,7 @@ use crate::{
     compaction,
     disk::Random,
     node::Life,
+    tiering,
     world::World,
 };
 
@@ -263,6 +264,7 @@ impl Reader {
 }
 
 /// A batch that was read.
+#[derive(Clone)]
 pub(crate) struct Stored {
     pub(crate) offsets: Range<Offset>,
     /// A line for each value.
@@ -283,6 +285,7 @@ pub(crate) async fn read(
     bytes_max: usize,
 ) -> Result<Vec<Stored>, Error> {
     let mut batches = compaction::read_base(partition, offsets.clone(), bytes_max).await?;
+    batches.extend(tiering::read_cold(world, partition, offsets.clone()));
     if batches.iter().map(|it| it.text.len()).sum::<usize>() >= bytes_max {
         return Ok(batches);
     }

@@ -120,6 +120,17 @@ fn staged_records_outlast_purges_and_snapshots_and_show_only_when_published() {
     );
 }
 
+#[test]
+fn uploaded_records_stay_readable_through_purges_and_snapshots() {
+    let outcomes = Vec::from_iter((1..=6).map(|seed| holds(seed, Faults::Tiering)));
+    assert!(outcomes.iter().all(|it| it.counts.uploads > 0));
+    assert!(
+        outcomes
+            .iter()
+            .any(|it| it.counts.purges > 0 && it.counts.publishes > 0)
+    );
+}
+
 /// Seeds within which a planted mistake must be found.
 const SEEDS: u64 = 40;
 

@@ -21,7 +21,7 @@ use tokio::{task::AbortHandle, time::sleep};
 use crate::{
     compaction,
     disk::{Disk, Fault, Random},
-    healing, keeper, watching,
+    healing, keeper, tiering, watching,
     world::{World, locked},
 };
 
@@ -264,7 +264,9 @@ async fn live(world: Arc<World>, life: Arc<Life>) {
                 Arc::clone(&life),
                 open.clone(),
             ));
-            if world.compacts() {
+            if world.tiers() {
+                tokio::spawn(tiering::tier(Arc::clone(&world), Arc::clone(&life), open));
+            } else if world.compacts() {
                 tokio::spawn(compaction::compact(
                     Arc::clone(&world),
                     Arc::clone(&life),

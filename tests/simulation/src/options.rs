@@ -40,6 +40,7 @@ impl Options {
                 ("--faults", "mixed") => faults = Faults::Mixed,
                 ("--faults", "compaction") => faults = Faults::Compaction,
                 ("--faults", "transactions") => faults = Faults::Transactions,
+                ("--faults", "tiering") => faults = Faults::Tiering,
                 ("--faults", "power") => faults = Faults::Power,
                 ("--faults", "sync") => faults = Faults::Sync,
                 ("--faults", "busy") => faults = Faults::Busy,

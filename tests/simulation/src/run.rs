@@ -125,7 +125,7 @@ async fn life_of_a_cluster(world: &Arc<World>) {
         | Faults::Rows
         | Faults::Storm => (3, 3),
         Faults::Large => (large::NODES, 3),
-        Faults::Mixed | Faults::Compaction | Faults::Transactions => [
+        Faults::Mixed | Faults::Compaction | Faults::Transactions | Faults::Tiering => [
             (1, 1),
             (3, 3),
             (3, 3),

@@ -24,6 +24,8 @@ pub(crate) enum Faults {
     Compaction,
     /// The same, while transactions are open. Half of the runs compact.
     Transactions,
+    /// The same, while old records move to a bucket. Half of the runs have transactions.
+    Tiering,
     /// Power cuts of all nodes at once.
     Power,
     /// Syncs that fail, each with a restart on the same page cache, and a power cut soon after.
@@ -110,7 +112,9 @@ impl Schedule {
                     return storm::strike(&self.world).await;
                 }
                 Faults::Large => return large::strike(&self.world).await,
-                Faults::Mixed | Faults::Compaction | Faults::Transactions => self.something().await,
+                Faults::Mixed | Faults::Compaction | Faults::Transactions | Faults::Tiering => {
+                    self.something().await
+                }
             }
         }
     }

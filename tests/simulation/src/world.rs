@@ -19,6 +19,7 @@ use crate::{
     rows,
     schedule::Faults,
     starved::Turns,
+    tiering::Bucket,
     trace::Trace,
 };
 
@@ -50,6 +51,8 @@ pub(crate) struct Counts {
     pub(crate) passes: u64,
     /// Stages that were published.
     pub(crate) publishes: u64,
+    /// Segments that were uploaded.
+    pub(crate) uploads: u64,
     /// Rows that were damaged.
     pub(crate) damaged_rows: u64,
     /// Replicas whose volumes were ruined.
@@ -111,6 +114,7 @@ pub(crate) struct World {
     /// When nodes get time.
     pub(crate) turns: Turns,
     pub(crate) recorder: Recorder,
+    pub(crate) bucket: Mutex<Bucket>,
     machines: Mutex<BTreeMap<NodeId, Machine>>,
     replicas: Mutex<BTreeSet<NodeId>>,
     invariants: Mutex<Invariants>,
@@ -138,7 +142,7 @@ impl World {
             seed,
             plan,
             retains: match plan.faults {
-                Faults::Mixed | Faults::Compaction => random(1 << 55).chance(20),
+                Faults::Mixed | Faults::Compaction | Faults::Tiering => random(1 << 55).chance(20),
                 Faults::Transactions => random(1 << 55).chance(60),
                 _ => false,
             },
@@ -146,6 +150,7 @@ impl World {
             turns,
             trace,
             recorder: Recorder::default(),
+            bucket: Mutex::default(),
             machines: Mutex::default(),
             replicas: Mutex::default(),
             invariants: Mutex::default(),
@@ -162,12 +167,16 @@ impl World {
     }
 
     pub(crate) fn transacts(&self) -> bool {
-        self.plan.faults == Faults::Transactions
+        self.plan.faults == Faults::Transactions || self.tiers() && !self.seed.is_multiple_of(2)
     }
 
-    /// Whether some records are in other entries than those that gave them their offsets. That needs protocol version 3.
+    pub(crate) fn tiers(&self) -> bool {
+        self.plan.faults == Faults::Tiering
+    }
+
+    /// Whether some records are elsewhere than in the entries that gave them their offsets. That needs protocol version 3.
     pub(crate) fn has_indirect_records(&self) -> bool {
-        self.compacts() || self.transacts()
+        self.compacts() || self.transacts() || self.tiers()
     }
 
     /// Whether logs lose their front, so that a late replica needs a snapshot.
