@@ -17,7 +17,7 @@ use kelda_storage::{Applied, Entry, EntryKind, Part, RaftGroupStore};
 use prost::Message as _;
 
 use crate::{
-    Batch, Error, Piece,
+    Batch, Error, Piece, Records,
     batch::MALFORMED,
     records::GAP_RECORDS,
     target::{SNAPSHOT_INDEX, Target, applied_state, entry_id},
@@ -30,6 +30,8 @@ pub(crate) struct PartitionCopy<'a> {
     log_start: u64,
     /// The offset after the last piece. Holes are written with the batch after them, whose time they get.
     end: u64,
+    /// The offsets before this one stay in the tier.
+    cold_end: u64,
     /// `None` until the first offset is known.
     log: Option<NewLog<'a>>,
 }
@@ -49,11 +51,24 @@ impl<'a> PartitionCopy<'a> {
             group,
             log_start,
             end: log_start,
+            cold_end: 0,
             log: None,
         }
     }
 
+    /// Takes over the objects of these records, before the first piece.
+    pub(crate) fn inherit(&mut self, records: &Records<'_>) -> Result<(), Error> {
+        if let Some(machine) = records.heir()? {
+            (self.cold_end, self.end) = (records.cold_end(), records.cold_end());
+            self.log = Some(NewLog::after(self.target, self.group, machine)?);
+        }
+        Ok(())
+    }
+
     pub(crate) fn write(&mut self, piece: Piece) -> Result<(), Error> {
+        if piece.end_offset() <= self.cold_end {
+            return Ok(());
+        }
         match piece {
             Piece::Hole(range) => self.end = range.end_offset,
             Piece::Batch(batch) => {
@@ -110,16 +125,21 @@ impl<'a> NewLog<'a> {
             log_start_offset: first_offset.cast_signed(),
             ..PartitionState::default()
         };
-        let machine = Partition::restore(state, [])?;
+        Self::after(target, group, Partition::restore(state, [])?)
+    }
+
+    fn after(target: &'a Target, group: u64, machine: Partition) -> Result<Self, Error> {
+        let log_start = machine.log_start().0;
+        let rows: Vec<_> = machine.tier_rows().collect();
         let mut log = Self {
             target,
-            store: target.begin_group(group, &machine.snapshot(), &machine.state(), Vec::new())?,
+            store: target.begin_group(group, &machine.snapshot(), &machine.state(), rows)?,
             machine,
             carries: CarryRows::default(),
             last_index: SNAPSHOT_INDEX,
         };
         // A node takes a leader's first entry for one without records, if it cannot read it.
-        log.trim(first_offset).map(|()| log)
+        log.trim(log_start).map(|()| log)
     }
 
     fn trim(&mut self, log_start: u64) -> Result<(), Error> {

@@ -49,6 +49,21 @@ pub enum Error {
         /// On its disk.
         free_bytes: u64,
     },
+    /// A topic has records in a tier, and none is given.
+    #[error(
+        "topic {0} is tiered: give the --tier of kelda serve, or --skip-tier to leave its objects unread"
+    )]
+    NeedsTier(String),
+    /// The store lacks the cluster's marker.
+    #[error(
+        "this is not the tier of that cluster, since its marker is missing: give the --tier of kelda serve, or --skip-tier to leave the objects unread"
+    )]
+    OtherTier,
+    /// The store refused a request, or did not answer.
+    #[error(
+        "cannot read the tier: {0}; try again, or give --skip-tier to leave the objects unread"
+    )]
+    TierFailed(String),
     /// The target has files.
     #[error("{} is not empty: give --to a new or empty directory", .0.display())]
     TargetNotEmpty(PathBuf),

@@ -24,6 +24,7 @@ mod staged;
 mod survey;
 mod table;
 mod target;
+mod tier;
 
 pub use batch::Batch;
 pub use error::Error;
@@ -33,3 +34,4 @@ pub use report::{
 };
 pub use source::Source;
 pub use survey::{check, salvage};
+pub use tier::Tier;

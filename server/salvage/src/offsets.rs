@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 
 use kelda_machine::{
-    partition::{Partition, idempotency, stages},
+    partition::{Partition, idempotency, stages, tier},
     times,
 };
 use kelda_proto::internal::v1::{
@@ -111,7 +111,11 @@ impl Walk {
                     it.with_idempotency_keys(state_rows(log, idempotency::ROW_PREFIX)?)
                         .ok()
                 })
-                .and_then(|it| it.with_stages(state_rows(log, stages::ROW_PREFIX)?).ok());
+                .and_then(|it| it.with_stages(state_rows(log, stages::ROW_PREFIX)?).ok())
+                .and_then(|it| {
+                    it.with_tier_objects(state_rows(log, tier::ROW_PREFIX)?)
+                        .ok()
+                });
         }
     }
 
@@ -318,7 +322,7 @@ impl Walk {
 }
 
 /// `None` if any is damaged.
-fn state_rows<M: Message + Default>(log: &Log<'_>, prefix: &[u8]) -> Option<Vec<M>> {
+pub(crate) fn state_rows<M: Message + Default>(log: &Log<'_>, prefix: &[u8]) -> Option<Vec<M>> {
     let rows = log.state.state_rows.iter();
     rows.filter(|(key, _)| key.starts_with(prefix))
         .map(|(_, row)| M::decode(row.clone()).ok())

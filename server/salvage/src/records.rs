@@ -1,4 +1,6 @@
 //! A partition as batches and holes, which cover its offsets from the log start on. Its base comes first.
+//!
+//! The purged records of a tiered partition are a hole in its log like any other, which the tier then fills.
 
 use std::collections::VecDeque;
 
@@ -6,7 +8,13 @@ use kelda_machine::partition::Partition;
 use kelda_proto::internal::v1::TransactionId;
 use kelda_storage::salvage::Log;
 
-use crate::{Batch, Cause, Error, OffsetRange, base::Base, offsets::Walk, staged::Staged};
+use crate::{
+    Batch, Cause, Error, OffsetRange,
+    base::Base,
+    offsets::Walk,
+    staged::Staged,
+    tier::{Folder, Listing, Uploaded},
+};
 
 /// Offsets that are left out after a log whose end is lost: a volume of the default size would need seven records in each byte.
 pub(crate) const GAP_RECORDS: u32 = 2_000_000_000;
@@ -15,6 +23,10 @@ pub(crate) const GAP_RECORDS: u32 = 2_000_000_000;
 pub struct Records<'a> {
     log: Log<'a>,
     pub(crate) base: Base,
+    uploaded: Option<Uploaded<'a>>,
+    uploaded_end: u64,
+    /// The tier is not asked for the records before this offset.
+    wanted_from: u64,
     walk: Walk,
     /// The batches of the walk's last step. An unplaced one has an offset that it lies below.
     found: VecDeque<(Option<u64>, Batch)>,
@@ -39,20 +51,36 @@ pub enum Piece {
     Hole(OffsetRange),
 }
 
+impl Piece {
+    pub(crate) fn end_offset(&self) -> u64 {
+        match self {
+            Self::Batch(batch) => batch.end_offset(),
+            Self::Hole(range) => range.end_offset,
+        }
+    }
+}
+
 impl<'a> Records<'a> {
-    pub(crate) fn new(log: Log<'a>) -> Result<Self, Error> {
+    /// Without a `folder`, the records that only the tier has are lost.
+    pub(crate) fn new(log: Log<'a>, folder: Option<Folder<'a>>) -> Result<Self, Error> {
         // A trim comes after the records that it deletes, and may not be applied yet.
         let mut ahead = Walk::new(&log);
         ahead.skip_applied(&log);
         while ahead.step(&log)?.is_some() {}
         let base = Base::find(&log, &ahead)?;
-        let log_start = match base.is_begun {
+        let listing = Listing::find(&log, &ahead)?;
+        let uploaded_end = listing.end;
+        let log_start = match base.is_begun || uploaded_end > 0 || folder.is_some() {
             true => ahead.log_start,
             // A follower may purge records before it applies their trim.
             false => ahead.log_start.max(ahead.snapshot_end),
         };
+        let uploaded = folder.map(|it| Uploaded::new(it, listing, &log, log_start));
         Ok(Self {
             base,
+            uploaded: uploaded.transpose()?,
+            uploaded_end,
+            wanted_from: 0,
             walk: Walk::new(&log),
             found: VecDeque::new(),
             staged: Staged::default(),
@@ -75,6 +103,7 @@ impl<'a> Records<'a> {
     #[must_use]
     pub fn into_unplaced(mut self) -> Self {
         self.base.carries.clear();
+        self.uploaded = None;
         Self {
             walk: Walk::new(&self.log),
             found: VecDeque::new(),
@@ -108,7 +137,42 @@ impl<'a> Records<'a> {
                 None => self.step()?,
             }
         }
-        Ok(self.pieces.pop_front())
+        let (hole, uploaded) = match (self.pieces.pop_front(), &mut self.uploaded) {
+            (Some(Piece::Hole(hole)), Some(uploaded)) => (hole, uploaded),
+            (piece, _) => return Ok(piece),
+        };
+        let unwanted = hole.start_offset..hole.end_offset.min(self.wanted_from);
+        let piece = match unwanted.is_empty() {
+            true => uploaded.fill(hole)?,
+            false => Piece::Hole(Cause::Unread.of(unwanted)),
+        };
+        let rest = piece.end_offset()..hole.end_offset;
+        if !rest.is_empty() {
+            self.pieces.push_front(Piece::Hole(hole.cause.of(rest)));
+        }
+        Ok(Some(piece))
+    }
+
+    /// Leaves the objects of the tier before this offset unread.
+    pub fn skip_tier_before(&mut self, offset: u64) {
+        self.wanted_from = offset;
+    }
+
+    /// A new cluster leaves the records before this offset in the tier.
+    pub(crate) fn cold_end(&self) -> u64 {
+        self.uploaded.as_ref().map_or(0, |it| it.cold_end)
+    }
+
+    /// See [`Uploaded::heir`].
+    pub(crate) fn heir(&self) -> Result<Option<Partition>, Error> {
+        let uploaded = self.uploaded.as_ref();
+        uploaded.map_or(Ok(None), |it| it.heir(self.log_start))
+    }
+
+    /// After the last piece: see [`Uploaded::verify_rest`].
+    pub(crate) fn verify_tier(&mut self, progress: &mut dyn FnMut(u64)) -> Result<(), Error> {
+        let uploaded = self.uploaded.as_mut();
+        uploaded.map_or(Ok(()), |it| it.verify_rest(progress))
     }
 
     /// After the last piece: the transactions that are known to have an open stage.
@@ -195,7 +259,8 @@ impl<'a> Records<'a> {
     }
 
     fn finish(&mut self) {
-        self.push_hole(self.walk.end.max(self.base.end), Cause::Lost);
+        let end = self.walk.end.max(self.base.end).max(self.uploaded_end);
+        self.push_hole(end, Cause::Lost);
         if !self.walk.knows_end(&self.log) {
             self.push_hole(self.end + u64::from(GAP_RECORDS), Cause::UnknownEnd);
         }

@@ -17,6 +17,10 @@ pub struct Report {
     pub catalog_damaged: bool,
     /// The damaged files.
     pub files: Vec<FileReport>,
+    /// Whether any topic may have objects in a tier.
+    pub has_tier: bool,
+    /// The missing and damaged objects of the tier.
+    pub damaged_objects: Vec<FileReport>,
     /// Every partition of records.
     pub partitions: Vec<PartitionReport>,
     /// The partitions of `__groups` that have lost anything.
@@ -91,6 +95,8 @@ pub enum Cause {
     LostBefore,
     /// Only their offset rows are lost: `salvage` and `dump` have the records.
     Recoverable,
+    /// They are in the tier, which the command was told not to read.
+    Unread,
 }
 
 /// A partition of `__groups` that has lost entries, or is on other nodes.
@@ -130,7 +136,7 @@ impl PartitionReport {
             }
             _ => self.ranges.push(range),
         }
-        self.damaged |= range.cause != Cause::LostBefore;
+        self.damaged |= range.cause.is_damage();
     }
 }
 
@@ -138,6 +144,11 @@ impl Cause {
     /// Whether damage in this directory has cost records, or may have.
     pub fn is_loss(self) -> bool {
         matches!(self, Self::Lost | Self::UnknownEnd)
+    }
+
+    /// Whether the command has found anything wrong with these offsets.
+    pub fn is_damage(self) -> bool {
+        !matches!(self, Self::LostBefore | Self::Unread)
     }
 
     pub(crate) fn of(self, offsets: Range<u64>) -> OffsetRange {

@@ -14,7 +14,7 @@ use kelda_storage::{
 };
 use kelda_types::RaftGroupId;
 
-use crate::{Error, FileReport, Records, catalog};
+use crate::{Error, FileReport, Records, Tier, catalog};
 
 const MARKER_FILE: &str = "kelda.marker";
 const LABEL_FILE: &str = "kelda.writer";
@@ -26,6 +26,7 @@ pub struct Source {
     /// The data directories; at least one.
     pub(crate) dirs: Vec<PathBuf>,
     pub(crate) catalog: CatalogState,
+    pub(crate) tier: Tier,
     is_catalog_whole: bool,
     pub(crate) node_name: String,
     pub(crate) node_id: Option<u64>,
@@ -75,6 +76,7 @@ impl Source {
             node_name: name.unwrap_or_else(|| node_name.to_owned()),
             node_id: node.map(|it| it.id),
             catalog,
+            tier: Tier::default(),
             is_catalog_whole,
             repairable: writers.findings(dir),
             problems: marker_problem
@@ -82,6 +84,17 @@ impl Source {
                 .chain(label_problem(dir, writers))
                 .collect(),
         })
+    }
+
+    /// Reads the older records of tiered topics from this tier.
+    #[must_use]
+    pub fn with_tier(self, tier: Tier) -> Self {
+        Self { tier, ..self }
+    }
+
+    pub(crate) fn require_tier(&self) -> Result<(), Error> {
+        let catalog = &self.catalog;
+        self.tier.require(catalog.tier.as_ref(), &catalog.topics)
     }
 
     /// The topics of records, by name.
@@ -98,8 +111,13 @@ impl Source {
     }
 
     /// Reads a partition; `None` if only other nodes have it.
-    pub fn records(&self, partition: &CatalogPartition) -> Result<Option<Records<'_>>, Error> {
-        self.log(partition)?.map(Records::new).transpose()
+    pub fn records(&self, topic: &CatalogTopic, number: u32) -> Result<Option<Records<'_>>, Error> {
+        let Some(partition) = topic.partitions.get(number as usize) else {
+            return Ok(None);
+        };
+        let folder = self.tier.folder(self.catalog.tier.as_ref(), topic, number);
+        let log = self.log(partition)?;
+        log.map(|it| Records::new(it, folder)).transpose()
     }
 
     pub(crate) fn log(&self, partition: &CatalogPartition) -> Result<Option<Log<'_>>, Error> {

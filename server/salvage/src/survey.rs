@@ -14,6 +14,7 @@ use crate::{
 
 /// Verifies every record and every consumer group. Calls `progress` with the bytes of each batch.
 pub fn check(source: &Source, progress: &mut dyn FnMut(u64)) -> Result<Report, Error> {
+    source.require_tier()?;
     Survey {
         source,
         target: None,
@@ -31,8 +32,10 @@ pub fn check(source: &Source, progress: &mut dyn FnMut(u64)) -> Result<Report, E
 pub fn salvage(
     source: &Source,
     dir: &Path,
+    now_ms: i64,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Report, Error> {
+    source.require_tier()?;
     let target = Target::create(dir, source)?;
     let mut survey = Survey {
         source,
@@ -45,7 +48,7 @@ pub fn salvage(
     for topic in &mut survey.catalog.topics {
         topic.replication_factor = 1;
     }
-    target.write_catalog(survey.catalog)?;
+    target.write_catalog(survey.catalog, now_ms)?;
     target.finish().map(|()| report)
 }
 
@@ -74,28 +77,33 @@ impl Survey<'_> {
     fn run(&mut self) -> Result<Report, Error> {
         let mut report = Report {
             node_name: self.source.node_name.clone(),
+            has_tier: self.source.topics().any(|it| it.tier_id != 0),
             catalog_damaged: !self.source.is_catalog_whole(),
             ..Report::default()
         };
         self.tables(&mut report.consumer_groups)?;
         for topic in self.source.topics() {
             for (number, partition) in (0..).zip(&topic.partitions) {
+                let records = self.source.records(topic, number)?;
                 report.partitions.push(PartitionReport {
                     topic: topic.name.clone(),
                     partition: number,
-                    ..self.partition(partition)?
+                    ..self.partition(partition, records)?
                 });
             }
         }
         self.homes(&mut report)?;
         report.files = self.source.damaged_files();
+        report.damaged_objects = self.source.tier.damaged_objects();
         let (partitions, tables) = (&report.partitions, &report.consumer_groups);
         let mut ranges = partitions.iter().flat_map(|it| &it.ranges);
         report.lost |= report.catalog_damaged
             || tables.iter().any(|it| it.has_replica)
             || ranges.any(|it| it.cause.is_loss());
-        report.damaged =
-            report.lost || !report.files.is_empty() || partitions.iter().any(|it| it.damaged);
+        report.damaged = report.lost
+            || !report.files.is_empty()
+            || !report.damaged_objects.is_empty()
+            || partitions.iter().any(|it| it.damaged);
         // Replicas on other nodes are no damage, but the new cluster lacks them.
         report.lost |=
             self.target.is_some() && (!tables.is_empty() || report.transactions.may_tear);
@@ -146,8 +154,11 @@ impl Survey<'_> {
         Ok(())
     }
 
-    fn partition(&mut self, partition: &CatalogPartition) -> Result<PartitionReport, Error> {
-        let mut records = self.source.records(partition)?;
+    fn partition(
+        &mut self,
+        partition: &CatalogPartition,
+        mut records: Option<Records<'_>>,
+    ) -> Result<PartitionReport, Error> {
         let log_start = records.as_ref().map_or(0, Records::log_start);
         let mut report = PartitionReport {
             has_replica: records.is_some(),
@@ -158,11 +169,13 @@ impl Survey<'_> {
         let mut copy = self
             .target
             .map(|it| PartitionCopy::new(it, partition.group, log_start));
-        while let Some(records) = &mut records
-            && let Some(piece) = records.read()?
-        {
-            self.count(&piece, &mut report);
-            copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
+        if let Some(records) = &mut records {
+            copy.as_mut().map_or(Ok(()), |copy| copy.inherit(records))?;
+            while let Some(piece) = records.read()? {
+                self.count(&piece, &mut report);
+                copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
+            }
+            records.verify_tier(self.progress)?;
         }
         self.staged
             .extend(records.iter().flat_map(Records::open_stages));

@@ -13,7 +13,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kelda_machine::{catalog::Catalog, protocol::PROTOCOL};
+use kelda_machine::{
+    catalog::{Catalog, inherit_tier},
+    protocol::PROTOCOL,
+};
 use kelda_proto::internal::v1::{
     AppliedState, CatalogNode, CatalogState, LogId, Member, Membership, Snapshot, StoredVote,
     Voters,
@@ -99,9 +102,10 @@ impl Target {
     }
 
     /// Writes the old catalog with all replicas on the new node, which adds its addresses at its start.
-    pub(crate) fn write_catalog(&self, mut state: CatalogState) -> Result<(), Error> {
+    pub(crate) fn write_catalog(&self, mut state: CatalogState, now_ms: i64) -> Result<(), Error> {
         state.cluster_id.clone_from(&self.marker.cluster_id);
         move_to_one_node(&mut state, &self.marker.node_name);
+        inherit_tier(&mut state, now_ms);
         let topics = state.topics.iter();
         let mut rows: Vec<_> = topics
             .map(|it| (it.name.clone().into(), Some(encode(it))))

@@ -15,7 +15,8 @@ use crate::{
 /// JSON: damaged, lost, node_name, catalog_damaged, files [{path, problem}], partitions [{topic, partition, has_replica,
 /// log_start_offset, end_offset, records, damaged, ranges [{start_offset, end_offset, cause}], unplaced_records,
 /// unplaced_topic}], consumer_groups [{partition, has_replica, kept, lost}], transactions {may_tear, incomplete_partitions}.
-/// A range excludes its end_offset. Its cause is lost, unknown_end, lost_before or recoverable.
+/// Also has_tier, and damaged_objects [{path, problem}] of the tier. A range excludes its end_offset. Its cause is lost,
+/// unknown_end, lost_before, recoverable or unread.
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(flatten)]
@@ -32,6 +33,9 @@ impl Check {
         self.output.output.print(&report, view::text)?;
         let message = match (report.damaged, report.lost) {
             (false, _) => return Ok(()),
+            _ if !report.damaged_objects.is_empty() => {
+                "found missing or damaged objects in the tier, which no node repairs; put them back, or let kelda storage salvage keep the records that this node still has"
+            }
             (true, false) => {
                 "found damage that has cost no data; start the node, which repairs what it can; otherwise kelda storage salvage can recover everything"
             }

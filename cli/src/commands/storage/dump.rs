@@ -59,10 +59,11 @@ impl Dump {
                 if !self.selects(place) {
                     continue;
                 }
-                let Some(mut records) = source.records(partition)? else {
+                let Some(mut records) = source.records(topic, number)? else {
                     warn(place, view::NO_REPLICA);
                     continue;
                 };
+                records.skip_tier_before(self.from);
                 has_losses |= self.print_partition(place, &mut records, progress.as_ref())?;
                 // No range of offsets can be said to contain them.
                 let wants_all = self.from == 0 && self.before.is_none() && self.max != Some(0);

@@ -9,13 +9,13 @@ mod view;
 use std::path::PathBuf;
 
 use clap::{Arg, Args, Subcommand};
-use kelda_salvage::Source;
+use kelda_salvage::{Source, Tier};
 use kelda_server::{
     config::{self, CLUSTER_PORT},
     storage::Writers,
 };
 pub(super) use progress::Progress;
-pub(super) use view::{located, range, transactions};
+pub(super) use view::{TIER_NOTE, damaged_object, located, range, transactions};
 
 use crate::{commands::broker, failure::Failure};
 
@@ -35,6 +35,9 @@ struct NodeOptions {
     /// TOML file with the settings of the node
     #[arg(long, env = "KELDA_CONFIG", value_name = "FILE", help_heading = None)]
     config: Option<PathBuf>,
+    /// Leave the objects of tiered topics unread, and trust that they are sound
+    #[arg(long, help_heading = None)]
+    skip_tier: bool,
 }
 
 impl Storage {
@@ -55,7 +58,14 @@ impl NodeOptions {
             count: (config.storage_writers > 0).then_some(config.storage_writers),
             more_dirs: config.data_dir.iter().skip(1).cloned().collect(),
         };
-        Ok(Source::open(config.first_dir(), &writers, &config.node_id)?)
+        let source = Source::open(config.first_dir(), &writers, &config.node_id)?;
+        // `--skip-tier` wins, since the location may come from a file or a variable.
+        let tier = match config.tier.store {
+            _ if self.skip_tier => Tier::skipped(),
+            Some(opened) => Tier::new(opened.store)?,
+            None => Tier::default(),
+        };
+        Ok(source.with_tier(tier))
     }
 }
 
@@ -68,7 +78,10 @@ impl From<kelda_salvage::Error> for Failure {
 /// The help of `serve` has the other settings.
 fn hide_setting(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "config" => flag,
+        "config" | "skip_tier" => flag,
+        "tier" => flag.long_help(None).help(
+            "Bucket or directory of the tiered topics, as for `kelda serve`; it is only read",
+        ),
         "data_dir" => flag
             .long_help(None)
             .help("Data directory of the stopped node; give several as to `kelda serve`"),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use kelda_server::telemetry::clock;
 
 use super::{NodeOptions, progress::Progress, view};
 use crate::{
@@ -32,13 +33,18 @@ impl Salvage {
     pub(super) fn run(mut self) -> Result<(), Failure> {
         let progress = Progress::start();
         let source = self.node.open()?;
-        let report = kelda_salvage::salvage(&source, &self.to, &mut |bytes| progress.add(bytes))?;
+        let report = kelda_salvage::salvage(&source, &self.to, clock::now_ms(), &mut |bytes| {
+            progress.add(bytes)
+        })?;
         drop(progress);
         self.output.output.print(&report, view::text)?;
         let (dir, name) = (shell_word(&self.to), &report.node_name);
         write_stderr(&format!(
             "note: start the node with: kelda serve --data-dir {dir} --node-id {name}"
         ));
+        if report.has_tier {
+            write_stderr(view::TIER_NOTE);
+        }
         if report.lost {
             let is_certain = report.has_known_losses()
                 || report.consumer_groups.iter().any(|it| !it.has_replica);

@@ -1,24 +1,26 @@
 //! A report for people: a line for each problem, and a summary.
 
 use kelda_proto::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
-use kelda_salvage::{Cause, GroupsReport, OffsetRange, Report, TransactionsReport};
+use kelda_salvage::{Cause, FileReport, GroupsReport, OffsetRange, Report, TransactionsReport};
 
 use crate::output::counted;
 
 pub(super) const CATALOG_DAMAGED: &str = "the catalog is damaged or its end is not known: topics, settings and consumer groups may be missing, and a partition without a topic is named salvaged-N; tokens and grants may be missing or out of date";
 pub(super) const NO_REPLICA: &str = "this node has no replica";
+pub(crate) const TIER_NOTE: &str = "note: give the new nodes the same --tier, which keeps the older records: see docs/run/recovery.md#tiered-topics";
 
 pub(super) fn text(report: &Report) -> String {
     let files = report.files.iter();
     let mut lines: Vec<_> = files
         .map(|it| format!("{} {}", it.path, it.problem))
         .collect();
+    lines.extend(report.damaged_objects.iter().map(damaged_object));
     lines.extend(report.catalog_damaged.then(|| CATALOG_DAMAGED.to_owned()));
     for it in &report.partitions {
         let mut problems: Vec<_> = it.ranges.iter().map(range).collect();
         if !it.has_replica {
             problems.push(NO_REPLICA.to_owned());
-        } else if it.damaged && it.ranges.iter().all(|it| it.cause == Cause::LostBefore) {
+        } else if it.damaged && it.ranges.iter().all(|it| !it.cause.is_damage()) {
             problems.push("damaged, but no record is affected".to_owned());
         }
         let topic = it.unplaced_topic.iter();
@@ -60,6 +62,10 @@ pub(crate) fn transactions(report: &TransactionsReport) -> impl Iterator<Item = 
         .chain(report.may_tear.then(|| TORN.to_owned()))
 }
 
+pub(crate) fn damaged_object(object: &FileReport) -> String {
+    format!("the tier's object {} {}", object.path, object.problem)
+}
+
 pub(crate) fn located(topic: &str, partition: u32, problem: &str) -> String {
     format!("topic {topic}, partition {partition}: {problem}")
 }
@@ -70,6 +76,7 @@ pub(crate) fn range(range: &OffsetRange) -> String {
         Cause::UnknownEnd => "may have been used: the end of the log is not known",
         Cause::LostBefore => "were marked as lost before",
         Cause::Recoverable => "have lost their index, which salvage rebuilds",
+        Cause::Unread => "are in the tier, and were neither verified nor counted",
     };
     format!(
         "offsets {} to {} {state}",

@@ -22,7 +22,7 @@ pub use plan::{DirectoryPlan, GroupsPlan, Origin, PartitionPlan, Plan, Rewind, R
 use topics::Topics;
 
 use crate::{
-    Error, Source, TransactionsReport,
+    Error, Source, Tier, TransactionsReport,
     homes::Home,
     target::{Target, random},
 };
@@ -36,6 +36,7 @@ pub struct Recovery {
     cluster_id: String,
     node_name: String,
     topics: Topics,
+    tier: Tier,
 }
 
 impl Recovery {
@@ -46,6 +47,7 @@ impl Recovery {
     pub fn open(
         nodes: &[Vec<PathBuf>],
         node_name: Option<String>,
+        tier: Tier,
         now_ms: i64,
     ) -> Result<Self, Error> {
         let sources = nodes.iter().filter_map(|dirs| dirs.split_first());
@@ -60,8 +62,11 @@ impl Recovery {
             ));
         }
         let node_name = node_name.unwrap_or_else(|| first.node_name.clone());
+        let topics = Topics::choose(&sources, now_ms)?;
+        tier.require(Some(topics.new.tier()), &topics.old)?;
         Ok(Self {
-            topics: Topics::choose(&sources, now_ms)?,
+            topics,
+            tier,
             sources,
             cluster_id,
             node_name,
@@ -122,6 +127,7 @@ impl Recovery {
             catalog: self.topics.origin.clone(),
             omitted_topics: self.topics.omitted.clone(),
             unnamed_topics: self.topics.unnamed.clone(),
+            has_tier: self.topics.old.iter().any(|it| it.tier_id != 0),
             ..Plan::default()
         };
         let mut catalog = self.topics.new.state();
@@ -133,10 +139,11 @@ impl Recovery {
         for topic in logs {
             for (number, placed) in (0..).zip(&topic.partitions) {
                 let replicas = self.topics.replicas(&self.sources, topic, placed)?;
+                let folder = self.tier.folder(catalog.tier.as_ref(), topic, number);
                 plan.partitions.push(PartitionPlan {
                     topic: topic.name.clone(),
                     partition: number,
-                    ..partition::recover(replicas, placed, &mut catalog, target, progress)?
+                    ..partition::recover(replicas, folder, placed, &mut catalog, target, progress)?
                 });
             }
         }
@@ -154,9 +161,10 @@ impl Recovery {
                 });
             }
         }
-        target.map_or(Ok(()), |it| it.write_catalog(catalog))?;
+        target.map_or(Ok(()), |it| it.write_catalog(catalog, self.topics.now_ms))?;
         // Some damage shows only when a file is read.
         plan.directories = self.sources.iter().map(DirectoryPlan::of).collect();
+        plan.damaged_objects = self.tier.damaged_objects();
         plan.sum_up();
         Ok(plan)
     }

@@ -18,11 +18,14 @@ use crate::{
     copy::PartitionCopy,
     saved::Saved,
     target::{ENTRY_BYTES, Target},
+    tier::Folder,
 };
 
 struct Output<'a> {
     plan: PartitionPlan,
     committed_end: u64,
+    /// See [`Records::cold_end`].
+    cold_end: u64,
     copy: Option<PartitionCopy<'a>>,
     progress: &'a mut dyn FnMut(u64),
     /// How many batches of each [`fingerprint`] other replicas have given.
@@ -39,8 +42,9 @@ struct Spare<'a> {
 
 /// Writes the partition, if there is a target. Adds the topic for its unplaced records to `catalog`. The result
 /// lacks its name.
-pub(super) fn recover(
-    replicas: Replicas<'_>,
+pub(super) fn recover<'a>(
+    replicas: Replicas<'a>,
+    folder: Option<Folder<'a>>,
     placed: &CatalogPartition,
     catalog: &mut CatalogState,
     target: Option<&Target>,
@@ -58,13 +62,15 @@ pub(super) fn recover(
     let mut spares = ranked
         .map(|it| Spare::new(it, &best))
         .collect::<Result<Vec<_>, _>>()?;
-    let mut records = Records::new(best.log)?;
+    let mut records = Records::new(best.log, folder)?;
     let start = records.log_start();
     (plan.log_start_offset, plan.end_offset) = (start, start);
-    let copy = target.map(|it| PartitionCopy::new(it, placed.group, start));
+    let mut copy = target.map(|it| PartitionCopy::new(it, placed.group, start));
+    copy.as_mut().map_or(Ok(()), |it| it.inherit(&records))?;
     let mut output = Output {
         plan,
         committed_end,
+        cold_end: records.cold_end(),
         copy,
         progress,
         filled: BTreeMap::new(),
@@ -72,6 +78,10 @@ pub(super) fn recover(
     while let Some(piece) = records.read()? {
         match piece {
             Piece::Batch(batch) => output.add(batch)?,
+            // The new log cannot have these offsets, so another replica is of no help.
+            Piece::Hole(hole) if hole.end_offset <= output.cold_end => {
+                output.lose(hole.end_offset, hole.cause)?;
+            }
             Piece::Hole(hole) if hole.start_offset < records.base.end => {
                 output.fill_base(hole, records.base.restored, &mut spares)?;
             }
@@ -107,7 +117,9 @@ impl<'a> Output<'a> {
         let (plan, end) = (&mut self.plan, batch.end_offset());
         plan.records += batch.records_from(plan.end_offset);
         plan.unconfirmed_records += batch.records_from(plan.end_offset.max(self.committed_end));
-        plan.needed_bytes += needed_bytes(&batch);
+        if end > self.cold_end {
+            plan.needed_bytes += needed_bytes(&batch);
+        }
         (plan.end_offset, plan.last_append_time_ms) = (end, Some(batch.last_append_time_ms()));
         self.write(Piece::Batch(batch))
     }
@@ -181,7 +193,13 @@ impl<'a> Output<'a> {
         }
         let range = cause.of(self.plan.end_offset..end);
         self.plan.end_offset = end;
-        self.plan.ranges.push(range);
+        match self.plan.ranges.last_mut() {
+            // The tier gives a range for each object.
+            Some(last) if (last.end_offset, last.cause) == (range.start_offset, cause) => {
+                last.end_offset = end
+            }
+            _ => self.plan.ranges.push(range),
+        }
         self.write(Piece::Hole(range))
     }
 
@@ -232,7 +250,7 @@ impl<'a> Spare<'a> {
             } else {
                 applied_end(&replica)
             },
-            records: Records::new(replica.log)?,
+            records: Records::new(replica.log, None)?,
             next: None,
         })
     }

@@ -24,6 +24,10 @@ pub struct Plan {
     pub omitted_topics: Vec<String>,
     /// Topics that are made up for logs which the catalog does not know.
     pub unnamed_topics: Vec<String>,
+    /// Whether any topic may have objects in a tier.
+    pub has_tier: bool,
+    /// The missing and damaged objects of the tier.
+    pub damaged_objects: Vec<FileReport>,
     /// Every partition of records.
     pub partitions: Vec<PartitionPlan>,
     /// Every partition of `__groups`.

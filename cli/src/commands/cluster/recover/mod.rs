@@ -8,7 +8,11 @@ use std::{
 };
 
 use clap::Args;
-use kelda_salvage::recover::{Plan, Recovery};
+use kelda_backup::{Location, open_tier};
+use kelda_salvage::{
+    Tier,
+    recover::{Plan, Recovery},
+};
 use kelda_server::{
     config::{path, text},
     machine::catalog::validate_node_name,
@@ -16,7 +20,10 @@ use kelda_server::{
 };
 
 use crate::{
-    commands::{confirm::confirmed, storage::Progress},
+    commands::{
+        confirm::confirmed,
+        storage::{self, Progress},
+    },
     failure::{Exit, Failure},
     output::{OutputOption, shell_word, write_stderr},
     parse::path::directory,
@@ -29,7 +36,7 @@ use crate::{
 /// directories. The exit code is 6 if it has done its work, but something is known to be lost.
 ///
 /// JSON: lost, node_name, needed_bytes, directories, catalog, omitted_topics, unnamed_topics, partitions, consumer_groups,
-/// transactions.
+/// transactions, has_tier, damaged_objects.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Data directory of each old node; join the directories of a node that has several with commas
@@ -41,6 +48,12 @@ pub(crate) struct Recover {
     /// Name of the new node; by default, that of the first directory's node
     #[arg(long, value_name = "NAME", value_parser = node_name)]
     node_id: Option<String>,
+    /// Bucket or directory of the tiered topics, as for `kelda serve`; it is only read
+    #[arg(long, value_name = "LOCATION", value_parser = Location::of_tier)]
+    tier: Option<Location>,
+    /// Leave the objects of tiered topics unread, and trust that they are sound
+    #[arg(long)]
+    skip_tier: bool,
     /// Only show what may be lost
     #[arg(long)]
     dry_run: bool,
@@ -56,7 +69,12 @@ impl Recover {
         self.to.as_deref().map_or(Ok(()), Recovery::check_target)?;
         let nodes: Vec<_> = self.directories.iter().map(|it| split(it)).collect();
         let progress = Progress::start();
-        let recovery = Recovery::open(&nodes, self.node_id.clone(), clock::now_ms())?;
+        let tier = match &self.tier {
+            _ if self.skip_tier => Tier::skipped(),
+            Some(location) => Tier::new(open_tier(location))?,
+            None => Tier::default(),
+        };
+        let recovery = Recovery::open(&nodes, self.node_id.clone(), tier, clock::now_ms())?;
         let plan = recovery.plan(&mut |bytes| progress.add(bytes))?;
         drop(progress);
         self.output.output.print(&plan, view::text)?;
@@ -101,6 +119,9 @@ fn write(recovery: &Recovery, plan: &Plan, dir: &Path) -> Result<(), Failure> {
         "note: start the node with --data-dir {dir} --node-id {name}, and the others with empty directories and --seeds"
     ));
     write_stderr("note: retention is held until you run: kelda topic release --all");
+    if plan.has_tier {
+        write_stderr(storage::TIER_NOTE);
+    }
     if plan.lost {
         let message = format!("{dir} is ready, but lacks the data that the report lists");
         return Err(Failure::new(Exit::Damaged, message));

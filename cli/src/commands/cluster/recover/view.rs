@@ -4,7 +4,7 @@ use kelda_proto::GROUPS_TOPIC;
 use kelda_salvage::recover::{GroupsPlan, Origin, PartitionPlan, Plan, Risk};
 
 use crate::{
-    commands::storage::{located, range, transactions},
+    commands::storage::{damaged_object, located, range, transactions},
     output::{Table, counted},
     parse::{size, time},
 };
@@ -115,6 +115,7 @@ fn losses(plan: &Plan) -> Vec<String> {
     let mut lines: Vec<_> = files
         .map(|it| format!("{} {}", it.path, it.problem))
         .collect();
+    lines.extend(plan.damaged_objects.iter().map(damaged_object));
     for name in &plan.omitted_topics {
         lines.push(format!("an earlier topic {name} is left out, since the newest catalog lacks it: kelda storage dump prints its records"));
     }
