@@ -38,6 +38,11 @@ pub enum Error {
     /// No backup fits the options.
     #[error("{location} has no {wanted}")]
     NoBackup { location: String, wanted: String },
+    /// The location is that of a tier, or lies above or below it.
+    #[error(
+        "{tier} is the --tier of a cluster: give backups a location that is neither inside nor around it"
+    )]
+    SharedWithTier { tier: String },
     /// A prune found the lock of another command.
     #[error(
         "another kelda backup is running here, and holds {lock}: try again when it has ended; the lock of a killed one expires after 5 minutes"
@@ -69,6 +74,11 @@ pub enum Error {
         "topic {topic} is compacted or has a key index, which this cluster does not know: upgrade its nodes first"
     )]
     NoTables { topic: String },
+    /// The cluster cannot take a topic as a tiered one.
+    #[error(
+        "cannot restore topic {topic} as a tiered one: {cause}; to keep all its records on the nodes' disks, repeat the command with --untiered"
+    )]
+    NoTier { topic: String, cause: String },
     /// The cluster sent batches that do not continue the log, or have a wrong checksum.
     #[error(
         "partition {partition} of topic {topic} did not return a sound batch at offset {offset}: run the command again"
@@ -129,6 +139,16 @@ fn is_unavailable(error: &kelda_client::Error) -> bool {
             error.reason(),
             Some(ErrorReason::NoLeader | ErrorReason::NotLeader | ErrorReason::CorruptData)
         ),
+    }
+}
+
+impl From<kelda_tier::Damage> for Damage {
+    fn from(damage: kelda_tier::Damage) -> Self {
+        match damage {
+            kelda_tier::Damage::Size => Self::Size,
+            kelda_tier::Damage::Checksum => Self::Checksum,
+            kelda_tier::Damage::Malformed => Self::Malformed,
+        }
     }
 }
 

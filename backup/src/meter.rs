@@ -104,14 +104,17 @@ pub(crate) async fn within_quota<T, F: Future<Output = Result<T, kelda_client::E
 ) -> Result<T, kelda_client::Error> {
     loop {
         let result = Box::pin(call()).await;
-        let reason = match &result {
-            Err(kelda_client::Error::GaveUp { cause, .. }) => cause.reason(),
-            Err(error) => error.reason(),
-            Ok(_) => None,
-        };
-        if reason != Some(ErrorReason::QuotaExceeded) {
+        if last_reason(&result) != Some(ErrorReason::QuotaExceeded) {
             return result;
         }
         sleep(QUOTA_PAUSE).await;
+    }
+}
+
+/// Why the cluster has refused the last attempt of a call.
+pub(crate) fn last_reason<T>(result: &Result<T, kelda_client::Error>) -> Option<ErrorReason> {
+    match result.as_ref().err()? {
+        kelda_client::Error::GaveUp { cause, .. } => cause.reason(),
+        error => error.reason(),
     }
 }

@@ -100,6 +100,13 @@ impl Log<'_> {
         Ok(found.first().map_or(0, |it| it.log_start_offset))
     }
 
+    /// Only a leader that answers describes the tiers of its partition.
+    pub(super) async fn is_tiered_with_leader(self) -> bool {
+        let topic = self.client.topics().get(&self.topic.name).await;
+        let mut partitions = topic.iter().flat_map(|it| &it.partitions);
+        partitions.any(|it| it.partition == self.partition && it.tier.is_some())
+    }
+
     pub(super) fn folder(self) -> String {
         names::partition(self.topic, self.partition)
     }

@@ -21,10 +21,19 @@ pub(super) async fn copy(
     log: Log<'_>,
     range: Option<Range<i64>>,
 ) -> Result<(Partition, Vec<Gap>), Error> {
-    if let Some(range) = range
-        && let Some(copied) = run.unless_skipped(copy_range(run, earlier, log, range).await)?
-    {
-        return Ok(copied);
+    if let Some(range) = range {
+        let copied = copy_range(run, earlier, log, range).await;
+        // A silent tier looks like a silent leader, but must not become a gap.
+        let is_silent = |error: &Error| error.is_unavailable() && error.reason().is_none();
+        if run.options.skips_unavailable
+            && copied.as_ref().is_err_and(is_silent)
+            && Box::pin(log.is_tiered_with_leader()).await
+        {
+            return copied;
+        }
+        if let Some(copied) = run.unless_skipped(copied)? {
+            return Ok(copied);
+        }
     }
     // A restore takes the newest backup, which must not have less than the one before it.
     let mut copy = earlier.remains(log);

@@ -18,7 +18,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::Client;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    v1::{self, AuthMode, QuotaScope, RestoreState},
+    v1::{self, AuthMode, ErrorReason, QuotaScope, RestoreState},
 };
 use serde::Serialize;
 use tokio::sync::Semaphore;
@@ -48,6 +48,8 @@ pub struct RestoreOptions {
     pub replication_factor: Option<i32>,
     /// Whether to go on without the content of damaged objects.
     pub skips_damaged: bool,
+    /// Whether tiered topics become ordinary ones.
+    pub is_untiered: bool,
     pub access: RestoreAccess,
 }
 
@@ -179,6 +181,10 @@ pub(crate) fn is_unfinished(topic: &v1::Topic) -> bool {
         .is_some_and(|it| it.state() == RestoreState::Restoring)
 }
 
+fn is_tiered(topic: &v1::Topic) -> bool {
+    topic.config.is_some_and(|it| it.tiered())
+}
+
 impl Run<'_> {
     async fn restore(&self, existing: &[v1::Topic]) -> Result<Restored, Error> {
         let mut restored = Restored {
@@ -300,9 +306,17 @@ impl Run<'_> {
 
     async fn begin<'a>(&self, saved: &'a Topic) -> Result<Target<'a>, Error> {
         let name = self.options.new_name.as_ref().unwrap_or(&saved.name);
+        let mut source = saved.source.0.clone();
+        if let Some(config) = &mut source.config
+            && self.options.is_untiered
+        {
+            config.tiered = None;
+            (config.local_retention_ms, config.local_retention_bytes) = (None, None);
+        }
+        let needs_tier = is_tiered(&source);
         let request = v1::BeginRestoreRequest {
             name: name.clone(),
-            source: Some(saved.source.0.clone()),
+            source: Some(source),
             replication_factor: self.options.replication_factor.unwrap_or(0),
             restore_id: self.restore_id,
             schema_versions: self
@@ -318,6 +332,20 @@ impl Run<'_> {
             }
             Ok(topic)
         });
+        let cause = match &topic {
+            // A node that knows no tiers ignores the setting, and the disks may be too small without it.
+            Ok(topic) if is_unfinished(topic) && !is_tiered(topic) => {
+                Some("an older node or an earlier run has created it without that setting".into())
+            }
+            Err(error) if error.reason() == Some(ErrorReason::TierDisabled) => {
+                Some(error.to_string())
+            }
+            _ => None,
+        };
+        if let Some(cause) = cause.filter(|_| needs_tier) {
+            let topic = name.clone();
+            return Err(Error::NoTier { topic, cause });
+        }
         let topic = topic.map_err(Error::cannot(format!("create topic {name}")))?;
         Ok(Target { saved, topic })
     }

@@ -1,6 +1,6 @@
 //! Joins the batches of one partition into requests, and keeps a few of them in flight.
 
-use std::{collections::VecDeque, mem, sync::Arc};
+use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use futures::future::RemoteHandle;
 use kelda_proto::limits::RESTORE_SPARSE_RECORDS_MAX;
@@ -9,18 +9,22 @@ use kelda_proto::v1::{
     restored_batch::Content,
 };
 use prost::Message as _;
+use tokio::time::{Instant, sleep};
 
-use super::Run;
+use super::{Run, is_tiered};
 use crate::{
     Error,
     format::{manifest::Partition, segment},
-    meter::within_quota,
+    meter::{last_reason, within_quota},
     task,
 };
 
 const IN_FLIGHT_MAX: usize = 3;
 /// The limit of the contract.
 const REQUEST_BATCHES_MAX: usize = 4096;
+/// How long a request waits for uploads to the tier to free a full disk.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(600);
+const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
 /// A request, and the end of the log after it.
 type Sent = (RestoreRecordsRequest, Result<i64, kelda_client::Error>);
@@ -167,8 +171,23 @@ impl<'a> Sender<'a> {
 
 async fn call(run: &Run<'_>, request: &RestoreRecordsRequest) -> Result<i64, Error> {
     let backups = run.client.backups();
-    let end = within_quota(|| backups.restore_records(request)).await;
-    end.map_err(Error::cannot(action(request)))
+    let began = Instant::now();
+    loop {
+        let end = within_quota(|| backups.restore_records(request)).await;
+        let is_full = last_reason(&end) == Some(ErrorReason::DiskFull);
+        if !is_full || !expects_uploads(run) || began.elapsed() > ROOM_TIMEOUT {
+            return end.map_err(Error::cannot(action(request)));
+        }
+        sleep(ROOM_PAUSE).await;
+    }
+}
+
+/// A restore may be faster than the uploads. It then fills the disks, also for its other topics.
+fn expects_uploads(run: &Run<'_>) -> bool {
+    let only = run.options.topic.as_ref();
+    let topics = run.manifest.topics.iter();
+    let mut chosen = topics.filter(|it| only.is_none_or(|name| *name == it.name));
+    !run.options.is_untiered && chosen.any(|it| is_tiered(&it.source.0))
 }
 
 fn action(request: &RestoreRecordsRequest) -> String {

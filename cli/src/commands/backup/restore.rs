@@ -40,6 +40,9 @@ pub(crate) struct Restore {
     /// Replicas of each partition: 1, 3 or 5 [default: as before, or the most that the cluster has nodes for]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     replication_factor: Option<i32>,
+    /// Restore tiered topics as ordinary ones, for a cluster without --tier; its disks must hold all records
+    #[arg(long)]
+    untiered: bool,
     /// Go on without damaged objects; readers see their records as damaged
     #[arg(long)]
     skip_damaged: bool,
@@ -68,6 +71,7 @@ impl Restore {
             until_ms: self.until,
             replication_factor: self.replication_factor,
             skips_damaged: self.skip_damaged,
+            is_untiered: self.untiered,
             access: match (self.skip_access, self.only_access) {
                 (true, _) => RestoreAccess::Skip,
                 (_, true) => RestoreAccess::Only,
