@@ -2,7 +2,7 @@
 
 import { call, formDialog, h, kelda, navigate, notice } from "../../kit.js";
 import { operand } from "./input.js";
-import { COMPACTION, changes, keepsLess, LIMITS, valuesOf } from "./settings.js";
+import { COMPACTION, changes, keepsLess, LIMITS, TIERING, valuesOf } from "./settings.js";
 import { readersAndLosses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
@@ -154,6 +154,19 @@ function fields(values) {
       label,
       placeholder: preset,
       when: (/** @type {Values} */ it) => it.compact,
+    })),
+    {
+      name: "tiered",
+      label: "Tiered",
+      type: "checkbox",
+      half: false,
+      hint: "Move older records to the nodes' bucket. The topic can never become a table.",
+    },
+    ...TIERING.map(({ name, label, preset }) => ({
+      name,
+      label,
+      placeholder: preset,
+      when: (/** @type {Values} */ it) => it.tiered,
     })),
   ];
   return all.map((it) => ({ half: true, value: values[it.name], ...it }));

@@ -25,6 +25,7 @@ import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
 import { measure, ratesOf } from "./rates.js";
 import { amountOf, COMPACTION, WINDOW } from "./settings.js";
+import { tierCard } from "./tier.js";
 import { trimTopic } from "./trim.js";
 
 /** GetTopic and ListNodes cost more the more partitions there are, so an idle topic asks rarely. */
@@ -104,7 +105,7 @@ export function topicDetail(view, name) {
     );
     patch(actions, may("manage", "topic", name) && buttons(topic, refresh));
     patch(figures, figuresOf(topic, measured));
-    patch(cards, settingsCard(topic), groupsCard(answer));
+    patch(cards, settingsCard(topic), groupsCard(answer), now?.tier && tierCard(topic, now.tier));
     partitions.set(topic.partitions ?? []);
     body.hidden = false;
   });

@@ -192,6 +192,7 @@ export function marks({ name, restore, schema, config }, stats) {
     isInternal(name) && badge("internal"),
     config?.compact && badge("compacted", "info"),
     config?.keyIndex && badge("key index", "info"),
+    config?.tiered && badge("tiered", "info"),
     schema && badge(`schema v${schema.version}`, "info"),
     restore?.state === "RESTORE_STATE_RESTORING" && badge("restoring", "info"),
     restore?.state === "RESTORE_STATE_HELD" && badge("retention held", "warn"),

@@ -44,11 +44,30 @@ export const COMPACTION = [
   },
 ];
 
-const SETTINGS = [...LIMITS, ...COMPACTION];
+/** They apply only to a tiered topic, and delete no record. @type {Setting[]} */
+export const TIERING = [
+  {
+    name: "localRetentionMs",
+    flag: "local-retention",
+    label: "Local retention",
+    preset: "1h",
+    endless: "forever",
+  },
+  {
+    name: "localRetentionBytes",
+    flag: "local-retention-bytes",
+    label: "Local size limit",
+    preset: "unlimited",
+    endless: "unlimited",
+  },
+];
+
+const SETTINGS = [...LIMITS, ...COMPACTION, ...TIERING];
 const SWITCHES = /** @type {const} */ ([
   { name: "keep", path: "keepUntilSettled", flag: "keep-until-settled" },
   { name: "compact", path: "compact", flag: "compact" },
   { name: "keyIndex", path: "keyIndex", flag: "key-index" },
+  { name: "tiered", path: "tiered", flag: "tiered" },
 ]);
 
 /** The broker leaves some defaults out. @param {Setting} setting @param {v1.TopicConfigJson} config */
@@ -95,7 +114,8 @@ export function changes(before, values) {
     request.replicationFactor = Number(values.replicas);
     flags.push("--replication-factor", values.replicas);
   }
-  for (const setting of (values.compact ? SETTINGS : LIMITS).filter((it) => isChanged(it.name))) {
+  const shown = LIMITS.concat(values.compact ? COMPACTION : [], values.tiered ? TIERING : []);
+  for (const setting of shown.filter((it) => isChanged(it.name))) {
     const text = values[setting.name].trim();
     paths.push(setting.name);
     if (text) {
