@@ -20,6 +20,7 @@ use super::{
     maintenance::hold::Holding,
     produce::{accumulator::Accumulator, pending::Key},
     tables::index::Index,
+    tier::{Tier, upload},
 };
 
 /// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
@@ -35,6 +36,8 @@ pub(super) struct Log {
     pub(super) backlog: Mutex<Backlog>,
     pub(super) compaction: compaction::Status,
     pub(super) holding: Mutex<Holding>,
+    pub(super) tier: Arc<Tier>,
+    pub(super) uploads: Mutex<upload::status::Status>,
     /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
     pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
     /// The damaged records that were logged last. Consumer groups try them again and again.
@@ -70,6 +73,7 @@ impl Log {
         key: Key,
         raft_group: PartitionGroup,
         stopped: watch::Sender<Stopped>,
+        tier: Arc<Tier>,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic: key.topic.clone(),
@@ -78,6 +82,8 @@ impl Log {
             backlog: Mutex::default(),
             compaction: compaction::Status::default(),
             holding: Mutex::default(),
+            tier,
+            uploads: Mutex::default(),
             deleting: Arc::default(),
             logged_damage: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),

@@ -199,7 +199,7 @@ pub enum Search {
 
 impl Search {
     /// Whether `row` and every row behind it match.
-    pub(crate) fn matches(self, row: &OffsetRow) -> bool {
+    pub fn matches(self, row: &OffsetRow) -> bool {
         match self {
             Search::Contains(offset) => row.end_offset() > offset,
             Search::AppendTimeFrom(since) => since.matches(row.base_offset, row.append_time_ms),

@@ -8,7 +8,9 @@ use crate::{compaction::bytes_before, log::Log};
 
 /// Whether a search that has found this offset among the offset rows must go on in the base.
 pub(super) fn decides(view: &PartitionView, found: Offset) -> bool {
-    view.log_start < view.keep_from.offset && found <= view.keep_from.offset
+    view.log_start < view.keep_from.offset
+        && found <= view.keep_from.offset
+        && !view.is_cold(view.log_start)
 }
 
 /// The end of the older records, and the append time of the next one; `None` if the whole base is older.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kelda_consensus::PartitionView;
 use kelda_machine::topic_config::Effective;
 use kelda_proto::internal::v1::{Deletion, Hold};
 use kelda_types::{Offset, lock::Locked as _};
@@ -39,8 +40,9 @@ impl Candidate {
         by_size: Offset,
     ) -> Option<Self> {
         let mut unanswered = Arc::clone(&log.deleting).try_lock_owned().ok()?;
-        let (start, end) = (log.bounds().log_start, by_age.max(by_size));
-        if end <= start || topic.topic.is_held() {
+        let view = log.raft_group.view();
+        let (start, end) = (view.log_start, by_age.max(by_size));
+        if end <= start || topic.topic.is_held() || hides_objects(topic, &view) {
             *unanswered = None;
             *log.holding.locked() = Holding::default();
             return None;
@@ -136,6 +138,11 @@ impl Candidate {
         }
         trimmed.is_ok()
     }
+}
+
+/// Whether a replica lacks the descriptions of records that it has purged. A trim to its log start would delete all objects.
+pub(super) fn hides_objects(topic: &TopicHandle, view: &PartitionView) -> bool {
+    topic.topic.was_tiered() && view.log_start > view.trimmed_before
 }
 
 /// A queue of the silent coordinator may wait for any record, so old records stay as long as they do no harm.

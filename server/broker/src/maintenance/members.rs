@@ -24,6 +24,7 @@ use tokio::{
 use crate::{
     directory::{self, Directory},
     maintenance::readiness::is_removed,
+    tier::upload::local::prepare_move,
 };
 
 /// When a step that is not the last is followed by the next.
@@ -191,8 +192,16 @@ impl Keeper {
                     voters: placed.replicas.iter().copied().collect(),
                     ..Members::default()
                 };
+                let tiered = partition
+                    .log()
+                    .ok()
+                    .filter(|_| topic.topic.was_tiered())
+                    .cloned();
                 self.steps.spawn(async move {
                     if raft_group.confirm_lead().await {
+                        if let Some(log) = tiered.filter(|_| adds_member(&raft_group, &wanted)) {
+                            prepare_move(&log).await;
+                        }
                         settle(&raft_group, &wanted).await;
                     }
                     id
@@ -216,6 +225,12 @@ pub(crate) async fn notice_removal(catalog: CatalogGroup, me: NodeId) {
             "this node was removed from the cluster, and the other nodes ignore it: stop it; to add it again, start it with a new --data-dir and with --seeds; `kelda storage dump` prints the records in the old one"
         );
     }
+}
+
+/// Whether the next step adds a replica, which then copies the log.
+fn adds_member(raft_group: &Group, wanted: &Members) -> bool {
+    let now = raft_group.members();
+    !wanted.voters.is_subset(&(&now.voters | &now.learners))
 }
 
 /// Makes a step; whether it was the last.

@@ -1,6 +1,6 @@
 //! Retention: deletes the oldest batches of each partition by age and size, as its topic says. `deleting.rs` asks the consumer
-//! groups first. The check reads only offset rows, and at most two carries of a base. Trims and purges run beside it, so that
-//! no log waits for another.
+//! groups first. The check reads only offset rows, descriptions of objects, and at most two carries of a base. Trims and purges
+//! run beside it, so that no log waits for another.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::{
 use super::{
     age::AgeClock,
     base,
-    candidate::Candidate,
+    candidate::{Candidate, hides_objects},
     deleting::{self, Deleter},
     key_expiry,
 };
@@ -24,6 +24,7 @@ use crate::{
     directory::{Directory, TopicHandle},
     log::Log,
     route::Leaders,
+    tier::upload::search as cold,
 };
 
 /// How often the clock is checked while nothing else changes.
@@ -140,6 +141,7 @@ async fn check_all(
     while jobs.try_join_next().is_some() {}
     let mut outlook = Outlook::NOTHING;
     let (mut candidates, mut crowded, mut keyed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut pages = Vec::new();
     for topic in directory.topics() {
         for log in deleting::logs(topic) {
             // What the leader deletes is deleted here too, once it is applied.
@@ -150,8 +152,12 @@ async fn check_all(
                     keyed.push(Arc::clone(log));
                 }
                 outlook = outlook.and(check(topic, log, clock, &mut candidates).await);
+                pages.extend(cold::take_wanted_page(log));
             }
         }
+    }
+    if !pages.is_empty() {
+        jobs.spawn(cold::load_pages(pages));
     }
     if !keyed.is_empty() {
         jobs.spawn(key_expiry::run(keyed));
@@ -237,6 +243,10 @@ async fn first_kept(
         by_size: view.log_start,
         expires_ms: i64::MAX,
     };
+    if hides_objects(topic, &view) {
+        (kept.by_age, kept.by_size, kept.expires_ms) = (Offset(0), Offset(0), 0);
+        return Ok(kept);
+    }
     if view.log_start == view.end {
         return Ok(kept);
     }
@@ -301,11 +311,40 @@ async fn first_since(
         return Ok((offset, Some(appended_ms.min(now_ms))));
     }
     let appended_ms = row.map(|row| log.raft_group.appended_at(&row, now_ms));
-    Ok((offset.max(view.keep_from.offset), appended_ms))
+    let start = match view.is_cold(view.log_start) {
+        true => view.log_start,
+        false => view.keep_from.offset,
+    };
+    Ok((offset.max(start), appended_ms))
 }
 
-/// The offset of the first batch that may match, and the first readable row that does.
+/// As [`first_local_match`], in both tiers.
 async fn first_match(
+    log: &Log,
+    view: &PartitionView,
+    search: Search,
+) -> Result<(Offset, Option<OffsetRow>), storage::Error> {
+    let (offset, row) = first_local_match(log, view, search).await?;
+    // After the search, since a purge during it makes it skip the records that have become cold.
+    let now = log.raft_group.view();
+    let has_cold = now.tier.uploaded_end.min(now.keep_from.offset) > now.trimmed_before;
+    if !has_cold || offset > now.keep_from.offset {
+        return Ok((offset, row));
+    }
+    Ok(match cold::first_match(log, search) {
+        Some((start, row)) if start < now.keep_from.offset => (start.min(view.end), Some(row)),
+        _ => (
+            now.keep_from
+                .offset
+                .min(now.tier.uploaded_end)
+                .min(view.end),
+            row,
+        ),
+    })
+}
+
+/// The offset of the first batch in the log that may match, and the first readable row that does.
+pub(crate) async fn first_local_match(
     log: &Log,
     view: &PartitionView,
     search: Search,

@@ -44,7 +44,7 @@ fn unsettled_bytes(log: &Log) -> u64 {
         return 0;
     }
     // A replica that is behind delays the purge, and must not stop the producers.
-    let stored = log.raft_group.stored_bytes();
+    let stored = log.retained_bytes();
     stored.min(view.end_bytes.saturating_sub(start_bytes))
 }
 

@@ -50,7 +50,7 @@ impl Replica {
         partition.map(|it| (it.topic.as_str(), it.number.0)).unzip()
     }
 
-    /// The offsets that have rows, which those of a base lack. `None`: its machine has no records, and is all in memory.
+    /// The offsets that have rows, unlike cold ones and a base. `None`: its machine has no records, and is all in memory.
     pub(super) fn offsets(&self) -> Option<Range<Offset>> {
         let view = self.partition()?.log().ok()?.raft_group.view();
         Some(view.keep_from.offset..view.end)

@@ -172,7 +172,8 @@ impl Admitted<'_> {
             let view = log.raft_group.view();
             let next = i64::from(view.end);
             carries.retain(|(it, _)| it.start_offset >= next);
-            if !carries.is_empty() && view.keep_from.offset < view.end {
+            let has_appended = view.keep_from.offset < view.end || view.is_cold(view.log_start);
+            if !carries.is_empty() && has_appended {
                 return Err(Error::invalid("batches", carries::ORDER_RULE));
             }
             let carries = carries
