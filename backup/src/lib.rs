@@ -2,6 +2,7 @@
 //!
 //! This crate is a client of the public contract, and knows nothing of a node's files. `format` has the stored bytes, which
 //! `docs/internals/formats.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
+//! [`open_tier`] gives a node the same kinds of store for its tiered topics.
 
 mod access;
 mod create;
@@ -23,5 +24,5 @@ pub use list::{Listed, Summary, list};
 pub use meter::{Meter, Progress};
 pub use prune::{LastBackup, PruneOptions, Pruned, UNKNOWN_CLUSTER, prune};
 pub use restore::{RestoreAccess, RestoreOptions, Restored, RestoredTopic, restore};
-pub use store::{Location, Store};
+pub use store::{Location, Store, open_tier};
 pub use verify::{DamagedObject, Verified, verify};

@@ -31,6 +31,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 NOT_CODE = re.compile(
     r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
     | ^tests/cluster/backup/format-\d+/.*\.(group|segment)$
+    | ^server/tier/samples/format-\d+/.*\.(page|segment)$
     | ^\.ci/last-whole-run$
     | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
     | (^|/)(Dockerfile|LICENSE|Makefile|SHA256SUMS|go\.(mod|sum)|hosts|py\.typed)$""",

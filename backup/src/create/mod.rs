@@ -93,6 +93,7 @@ pub async fn create(
     meter: &Meter,
 ) -> Result<Created, Error> {
     let mode = access::mode(client).await?;
+    store.check_unshared().await?;
     let lock = Lock::new(store, Access::Write);
     let work = async {
         let ids = store.ids().await?;

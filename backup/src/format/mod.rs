@@ -3,7 +3,8 @@
 pub(crate) mod group;
 pub(crate) mod manifest;
 pub(crate) mod names;
-pub(crate) mod segment;
+
+pub(crate) use kelda_tier::segment;
 
 #[cfg(test)]
 mod tests;

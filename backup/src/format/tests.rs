@@ -83,7 +83,10 @@ fn every_flipped_bit_and_every_cut_of_a_segment_is_found() {
         assert!(segment::decode(&described, flipped.into()).is_err());
     }
     let (_, other) = segment::encode(&batches(5, &[9, 0, 3]), None);
-    assert_eq!(segment::decode(&described, other), Err(Damage::Checksum));
+    assert_eq!(
+        segment::decode(&described, other).map_err(Damage::from),
+        Err(Damage::Checksum)
+    );
     for size in 0..bytes.len() {
         described.bytes = size as u64;
         assert!(segment::decode(&described, bytes.slice(..size)).is_err());

@@ -52,7 +52,7 @@ fn pause(rate: NonZeroU64) -> Duration {
     Duration::from_secs_f64(SLICE_BYTES as f64 / rate.get() as f64).min(PAUSE_MAX)
 }
 
-fn write_paced(file: &mut File, bytes: &[u8], pause: Duration) -> io::Result<()> {
+pub(super) fn write_paced(file: &mut File, bytes: &[u8], pause: Duration) -> io::Result<()> {
     let mut start = 0;
     for slice in bytes.chunks(SLICE_BYTES) {
         file.write_all(slice)?;

@@ -1,4 +1,4 @@
-//! Where backups are kept, as a user writes it.
+//! Where backups or tiered records are kept, as a user writes it.
 
 use std::{
     ffi::OsString,
@@ -29,6 +29,33 @@ impl FromStr for Location {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::parse(text, directory)
+    }
+}
+
+impl Location {
+    /// Reads the value of `--tier`. It does not look at the directory, whose mount may hang.
+    pub fn of_tier(text: &str) -> Result<Self, &'static str> {
+        match Self::parse(text, |meant, _| Self::Directory(meant))? {
+            // Other programs take keys there, and logs show the location.
+            Self::Bucket { prefix, .. } if prefix.contains('?') => {
+                Err("a bucket takes its settings from the AWS_ variables, not from a query")
+            }
+            Self::Directory(path) => Ok(Self::Directory(path.components().collect())),
+            bucket => Ok(bucket),
+        }
+    }
+
+    /// Its path, unless it is in a bucket.
+    pub fn directory(&self) -> Option<&Path> {
+        match self {
+            Self::Directory(path) => Some(path.as_path()),
+            Self::Bucket { .. } => None,
+        }
+    }
+
+    /// `directory` chooses between the path that is meant and the literal one.
+    fn parse(text: &str, directory: fn(PathBuf, &str) -> Self) -> Result<Self, &'static str> {
         let (scheme, rest) = text.split_once(':').unwrap_or_default();
         match (scheme.to_lowercase().as_str(), rest.strip_prefix("//")) {
             ("s3", Some(rest)) => bucket(rest).ok_or(EXPECTED),
@@ -118,6 +145,15 @@ mod tests {
         let home = |path| from_home(path, Some("/home/a".into()));
         assert_eq!(home("~//b"), Some("/home/a/b".into()));
         assert_eq!(home("~b"), None);
+    }
+
+    #[test]
+    fn a_tier_has_one_text_and_no_keys_in_it() {
+        let read = |text: &str| Location::of_tier(text).map(|it| it.to_string());
+        assert_eq!(read("file:///mnt//a%20b/").unwrap(), "/mnt/a b");
+        assert_eq!(read("S3://bucket/a/").unwrap(), "s3://bucket/a");
+        assert!(read("s3://key:secret@bucket/a").is_err());
+        assert!(read("s3://bucket/a?secret=b").is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The directory or bucket that holds backups. An object is written whole or not at all, and is durable when the call returns.
 //!
 //! `directory` and `s3` are the two kinds of store. `objects` reads and verifies each kind of object; `lock` keeps a prune apart
-//! from the other commands.
+//! from the other commands. `tier` serves nodes, and `sharing` keeps their locations apart from those of backups.
 
 mod directory;
 mod file;
@@ -9,12 +9,15 @@ mod location;
 pub(crate) mod lock;
 mod objects;
 mod s3;
+mod sharing;
+mod tier;
 
 use std::{collections::HashSet, num::NonZeroU64, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 pub use location::Location;
+pub use tier::open_tier;
 
 use self::{
     directory::Directory,
@@ -81,6 +84,7 @@ impl Store {
 
     /// As [`Store::open`], and creates a missing directory.
     pub fn open_or_create(location: &Location, timeout: Duration) -> Result<Self, Error> {
+        sharing::check_directory(location)?;
         if let Location::Directory(root) = location {
             directory::create(root)
                 .map_err(|error| failure("create", location.to_string(), &error))?;

@@ -62,7 +62,9 @@ impl Store {
         segment: Segment,
     ) -> Result<Vec<StoredBatch>, Error> {
         let object = name.to_owned();
-        let decode = move |bytes| segment::decode(&segment, bytes).map_err(|it| it.of(&object));
+        let decode = move |bytes| {
+            segment::decode(&segment, bytes).map_err(|it| Damage::from(it).of(&object))
+        };
         self.read(name, segment.bytes, decode).await
     }
 

@@ -9,7 +9,7 @@ const SHIPPED: [&str; 6] = [
 ];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 13] = [
+const SERVER: [&str; 14] = [
     "server/admission",
     "server/broker",
     "server/consensus",
@@ -22,6 +22,7 @@ const SERVER: [&str; 13] = [
     "server/salvage",
     "server/storage",
     "server/telemetry",
+    "server/tier",
     "server/types",
 ];
 

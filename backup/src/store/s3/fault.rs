@@ -47,6 +47,8 @@ pub(in crate::store) enum Kind {
     Archived,
     /// The response exceeds the size that the caller expects.
     TooLarge,
+    /// The object ends before the range.
+    BeyondEnd,
     ExpiredKeys,
     /// Some stores say this of expired keys too.
     UnknownKeys,
@@ -97,6 +99,7 @@ impl Fault {
                 Kind::Refused
             }
             (404, _) => Kind::Missing,
+            (416, _) => Kind::BeyondEnd,
             (200..300 | 408 | 429 | 500.., _) => Kind::Passing,
             _ => Kind::Refused,
         };
@@ -122,7 +125,7 @@ impl Fault {
 
     /// Whether the store itself has said no, so that it may accept another form of the request.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self.kind, Kind::Refused | Kind::Missing)
+        matches!(self.kind, Kind::Refused | Kind::Missing | Kind::BeyondEnd)
     }
 }
 

@@ -12,6 +12,7 @@ mod environment;
 mod fault;
 mod identity;
 mod ini;
+mod parts;
 mod request;
 mod retry;
 mod settings;
@@ -157,19 +158,7 @@ impl Bucket {
         let prefix = format!("{}{folder}/", self.prefix);
         let (mut objects, mut token) = (Vec::new(), String::new());
         loop {
-            let mut query = vec![("list-type", "2"), ("prefix", prefix.as_str())];
-            if !token.is_empty() {
-                query.insert(0, ("continuation-token", token.as_str()));
-            }
-            let url = format!("{}?{}", self.settings.url, form(&query));
-            let read = |response: Response<Bytes>| {
-                xml::page(response.body())
-                    .filter(|it| token.is_empty() || it.next_continuation_token != token)
-                    .ok_or_else(|| Fault::passing("the response is not a whole listing of S3"))
-            };
-            let page = self
-                .run(&Call::new(Method::GET, &url, Bytes::new())?, read)
-                .await?;
+            let page = self.page(&[("prefix", prefix.as_str())], &token).await?;
             objects.extend(page.contents.into_iter().filter_map(|it| {
                 Some(Object {
                     name: it.key.strip_prefix(&self.prefix)?.to_owned(),
@@ -183,6 +172,24 @@ impl Bucket {
                 return Ok(objects);
             }
         }
+    }
+
+    /// The token is empty for the first page of a listing.
+    async fn page(&self, fields: &[(&str, &str)], token: &str) -> Result<xml::Page, Fault> {
+        let mut query = vec![("list-type", "2")];
+        query.extend_from_slice(fields);
+        if !token.is_empty() {
+            query.push(("continuation-token", token));
+        }
+        query.sort_unstable();
+        let url = format!("{}?{}", self.settings.url, form(&query));
+        let read = |response: Response<Bytes>| {
+            xml::page(response.body())
+                .filter(|it| token.is_empty() || it.next_continuation_token != token)
+                .ok_or_else(|| Fault::passing("the response is not a whole listing of S3"))
+        };
+        let call = Call::new(Method::GET, &url, Bytes::new())?;
+        self.run(&call, read).await
     }
 
     /// Names no versions, so a bucket with versioning or Object Lock only hides the objects.
@@ -199,8 +206,8 @@ impl Bucket {
                 Err(fault) => return Err(fault),
             };
             // Each object gets its own repeats, or its own error.
-            let deleting = stream::iter(some).map(|name| self.delete_one(name));
-            deleting
+            let deleting = Vec::from_iter(some.iter().map(|name| self.delete_one(name)));
+            stream::iter(deleting)
                 .buffer_unordered(AT_ONCE)
                 .try_collect::<()>()
                 .await?;

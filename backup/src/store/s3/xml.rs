@@ -18,6 +18,9 @@ pub(super) struct ErrorDocument {
 pub(super) struct Page {
     #[serde(default)]
     pub(super) contents: Vec<Entry>,
+    /// Only a listing with a delimiter has them.
+    #[serde(default)]
+    pub(super) common_prefixes: Vec<Folder>,
     #[serde(default)]
     is_truncated: String,
     /// Empty on the last page.
@@ -33,6 +36,12 @@ pub(super) struct Entry {
     pub(super) last_modified: DateTime<Utc>,
     #[serde(default)]
     pub(super) storage_class: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Folder {
+    #[serde(default, rename = "Prefix")]
+    pub(super) prefix: String,
 }
 
 /// Temporary keys, in the XML of STS or in the JSON of a container or an instance.

@@ -17,41 +17,41 @@ use kelda_proto::{
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use crate::Damage;
+use crate::{Damage, ensure};
 
 /// A block ends with the batch that takes it to this size.
 const BLOCK_BYTES: usize = 256 << 10;
-const ENTRY_BYTES: usize = 24;
-const FOOTER_BYTES: usize = 16;
+pub(crate) const ENTRY_BYTES: usize = 24;
+pub(crate) const FOOTER_BYTES: usize = 16;
 
-/// Describes a segment. Its name and size say the same, so a listing can stand in for the manifest of a killed run.
+/// Describes a segment of a backup. Its name and size say the same, so a listing can stand in for the manifest of a killed run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Segment {
-    pub(crate) start_offset: i64,
-    pub(crate) end_offset: i64,
+pub struct Segment {
+    pub start_offset: i64,
+    pub end_offset: i64,
     /// The [`fingerprint`] of its last batch.
-    pub(crate) last_batch: u32,
+    pub last_batch: u32,
     /// Of the index, which has the checksums of the blocks.
-    pub(crate) crc32c: u32,
-    pub(crate) bytes: u64,
+    pub crc32c: u32,
+    pub bytes: u64,
     /// Its batches are all sparse, or none is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) sparse: Option<Sparse>,
+    pub sparse: Option<Sparse>,
 }
 
 /// Describes a segment of compacted records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Sparse {
-    pub(crate) records: i64,
+pub struct Sparse {
+    pub records: i64,
     /// That of the partition when they were read.
-    pub(crate) tombstone_horizon: i64,
+    pub tombstone_horizon: i64,
 }
 
 impl Segment {
     /// How many records it has within `offsets`. If they cut a sparse segment, it may have fewer.
-    pub(crate) fn records_in(&self, offsets: &Range<i64>) -> i64 {
+    pub fn records_in(&self, offsets: &Range<i64>) -> i64 {
         let span = self.end_offset.min(offsets.end) - self.start_offset.max(offsets.start);
         self.sparse.map_or(span, |it| it.records.min(span)).max(0)
     }
@@ -66,7 +66,7 @@ fn magic(sparse: Option<Sparse>) -> &'static [u8] {
 }
 
 /// The highest append time of its records.
-pub(crate) fn append_time_ms(stored: &StoredBatch) -> i64 {
+pub fn append_time_ms(stored: &StoredBatch) -> i64 {
     let times = sparse::places(stored)
         .take(stored.holes.len())
         .map(|it| it.1);
@@ -78,7 +78,7 @@ fn sparse_records(batches: &[StoredBatch]) -> i64 {
 }
 
 /// The parts of `range` that none of these ascending segments has.
-pub(crate) fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>> {
+pub fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>> {
     let starts = [range.start]
         .into_iter()
         .chain(segments.iter().map(|it| it.end_offset));
@@ -88,18 +88,18 @@ pub(crate) fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>>
 }
 
 /// The offset after the last record.
-pub(crate) fn end_offset(stored: &StoredBatch) -> i64 {
+pub fn end_offset(stored: &StoredBatch) -> i64 {
     sparse::end_offset(stored).unwrap_or(stored.base_offset)
 }
 
 /// Whether it has records, and they are the bytes that its producer sent.
-pub(crate) fn is_sound(stored: &StoredBatch) -> bool {
+pub fn is_sound(stored: &StoredBatch) -> bool {
     let batch = sparse::end_offset(stored).and(stored.batch.as_ref());
     batch.is_some_and(|it| it.record_count > 0 && crc32c(&it.records) == it.crc32c)
 }
 
 /// Tells a batch from another that got the same offsets after a recovery.
-pub(crate) fn fingerprint(stored: &StoredBatch) -> u32 {
+pub fn fingerprint(stored: &StoredBatch) -> u32 {
     let mut fields = Vec::new();
     fields.put_i64(stored.base_offset);
     fields.put_i64(end_offset(stored));
@@ -113,7 +113,7 @@ pub(crate) fn fingerprint(stored: &StoredBatch) -> u32 {
 }
 
 /// Encodes one batch or more, each of which begins where the one before it ends. Sparse ones come with their horizon.
-pub(crate) fn encode(batches: &[StoredBatch], tombstone_horizon: Option<i64>) -> (Segment, Bytes) {
+pub fn encode(batches: &[StoredBatch], tombstone_horizon: Option<i64>) -> (Segment, Bytes) {
     let last = batches.last().expect("a segment has a batch");
     let size: usize = batches.iter().map(|it| it.encoded_len() + 4).sum();
     let mut bytes =
@@ -153,9 +153,9 @@ pub(crate) fn encode(batches: &[StoredBatch], tombstone_horizon: Option<i64>) ->
 }
 
 /// The batches, which share the memory of `bytes`, if every byte is as `segment` says.
-pub(crate) fn decode(segment: &Segment, mut bytes: Bytes) -> Result<Vec<StoredBatch>, Damage> {
+pub fn decode(segment: &Segment, mut bytes: Bytes) -> Result<Vec<StoredBatch>, Damage> {
     ensure(bytes.len() as u64 == segment.bytes, Damage::Size)?;
-    let mut index = split_index(segment, &mut bytes)?;
+    let mut index = split_index(segment.crc32c, segment.sparse, &mut bytes)?;
     let (mut batches, mut next) = (Vec::new(), segment.start_offset);
     while index.len() >= ENTRY_BYTES {
         let (base_offset, _append_time_ms_max) = (index.get_i64(), index.get_i64());
@@ -164,17 +164,8 @@ pub(crate) fn decode(segment: &Segment, mut bytes: Bytes) -> Result<Vec<StoredBa
             base_offset == next && size <= bytes.len(),
             Damage::Malformed,
         )?;
-        let mut block = bytes.split_to(size);
-        ensure(crc32c(&block) == index.get_u32(), Damage::Checksum)?;
-        while !block.is_empty() {
-            let batch = StoredBatch::decode_length_delimited(&mut block);
-            let batch = batch.map_err(|_| Damage::Malformed)?;
-            let is_alike = is_sparse(&batch) == segment.sparse.is_some();
-            ensure(batch.base_offset == next && is_alike, Damage::Malformed)?;
-            ensure(is_sound(&batch), Damage::Checksum)?;
-            next = end_offset(&batch);
-            batches.push(batch);
-        }
+        let (block, checksum) = (bytes.split_to(size), index.get_u32());
+        batches.extend(decode_block(block, checksum, segment.sparse, &mut next)?);
     }
     ensure(
         bytes.is_empty()
@@ -187,26 +178,47 @@ pub(crate) fn decode(segment: &Segment, mut bytes: Bytes) -> Result<Vec<StoredBa
     Ok(batches)
 }
 
+/// Verifies a block that must begin at the offset `next`, and moves that to its end.
+pub(crate) fn decode_block(
+    mut block: Bytes,
+    checksum: u32,
+    sparse: Option<Sparse>,
+    next: &mut i64,
+) -> Result<Vec<StoredBatch>, Damage> {
+    ensure(crc32c(&block) == checksum, Damage::Checksum)?;
+    let mut batches = Vec::new();
+    while !block.is_empty() {
+        let batch = StoredBatch::decode_length_delimited(&mut block);
+        let batch = batch.map_err(|_| Damage::Malformed)?;
+        let is_alike = is_sparse(&batch) == sparse.is_some();
+        ensure(batch.base_offset == *next && is_alike, Damage::Malformed)?;
+        ensure(is_sound(&batch), Damage::Checksum)?;
+        *next = end_offset(&batch);
+        batches.push(batch);
+    }
+    Ok(batches)
+}
+
 /// Leaves only the blocks in `bytes`, and returns the verified index with its count.
-fn split_index(segment: &Segment, bytes: &mut Bytes) -> Result<Bytes, Damage> {
+pub(crate) fn split_index(
+    expected: u32,
+    sparse: Option<Sparse>,
+    bytes: &mut Bytes,
+) -> Result<Bytes, Damage> {
     let footer_at = bytes.len().checked_sub(FOOTER_BYTES).ok_or(Damage::Size)?;
     let mut footer = bytes.slice(footer_at..);
     let index_bytes = (footer.get_u32() as usize).saturating_mul(ENTRY_BYTES);
     let checksum = footer.get_u32();
     ensure(
-        footer == magic(segment.sparse) && index_bytes <= footer_at,
+        footer == magic(sparse) && index_bytes <= footer_at,
         Damage::Malformed,
     )?;
     let index = bytes
         .split_off(footer_at - index_bytes)
         .split_to(index_bytes + 4);
     ensure(
-        checksum == segment.crc32c && checksum == crc32c(&index),
+        checksum == expected && checksum == crc32c(&index),
         Damage::Checksum,
     )?;
     Ok(index)
-}
-
-fn ensure(holds: bool, otherwise: Damage) -> Result<(), Damage> {
-    if holds { Ok(()) } else { Err(otherwise) }
 }
