@@ -6,6 +6,7 @@ pub mod config;
 pub mod middleware;
 pub mod node;
 
+pub use config::{TierSettings, TierStore};
 pub use kelda_broker as broker;
 pub use kelda_consensus as consensus;
 pub use kelda_consensus::peers;

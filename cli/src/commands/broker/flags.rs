@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, Command};
-use kelda_server::config::{self, Config};
+use kelda_backup::{Location, open_tier};
+use kelda_server::config::{self, Config, TierStore};
 
 use crate::{
     client::ClientOptions,
@@ -56,7 +57,20 @@ pub(crate) fn load(file: Option<&Path>, flags: &config::Flags) -> Result<Config,
     for warning in loaded.warnings {
         write_stderr(&format!("warning: {warning}"));
     }
-    Ok(loaded.config)
+    let mut config = loaded.config;
+    if let Some(text) = config.tier.named_location() {
+        // The message leaves the text out, since a wrong one may have a key in it.
+        let location = Location::of_tier(text).map_err(|cause| {
+            Failure::new(Exit::Usage, format!("configuration: --tier: {cause}"))
+        })?;
+        config.tier.store = Some(TierStore {
+            store: open_tier(&location),
+            location: location.to_string(),
+            directory: location.directory().map(Path::to_owned),
+        });
+        config.validate()?;
+    }
+    Ok(config)
 }
 
 impl From<config::Error> for Failure {

@@ -226,6 +226,7 @@ impl Config {
         self.check_kafka(&mut require);
         self.check_memory(&mut require);
         self.check_writers(&mut require);
+        self.check_tier(&mut require);
         require(
             !self.retention_interval.is_zero(),
             "--retention-interval must not be 0",

@@ -21,6 +21,7 @@ pub mod quota;
 pub mod secrets;
 mod security;
 mod sources;
+mod tier;
 
 use std::{
     net::IpAddr,
@@ -41,6 +42,7 @@ pub use self::{
     kafka::KafkaCompression,
     security::{AuthMode, TlsMode},
     sources::Loaded,
+    tier::{TierSettings, TierStore},
 };
 pub use crate::types::parse::{duration, number, size, text};
 pub(crate) use certificates::{CertificateFiles, RevocationContent, RevocationFiles};
@@ -394,6 +396,8 @@ pub struct Config {
     /// key first, and without the old key.
     #[arg(long, value_name = "FILE", help_heading = GOSSIP)]
     pub gossip_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub tier: TierSettings,
 }
 
 const SECURITY: &str = "Security";

@@ -37,6 +37,8 @@ impl Config {
             quotas: self.quotas.clone(),
             // Known once the port is bound.
             kafka_address: None,
+            // Known once its thread runs.
+            tier: None,
             oidc_issuers: self.oidc_issuer.clone(),
             ready_after_replacement: self.ready_after_replacement,
             tells_cluster_id: self.cluster_port == 0 || self.requires_cluster_key(),

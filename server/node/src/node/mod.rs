@@ -90,6 +90,7 @@ impl Node {
 
     async fn assemble(config: Config, program: Program) -> Result<Self, StartError> {
         config.validate()?;
+        config.tier.check_opened()?;
         let secrets = Secrets::load(&config)?;
         // The port first: a second broker by mistake must not touch any data.
         let bind = |port, flag| rpc::Listener::bind(SocketAddr::new(config.address, port), flag);
@@ -377,6 +378,7 @@ impl Start {
     }
 
     fn resources(&self, groups: &Groups, catalog: &CatalogGroup) -> broker::Resources {
+        let tier = self.threads.tier.as_ref();
         broker::Resources {
             storage: self.storage.clone(),
             raft_groups: groups.clone(),
@@ -390,6 +392,7 @@ impl Start {
             },
             config: broker::Config {
                 kafka_address: self.kafka.as_ref().map(|it| it.advertised.clone()),
+                tier: tier.and_then(|it| self.config.tier.broker(it.handle())),
                 ..self.config.broker()
             },
             authenticator: self.security.authenticator.clone(),

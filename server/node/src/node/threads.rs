@@ -1,7 +1,9 @@
 //! Starts the threads of a node.
 
+use std::time::Duration;
+
 use kelda_sys::release_free_pages;
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 
 use super::{StartError, VERSION};
 use crate::{
@@ -10,6 +12,9 @@ use crate::{
     telemetry::{Thread, on_each_worker, otlp::Export},
 };
 
+/// A hung mount may hold the threads of the tier for ever.
+const TIER_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Threads of a node beside those of its connections, its storage and gossip.
 pub(super) struct Threads {
     /// Each partition stays on one of them.
@@ -17,6 +22,8 @@ pub(super) struct Threads {
     pub(super) metadata: Thread,
     pub(super) background: Thread,
     pub(super) pulse: Thread,
+    /// Only with `--tier`. A stop does not wait for it.
+    pub(super) tier: Option<Thread>,
     pub(super) export: Option<Export>,
 }
 
@@ -26,11 +33,13 @@ impl Threads {
         // The connections to other nodes run on the node's main runtime, whoever calls.
         let raft = (0..config.worker_count()).map(|_| Thread::start_without_sockets("kelda-raft"));
         let raft = raft.collect::<Result<_, _>>().map_err(StartError::Thread)?;
+        let tier = config.tier.store.as_ref().map(|_| start("kelda-tier"));
         Ok(Self {
             raft,
             metadata: start("metadata")?,
             background: start("background")?,
             pulse: start("pulse")?,
+            tier: tier.transpose()?,
             export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
         })
     }
@@ -39,6 +48,9 @@ impl Threads {
     pub(super) async fn release_free_pages(&self, others: &[&Handle]) {
         for thread in self.raft.iter().chain([&self.metadata, &self.background]) {
             thread.on_each_thread(release_free_pages).await;
+        }
+        if let Some(thread) = &self.tier {
+            let _ = timeout(TIER_TIMEOUT, thread.on_each_thread(release_free_pages)).await;
         }
         for runtime in others {
             on_each_worker(runtime, release_free_pages).await;

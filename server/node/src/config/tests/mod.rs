@@ -65,7 +65,7 @@ fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
         let kind = flag.get_value_names().expect("it has a value")[0].as_str();
         let text = match (name, kind) {
             ("gossip-probe-interval", _) => "1m30s",
-            ("gossip-packet-bytes", _) => "2KB",
+            ("gossip-packet-bytes" | "tier-segment-bytes", _) => "2KB",
             ("address", _) => "127.0.0.2",
             ("cluster-port" | "gossip-key-file" | "seeds" | "bootstrap-expect", _) => continue,
             ("advertise-cluster-address" | "advertise-kafka-address", _) => continue,
