@@ -135,10 +135,12 @@ const HASHABLE: [&str; 4] = [
 ];
 
 /// Fields that JSON leaves out while they are absent.
-const JSON_IF_SET: [&str; 4] = [
+const JSON_IF_SET: [&str; 6] = [
     ".kelda.v1.ConsumerGroup.kafka",
     ".kelda.v1.ConsumerGroup.key_interval_ms",
     ".kelda.v1.ConsumerGroup.priorities",
+    ".kelda.v1.GetStatusResponse.tier",
+    ".kelda.v1.PartitionInfo.tier",
     ".kelda.v1.Topic.schema",
 ];
 
@@ -164,6 +166,7 @@ const JSON: &[&str] = &[
     ".kelda.v1.OffsetReset",
     ".kelda.v1.PartitionAssignment",
     ".kelda.v1.PartitionInfo",
+    ".kelda.v1.PartitionTier",
     ".kelda.v1.QueueConfig",
     ".kelda.v1.QueuePriorities",
     ".kelda.v1.TopicPriority",
@@ -171,12 +174,13 @@ const JSON: &[&str] = &[
     ".kelda.v1.Replica",
     ".kelda.v1.RetentionHold",
     ".kelda.v1.StorageStatus",
+    ".kelda.v1.TierStatus",
     ".kelda.v1.Topic",
     ".kelda.v1.TopicConfig",
     ".kelda.v1.SchemaSummary",
 ];
 /// Their fields that are no plain data, with the functions of `proto/json.rs` that write them.
-const JSON_FIELDS: [(&str, &str); 10] = [
+const JSON_FIELDS: [(&str, &str); 11] = [
     (".kelda.v1.AssignmentMove.reason", "assignment_reason"),
     (".kelda.v1.ConsumerGroup.mode", "group_mode"),
     (".kelda.v1.GroupMember.state", "member_state"),
@@ -185,6 +189,7 @@ const JSON_FIELDS: [(&str, &str); 10] = [
     (".kelda.v1.GroupThrottle.reason", "throttle_reason"),
     (".kelda.v1.GroupThrottle.stall", "stall"),
     (".kelda.v1.Replica.state", "replica_state"),
+    (".kelda.v1.TierStatus.state", "tier_state"),
     (".kelda.v1.Topic.create_time", "time"),
     (".kelda.v1.SchemaSummary.validation", "validation_mode"),
 ];

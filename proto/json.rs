@@ -8,7 +8,7 @@ use serde::{Serialize as _, Serializer};
 
 use crate::v1::{
     AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, RestoreState,
-    StallReason, ThrottleReason, TopicRestore, ValidationMode,
+    StallReason, ThrottleReason, TierState, TopicRestore, ValidationMode,
 };
 
 /// A time as in RFC 3339.
@@ -49,6 +49,7 @@ lower_case!(replica_state, ReplicaState, "REPLICA_STATE_");
 lower_case!(restore_state, RestoreState, "RESTORE_STATE_");
 lower_case!(stall_reason, StallReason, "STALL_REASON_");
 lower_case!(throttle_reason, ThrottleReason, "THROTTLE_REASON_");
+lower_case!(tier_state, TierState, "TIER_STATE_");
 lower_case!(validation_mode, ValidationMode, "VALIDATION_MODE_");
 
 /// Null if there is none.

@@ -131,7 +131,10 @@ async fn the_lag_of_an_idle_consumer_group_has_a_past_that_nobody_has_measured()
     lags.dedup();
     assert_eq!(lags, [Some(6), Some(26)]);
 
-    let request = v1::GetClusterStatsRequest { with_history: true };
+    let request = v1::GetClusterStatsRequest {
+        with_history: true,
+        check_tier: false,
+    };
     let cluster = service(channel).get_cluster_stats(request).await.unwrap();
     let history = cluster.into_inner().history;
     assert_eq!(sum(&history, |it| it.produced_records), 30);

@@ -213,7 +213,7 @@ pub enum Error {
     ReplicasFull { nodes: Vec<NamedNode> },
     #[error(
         "partition {partition} of topic {topic} has reached its {limit_bytes} bytes {}, or raise retention_bytes",
-        backlog_advice(.group.as_deref(), *.is_held)
+        backlog_advice(.group.as_deref(), *.is_held, *.is_staged)
     )]
     BacklogFull {
         topic: String,
@@ -223,6 +223,8 @@ pub enum Error {
         group: Option<String>,
         /// The topic is restored, and keeps its settled records, too.
         is_held: bool,
+        /// Open transactions take the room.
+        is_staged: bool,
     },
     #[error(
         "not all nodes support protocol version {protocol}, which this call needs: start the newest kelda on each"
@@ -263,6 +265,19 @@ pub enum Error {
         offsets: Range<i64>,
         damage: Damage,
     },
+    /// It has no cause, since that would tell a tenant the address of the store.
+    #[error(
+        "the older records of partition {partition} of topic {topic} are in tiered storage, which cannot be read now: try again; kelda doctor shows an operator the cause"
+    )]
+    TierUnavailable {
+        topic: String,
+        partition: PartitionNumber,
+    },
+    #[error(
+        "a tiered topic needs --tier, which is not set on {}: start every node with the same --tier",
+        list_nodes(.nodes)
+    )]
+    TierDisabled { nodes: Vec<NamedNode> },
     #[error("the limit of {limit} topics or partitions is reached: delete some first")]
     LimitReached { limit: usize },
     #[error("the limit of {limit} quotas is reached: delete some first")]

@@ -56,6 +56,8 @@ impl Error {
             Self::CorruptData { .. } | Self::GroupsDamaged { .. } | Self::DamagedRecords { .. } => {
                 ErrorReason::CorruptData
             }
+            Self::TierUnavailable { .. } => ErrorReason::TierUnavailable,
+            Self::TierDisabled { .. } => ErrorReason::TierDisabled,
             Self::NotDamaged { .. } => ErrorReason::NotDamaged,
             Self::QuotaExceeded(_) => ErrorReason::QuotaExceeded,
             Self::Denied(denied) | Self::HiddenTopic(denied) => denied.reason(),

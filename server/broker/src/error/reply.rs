@@ -5,6 +5,7 @@ use std::time::Duration;
 use kelda_admission::reply::Reply;
 use kelda_machine::consumer_group::Refusal;
 use kelda_proto::GROUPS_TOPIC;
+use kelda_types::NamedNode;
 
 use crate::{Error, InvalidRecords, SchemaError};
 
@@ -12,6 +13,8 @@ use crate::{Error, InvalidRecords, SchemaError};
 const LEADER_RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How long to wait for room in flight.
 const OVERLOAD_RETRY_AFTER: Duration = Duration::from_millis(100);
+/// How long to wait for the store of tiered topics.
+const TIER_RETRY_AFTER: Duration = Duration::from_millis(500);
 
 const HIDDEN_TOPIC_ADVICE: &str =
     "or name your topics: the consumer group has one that you may not see";
@@ -156,10 +159,12 @@ impl Error {
                 .with("reusable_bytes", reusable_bytes)
                 .with("floor_bytes", floor_bytes)
                 .with_quota("disk"),
-            Self::ReplicasFull { nodes } => {
-                let nodes: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
-                say().with("node_ids", &nodes.join(",")).with_quota("disk")
-            }
+            Self::ReplicasFull { nodes } => say().with("node_ids", &ids(nodes)).with_quota("disk"),
+            Self::TierDisabled { nodes } => say().with("node_ids", &ids(nodes)),
+            Self::TierUnavailable { topic, partition } => say()
+                .with("topic", topic)
+                .with("partition", partition)
+                .with_retry_after(TIER_RETRY_AFTER),
             Self::BacklogFull {
                 topic,
                 partition,
@@ -292,6 +297,10 @@ impl Error {
             | Self::Internal { .. } => say(),
         }
     }
+}
+
+fn ids(nodes: &[NamedNode]) -> String {
+    Vec::from_iter(nodes.iter().map(|node| node.id.to_string())).join(",")
 }
 
 fn of_schema(reply: Reply, error: &SchemaError) -> Reply {

@@ -101,8 +101,12 @@ fn errors() -> Vec<(Error, &'static str)> {
             "free disk space of 500 bytes is below the floor of 1000: free space or lower --free-floor-bytes"),
         (Error::ReplicasFull { nodes: vec![node(2), node(3)] },
             "free disk space is below the floor on node n2 and node n3, which must store these records: free space there"),
-        (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()), is_held: false },
+        (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()), is_held: false, is_staged: false },
             "partition 1 of topic orders has reached its 500 bytes of unsettled records: let consumer group workers catch up, delete it, or raise retention_bytes"),
+        (Error::TierUnavailable { topic: topic(), partition: PartitionNumber(1) },
+            "the older records of partition 1 of topic orders are in tiered storage, which cannot be read now: try again; kelda doctor shows an operator the cause"),
+        (Error::TierDisabled { nodes: vec![node(2)] },
+            "a tiered topic needs --tier, which is not set on node n2: start every node with the same --tier"),
         (Error::TopicRestoring { topic: topic() },
             "topic orders is being restored: wait for that, run the same kelda backup restore again if it has stopped, or delete the topic"),
         (Error::NotUpgraded { protocol: 2 },
@@ -276,7 +280,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 72);
+    assert_eq!(reasons.len(), 74);
 }
 
 #[test]
@@ -306,6 +310,7 @@ fn what_is_worth_repeating_soon_says_when() {
                 )
                 | Error::NoCatalogLeader
                 | Error::ChangeUnknown
+                | Error::TierUnavailable { .. }
                 | Error::Overloaded { .. }
                 | Error::QuotaExceeded(_)
                 | Error::ReplicaBehind { .. }

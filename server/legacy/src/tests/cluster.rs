@@ -61,6 +61,7 @@ fn status(cluster_id: Option<&str>, free_bytes: Option<i64>) -> new::GetStatusRe
     new::GetStatusResponse {
         cluster_id: cluster_id.map(str::to_owned),
         cluster_digest: None,
+        tier: None,
         node: Some(node("10.0.0.1:8080")),
         ready: true,
         catalog_leader_id: free_bytes.map(|_| 2),

@@ -16,6 +16,7 @@ fn partitions_have_the_ids_of_their_replicas_and_minus_one_for_what_is_not_known
         log_start_offset: Some(0),
         end_offset: Some(4),
         size_bytes: Some(5),
+        tier: None,
     };
     let create_time = Some(prost_types::Timestamp {
         seconds: 8,

@@ -19,6 +19,9 @@ pub const TOMBSTONE_RETENTION_MS_DEFAULT: i64 = 24 * 60 * 60 * 1000;
 /// How long a record waits for a pass at most unless the topic says otherwise: 7 days.
 pub const COMPACT_WITHIN_MS_DEFAULT: i64 = 7 * 24 * 60 * 60 * 1000;
 
+/// How long uploaded records stay on the disks unless the topic says otherwise: 1 hour.
+pub const LOCAL_RETENTION_MS_DEFAULT: i64 = 60 * 60 * 1000;
+
 /// Stands for no limit in [`TopicConfig`].
 const UNLIMITED: i64 = -1;
 
@@ -49,6 +52,9 @@ fields! {
     tombstone_retention_ms: THIRD,
     compact_after_ms: THIRD,
     compact_within_ms: THIRD,
+    tiered: THIRD,
+    local_retention_ms: THIRD,
+    local_retention_bytes: THIRD,
 }
 
 /// An error lists at most so many unknown paths of an update mask: a request can hold millions.
@@ -79,6 +85,12 @@ pub struct Effective {
     pub compact_after_ms: i64,
     /// A record of this age makes a pass due.
     pub compact_within_ms: i64,
+    /// Whether records are uploaded. The store may have some although this is off.
+    pub tiered: bool,
+    /// Uploaded records older than this leave the disks; `None`: no limit.
+    pub local_retention_ms: Option<i64>,
+    /// The oldest uploaded records leave the disks while a replica has more bytes; `None`: no limit.
+    pub local_retention_bytes: Option<u64>,
 }
 
 impl Effective {
@@ -107,6 +119,16 @@ impl Effective {
             compact_within_ms: config
                 .compact_within_ms
                 .map_or(COMPACT_WITHIN_MS_DEFAULT, |it| it.max(1)),
+            tiered: config.tiered(),
+            local_retention_ms: limit(
+                config
+                    .local_retention_ms
+                    .unwrap_or(LOCAL_RETENTION_MS_DEFAULT),
+            ),
+            local_retention_bytes: config
+                .local_retention_bytes
+                .and_then(limit)
+                .map(i64::cast_unsigned),
         }
     }
 
@@ -142,6 +164,12 @@ impl From<Effective> for TopicConfig {
             ),
             compact_after_ms: unless(0, effective.compact_after_ms),
             compact_within_ms: unless(COMPACT_WITHIN_MS_DEFAULT, effective.compact_within_ms),
+            tiered: effective.tiered.then_some(true),
+            local_retention_ms: unless(
+                LOCAL_RETENTION_MS_DEFAULT,
+                effective.local_retention_ms.unwrap_or(UNLIMITED),
+            ),
+            local_retention_bytes: effective.local_retention_bytes.map(u64::cast_signed),
         }
     }
 }
@@ -186,6 +214,8 @@ pub fn validate(config: &TopicConfig) -> Vec<Violation> {
     for (field, value) in [
         ("retention_ms", config.retention_ms),
         ("retention_bytes", config.retention_bytes),
+        ("local_retention_ms", config.local_retention_ms),
+        ("local_retention_bytes", config.local_retention_bytes),
     ] {
         let valid = value.is_none_or(|value| value == UNLIMITED || value > 0);
         check(field, valid, &"at least 1, or -1 for no limit");
@@ -221,7 +251,45 @@ pub fn validate(config: &TopicConfig) -> Vec<Violation> {
         !(config.keep_until_settled() && is_table(config)),
         &"off with compact or key_index, since it deletes the newest record of a key too",
     );
+    check(
+        "tiered",
+        !(config.tiered() && is_table(config)),
+        &"off with compact or key_index, since those need all records on the disks",
+    );
     violations
+}
+
+/// Checks a valid configuration against the past of its topic, which has the configuration `current` now.
+///
+/// # Errors
+/// Names the setting that would give the topic both uploaded and compacted records.
+pub fn check_tiering(
+    was_tiered: bool,
+    current: &TopicConfig,
+    new: &TopicConfig,
+) -> Result<(), Violation> {
+    let (field, message) = if was_tiered && is_table(new) {
+        let field = if new.compact() {
+            "compact"
+        } else {
+            "key_index"
+        };
+        (
+            field,
+            "must stay off on a topic that has been tiered: copy the records to a new topic",
+        )
+    } else if new.tiered() && current.compact() {
+        (
+            "tiered",
+            "must stay off while a pass of compaction may run: turn compact off first",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Violation {
+        field: format!("config.{field}"),
+        message: message.to_owned(),
+    })
 }
 
 /// The protocol version that an update mask needs. An older replica would reject an update that the others apply.

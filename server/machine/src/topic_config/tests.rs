@@ -174,6 +174,9 @@ fn every_field_of_the_contract_can_be_updated_alone() {
         tombstone_retention_ms: Some(5),
         compact_after_ms: Some(6),
         compact_within_ms: Some(7),
+        tiered: Some(true),
+        local_retention_ms: Some(8),
+        local_retention_bytes: Some(9),
     };
     let mut merged = TopicConfig::default();
     for (field, count) in FIELDS.iter().zip(1..) {
@@ -190,8 +193,35 @@ fn every_field_of_the_contract_can_be_updated_alone() {
             merged.tombstone_retention_ms,
             merged.compact_after_ms,
             merged.compact_within_ms,
+            merged.tiered.map(i64::from),
+            merged.local_retention_ms,
+            merged.local_retention_bytes,
         ];
         assert_eq!(set.iter().flatten().count(), count, "{field}");
     }
     assert_eq!(merged, update);
+}
+
+#[test]
+fn an_update_of_an_older_program_keeps_the_tiering() {
+    let current = TopicConfig {
+        tiered: Some(true),
+        local_retention_ms: Some(UNLIMITED),
+        local_retention_bytes: Some(5),
+        ..TopicConfig::default()
+    };
+    let known: TopicConfig = Effective::of(&TopicConfig::default()).into();
+    assert_eq!(
+        (
+            known.tiered,
+            known.local_retention_ms,
+            known.local_retention_bytes
+        ),
+        (None, None, None)
+    );
+    let all = Vec::from_iter(FIELDS[..5].iter().map(ToString::to_string));
+    for mask in [Vec::new(), all] {
+        let merged = merge(&current, &known, &mask).unwrap();
+        assert_eq!(merged, TopicConfig::from(Effective::of(&current)));
+    }
 }
