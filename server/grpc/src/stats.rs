@@ -43,9 +43,9 @@ impl kelda_proto::handlers::StatsService for StatsApi {
         request: Request<v1::GetClusterStatsRequest>,
     ) -> Answered<v1::GetClusterStatsResponse> {
         let proof = on_cluster(&request).await?;
-        let with_history = request.get_ref().with_history;
-        let list = List::of(&request, elements(CLUSTER_ELEMENTS, with_history)).await;
-        list.made(Ok(self.0.cluster(&proof, with_history).await))
+        let asked = *request.get_ref();
+        let list = List::of(&request, elements(CLUSTER_ELEMENTS, asked.with_history)).await;
+        list.made(Ok(self.0.cluster(&proof, asked).await))
     }
 
     async fn get_topic_stats(

@@ -4,6 +4,7 @@ pub(super) mod gauges;
 pub(super) mod joining;
 pub(super) mod kafka_address;
 pub(super) mod liveness;
+pub(crate) mod measure;
 pub(super) mod placement;
 
 pub(super) mod status;

@@ -9,13 +9,17 @@ use kelda_storage::{Status, Storage};
 use kelda_types::NodeId;
 use tokio::sync::Mutex;
 
-use super::placement::{Placement, from_catalog, hide_counts};
+use super::{
+    measure::milliseconds,
+    placement::{Placement, from_catalog, hide_counts},
+};
 use crate::{
     Error, Visibility,
     blocking::run_blocking,
     contract::{count, node_limits, timestamp},
     directory::{TopicHandle, lookup::TopicLookup},
     readiness::Readiness,
+    tier::{Tier, TierState, TierStatus},
 };
 
 /// The start time and result of the last scan.
@@ -26,6 +30,7 @@ type LastScan = Arc<Mutex<Option<(Instant, Scan)>>>;
 struct Scan {
     node: Option<v1::Node>,
     leaderless_partitions: usize,
+    tier: Option<v1::TierStatus>,
 }
 
 /// Reports on this node, for `GetStatus` and for the gauges.
@@ -36,6 +41,7 @@ pub struct NodeStatus {
     pub(super) placement: Arc<Placement>,
     pub(super) readiness: Arc<Readiness>,
     pub(super) storage: Storage,
+    pub(crate) tier: Arc<Tier>,
     start_time_ms: i64,
     tells_cluster_id: bool,
     last_scan: LastScan,
@@ -53,6 +59,7 @@ impl NodeStatus {
         placement: Arc<Placement>,
         readiness: Arc<Readiness>,
         storage: Storage,
+        tier: Arc<Tier>,
         start_time_ms: i64,
         tells_cluster_id: bool,
     ) -> Self {
@@ -64,6 +71,7 @@ impl NodeStatus {
             placement,
             readiness,
             storage,
+            tier,
             start_time_ms,
             tells_cluster_id,
         }
@@ -128,6 +136,7 @@ impl NodeStatus {
                 writable: it.writable,
                 ..v1::StorageStatus::default()
             }),
+            tier: None,
             ..whole
         }
     }
@@ -143,6 +152,7 @@ impl NodeStatus {
             cluster_id,
             cluster_digest: None,
             node: found.node,
+            tier: found.tier,
             ready,
             catalog_leader_id: self.catalog_leader().map(|leader| leader.0),
             node_count: count(catalog.nodes().count()),
@@ -171,6 +181,7 @@ impl NodeStatus {
             let found = Scan {
                 node: status.this_node(&status.catalog.view()),
                 leaderless_partitions: status.leaderless_partitions(),
+                tier: status.tier_status(None),
             };
             // Even if the caller has gone: the next scan begins when this one has ended.
             *last = Some((begun, found.clone()));
@@ -229,6 +240,45 @@ impl NodeStatus {
             floor_bytes: disk.floor_bytes.cast_signed(),
             writable: self.storage.takes_records(),
             reusable_bytes: disk.reusable_bytes.cast_signed(),
+        })
+    }
+
+    /// It names the store, so only a caller that may describe the cluster gets it.
+    pub(crate) fn tier_status(&self, checked: Option<TierStatus>) -> Option<v1::TierStatus> {
+        let mut found = checked.unwrap_or_else(|| self.tier.status());
+        let directory = self.lookup.directory();
+        let tiered = || directory.topics().filter(|it| it.topic.was_tiered());
+        let state = match found.state {
+            TierState::Off => {
+                tiered().next()?;
+                "the node has no --tier, which tiered topics need: start it with that of the cluster".clone_into(&mut found.problem);
+                v1::TierState::Missing
+            }
+            TierState::Waiting => v1::TierState::Waiting,
+            TierState::Ok => v1::TierState::Ok,
+            TierState::Failing => v1::TierState::Failing,
+            TierState::OtherStore => v1::TierState::OtherStore,
+            TierState::SharedWithBackups => v1::TierState::SharedWithBackups,
+            TierState::Copy => v1::TierState::Copy,
+        };
+        let (mut upload_lag_ms, mut upload_error) = (0, None);
+        let slots = tiered()
+            .filter(|it| it.topic.config.tiered())
+            .flat_map(|it| it.slots());
+        for log in slots.filter_map(|slot| slot.as_ref().ok()?.log().ok()) {
+            let lag = log.upload_lag();
+            if log.may_lead() {
+                upload_lag_ms = milliseconds(lag.overdue).max(upload_lag_ms);
+            }
+            upload_error = upload_error.or(lag.error);
+        }
+        Some(v1::TierStatus {
+            state: state.into(),
+            location: found.location,
+            problem: found.problem,
+            check_time_ms: found.check_time_ms,
+            upload_lag_ms,
+            upload_error: upload_error.unwrap_or_default(),
         })
     }
 

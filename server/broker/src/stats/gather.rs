@@ -1,6 +1,6 @@
 //! Asks all nodes one question, and answers it for this node.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use kelda_machine::consumer_group::PartitionId;
@@ -9,13 +9,10 @@ use kelda_proto::{
     v1,
 };
 use kelda_types::NodeId;
-use tokio::{task::coop::consume_budget, time::timeout};
+use tokio::task::coop::consume_budget;
 
 use super::Stats;
-use crate::peer::peer_client;
-
-/// How long another node may take to answer.
-pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::cluster::measure;
 
 pub(super) type Logs = BTreeMap<PartitionId, MeasuredLog>;
 
@@ -79,12 +76,7 @@ impl Stats {
         if node == self.raft_groups.node() {
             return Some(self.measure_here(request).await);
         }
-        if self.raft_groups.is_lost(node) {
-            return None;
-        }
-        let mut client = peer_client(&self.raft_groups, node).ok()?;
-        let response = timeout(NODE_TIMEOUT, client.measure(request.clone())).await;
-        Some(response.ok()?.ok()?.into_inner())
+        measure::ask(&self.raft_groups, node, request).await
     }
 
     /// Answers for this node.
@@ -92,6 +84,10 @@ impl Stats {
         let mut response = MeasureResponse {
             validation: self.validation_here(request).await,
             ..MeasureResponse::default()
+        };
+        let checked = match request.check_tier {
+            true => Some(Box::pin(self.status.tier.check()).await),
+            false => None,
         };
         // First, because it may wait: the counters should be as fresh as the response.
         if request.tables
@@ -107,6 +103,7 @@ impl Stats {
             uptime_ms: i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX),
             storage: self.status.storage_status().ok(),
             cluster_key_fingerprints: self.raft_groups.peers().keys().fingerprints(),
+            tier: self.status.tier_status(checked),
             ..self.metrics.counters()
         });
         response
@@ -132,7 +129,8 @@ impl Stats {
                         start_offset: bounds.log_start.into(),
                         end_offset: bounds.end.into(),
                         end_bytes: bounds.end_bytes.cast_signed(),
-                        size_bytes: log.raft_group.stored_bytes().cast_signed(),
+                        size_bytes: log.retained_bytes().cast_signed(),
+                        tier: measure::tiers(&handle.topic, log),
                         compacted_offset: log.base_version().end.into(),
                         hole_count: log.hole_count(bounds.log_start).await.cast_signed(),
                     });

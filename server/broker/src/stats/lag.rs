@@ -24,12 +24,12 @@ use tokio::{
 
 use super::{
     Stats, add,
-    gather::{Logs, NODE_TIMEOUT},
+    gather::Logs,
     history::TableHistory,
     sees_all,
     stalls::{self, Stalled},
 };
-use crate::{Visibility, consumer_groups::coordinated_tables};
+use crate::{Visibility, cluster::measure::NODE_TIMEOUT, consumer_groups::coordinated_tables};
 
 /// A snapshot is valid for some hundred times the processor time that it took.
 const VALID_PER_GROUP: Duration = Duration::from_millis(10);

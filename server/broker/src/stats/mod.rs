@@ -75,10 +75,11 @@ impl Stats {
     pub async fn cluster(
         &self,
         proof: &Proof<may::DescribeCluster>,
-        with_history: bool,
+        asked: v1::GetClusterStatsRequest,
     ) -> v1::GetClusterStatsResponse {
         let request = MeasureRequest {
-            history_time_ms: with_history.then(|| self.now_ms()),
+            check_tier: asked.check_tier,
+            history_time_ms: asked.with_history.then(|| self.now_ms()),
             failing: true,
             stalled: true,
             node: true,
@@ -214,6 +215,13 @@ fn topic_stats(topic: &Topic, found: &Gathered, visible: &Visibility) -> v1::Top
         add(&mut sum.size_bytes, log.size_bytes);
         add(&mut sum.produced_records, log.end_offset);
         add(&mut sum.produced_bytes, log.end_bytes);
+        if let Some(tier) = log.tier {
+            let sum = sum.tier.get_or_insert_default();
+            add(&mut sum.local_bytes, tier.local_bytes);
+            add(&mut sum.uploaded_bytes, tier.uploaded_bytes);
+            add(&mut sum.pending_bytes, tier.pending_bytes);
+            sum.upload_lag_ms = sum.upload_lag_ms.max(tier.upload_lag_ms);
+        }
     }
     sum
 }

@@ -4,7 +4,8 @@ use kelda_proto::{internal::v1::MeasureRequest, v1::ValidationStats};
 use kelda_types::lock::Locked as _;
 use tokio::time::timeout;
 
-use super::{Stats, add, gather::NODE_TIMEOUT};
+use super::{Stats, add};
+use crate::cluster::measure::NODE_TIMEOUT;
 
 impl Stats {
     /// Waits a moment until all nodes have carried out the changes of the catalog that this one has.

@@ -20,7 +20,7 @@ impl TopicAdmin {
         change: v1::UpdateTopicRequest,
     ) -> Result<bool, Error> {
         self.readiness.check()?;
-        let topic = self.check_update(proof, &change)?;
+        let topic = self.check_update(proof, &change).await?;
         let update_mask = change.update_mask.unwrap_or_default().paths;
         let needed = topic_config::protocol_of(&update_mask);
         self.lookup.require_protocol(needed).await?;

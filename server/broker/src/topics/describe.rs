@@ -15,7 +15,10 @@ use tokio::{
 
 use super::TopicAdmin;
 use crate::{
-    cluster::placement::Overview, directory::TopicHandle, partition::Partition, route::Place,
+    cluster::{measure, placement::Overview},
+    directory::TopicHandle,
+    partition::Partition,
+    route::Place,
 };
 
 /// How long the leaders of partitions without a replica here may take to tell of them.
@@ -39,6 +42,9 @@ impl TopicAdmin {
                 Ok(partition) => here(partition, handle, &overview),
                 Err(_) => elsewhere(number, handle, &overview, remote.get(&number)),
             });
+        }
+        if handle.topic.was_tiered() {
+            Box::pin(self.add_tiers(&handle.topic, &mut partitions)).await;
         }
         partitions
     }
@@ -97,7 +103,8 @@ fn here(partition: &Partition, handle: &TopicHandle, overview: &Overview) -> v1:
         replicas: replicas(number, handle, overview),
         log_start_offset: bounds.map(|it| it.log_start.into()),
         end_offset: bounds.map(|it| it.end.into()),
-        size_bytes: log.map(|log| log.raft_group.stored_bytes().cast_signed()),
+        size_bytes: log.map(|log| log.retained_bytes().cast_signed()),
+        tier: log.and_then(|log| measure::tiers(&handle.topic, log)),
     }
 }
 
@@ -117,7 +124,11 @@ fn elsewhere(
         replicas: replicas(number, handle, overview),
         log_start_offset: log.map(|remote| remote.response.log_start_offset),
         end_offset: log.map(|remote| remote.response.end_offset),
-        size_bytes: report.map(|(_, bytes)| bytes.cast_signed()),
+        // A report has only the local bytes.
+        size_bytes: report
+            .filter(|_| !handle.topic.was_tiered())
+            .map(|(_, bytes)| bytes.cast_signed()),
+        tier: None,
     }
 }
 

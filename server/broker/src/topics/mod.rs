@@ -8,6 +8,7 @@ mod locate;
 pub(crate) mod own;
 mod restore;
 mod stale;
+mod tiering;
 mod trim;
 
 use std::{sync::Arc, time::Duration};
@@ -36,6 +37,7 @@ use crate::{
     readiness::Readiness,
     route::Router,
     space,
+    tier::Tier,
     to_the_end::ChangeRunner,
 };
 
@@ -56,6 +58,7 @@ pub struct TopicAdmin {
     reader: Reader,
     readiness: Arc<Readiness>,
     changes: ChangeRunner,
+    tier: Arc<Tier>,
 }
 
 impl TopicAdmin {
@@ -72,6 +75,7 @@ impl TopicAdmin {
         reader: Reader,
         readiness: Arc<Readiness>,
         changes: ChangeRunner,
+        tier: Arc<Tier>,
     ) -> Self {
         Self {
             catalog,
@@ -82,6 +86,7 @@ impl TopicAdmin {
             reader,
             readiness,
             changes,
+            tier,
         }
     }
 
@@ -131,6 +136,10 @@ impl TopicAdmin {
         }
         check_name(name)?;
         check_not_own(name)?;
+        // A program that creates its topics at each start must still hear that they exist.
+        if config.tiered() && (request.validate_only || !self.catalog.has_topic(name)) {
+            self.check_nodes_have_tier().await?;
+        }
         self.placement.wait_for_joining_nodes().await;
         let replicas = match request.replication_factor {
             0 => self.default_replication_factor(),
@@ -250,7 +259,7 @@ impl TopicAdmin {
     }
 
     /// Checks a change without making it, and returns the topic as it is.
-    pub fn check_update(
+    pub async fn check_update(
         &self,
         proof: &Proof<may::Manage>,
         change: &v1::UpdateTopicRequest,
@@ -263,7 +272,13 @@ impl TopicAdmin {
         let now = count(topic.partitions.len());
         // Only to say what is wrong: the values are merged where the command is applied, in the order of all updates.
         let merged = topic_config::merge(&topic.config, &config, mask);
-        let mut violations = violations(merged.err().unwrap_or_default());
+        let turns_on = !topic.config.tiered() && merged.as_ref().is_ok_and(|it| it.tiered());
+        let mut violations = violations(match merged {
+            Ok(new) => Vec::from_iter(
+                topic_config::check_tiering(topic.was_tiered(), &topic.config, &new).err(),
+            ),
+            Err(found) => found,
+        });
         violations.extend(check_table(name, &config).err());
         violations.extend(check_replication_factor(change.replication_factor).err());
         if change.partition_count != 0 {
@@ -277,6 +292,9 @@ impl TopicAdmin {
         if !violations.is_empty() {
             return Err(Error::InvalidFields(violations));
         }
+        if turns_on {
+            self.check_may_be_tiered(&topic).await?;
+        }
         Ok(topic)
     }
 
@@ -287,7 +305,7 @@ impl TopicAdmin {
         change: v1::UpdateTopicRequest,
     ) -> Result<v1::Topic, Error> {
         self.readiness.check()?;
-        let topic = self.check_update(proof, &change)?;
+        let topic = self.check_update(proof, &change).await?;
         let (name, now) = (&change.name, count(topic.partitions.len()));
         let config = change.config.unwrap_or_default();
         let mut mask = change.update_mask.unwrap_or_default().paths;

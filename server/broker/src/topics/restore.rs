@@ -75,6 +75,9 @@ impl TopicAdmin {
         source: &v1::Topic,
         schema: Option<CatalogSchema>,
     ) -> Result<(), Error> {
+        if source.config.is_some_and(|it| it.tiered()) {
+            self.check_nodes_have_tier().await?;
+        }
         self.placement.wait_for_joining_nodes().await;
         let fits = |replicas: &i32| {
             *replicas <= source.replication_factor && self.check_enough_nodes(*replicas).is_ok()
