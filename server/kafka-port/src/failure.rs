@@ -71,6 +71,7 @@ fn code_of(api: Api, reply: &Reply) -> ErrorCode {
             Api::OffsetCommit | Api::TxnOffsetCommit => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
             _ => ErrorCode::POLICY_VIOLATION,
         },
+        Reason::TierDisabled => ErrorCode::INVALID_CONFIG,
         Reason::InvalidField => match api {
             Api::Produce => ErrorCode::INVALID_RECORD,
             Api::CreateTopics | Api::AlterConfigs | Api::IncrementalAlterConfigs => {

@@ -185,7 +185,8 @@ async fn a_harmful_or_invalid_setting_is_refused_by_name_and_nothing_changes() {
     for setting in [
         "message.timestamp.type=LogAppendTime",
         "message.timestamp.before.max.ms=1000",
-        "remote.storage.enable=true",
+        "remote.storage.enable=maybe",
+        "remote.log.copy.disable=true",
         "max.message.bytes=10485760",
         "retention.ms=-2",
         "retension.ms=1",
@@ -211,6 +212,11 @@ async fn a_harmful_or_invalid_setting_is_refused_by_name_and_nothing_changes() {
     validation.validate_only = true;
     for (request, code) in [
         (validation, ErrorCode::NONE),
+        // The node has no --tier.
+        (
+            edit(SET, "remote.storage.enable=true"),
+            ErrorCode::INVALID_CONFIG,
+        ),
         (edit(APPEND, "retention.ms=5"), ErrorCode::INVALID_CONFIG),
         (edit(SET, "retention.ms"), ErrorCode::INVALID_REQUEST),
         (

@@ -156,7 +156,7 @@ impl Alteration<'_> {
         };
         let admin = call.port.broker.topics();
         let outcome = match changes.validate_only {
-            true => admin.check_update(&proof, &update).map(|_| true),
+            true => admin.check_update(&proof, &update).await.map(|_| true),
             false => {
                 admin
                     .update_config_if(&proof, &topic.config, update)

@@ -15,7 +15,7 @@ use tokio::task::coop::consume_budget;
 
 use super::{
     BROKER, TOPIC,
-    mapped::{NUMBERS, POLICY, Settings},
+    mapped::{NUMBERS, POLICY, Settings, TIERED},
 };
 use crate::{
     Call, Failure,
@@ -59,7 +59,7 @@ const FIXED: &[(&str, &str, i8, &str)] = &[
 ];
 
 /// The number of settings that a topic lists.
-pub(crate) const LISTED: usize = NUMBERS.len() + FIXED.len() + 2;
+pub(crate) const LISTED: usize = NUMBERS.len() + FIXED.len() + 3;
 /// A request may list the settings of so many resources more than the cluster has topics.
 const FURTHER_RESOURCES_MAX: usize = 2_000;
 
@@ -149,6 +149,10 @@ pub(crate) fn of_topic(stored: &TopicConfig, replicas: u32) -> Vec<Entry> {
             ..entry(POLICY, LIST, &settings.policy())
         },
         majority(replicas),
+        Entry {
+            config_source: source(stored.tiered()),
+            ..entry(TIERED, BOOLEAN, &stored.tiered())
+        },
     ];
     entries.extend(NUMBERS.iter().map(|it| {
         let value = (it.get)(&settings.config);

@@ -6,7 +6,7 @@ use kelda_proto::v1::TopicConfig;
 
 use super::{
     ignored,
-    mapped::{NUMBERS, POLICY, Settings, UNLIMITED},
+    mapped::{NUMBERS, POLICY, Settings, TIERED, UNLIMITED},
 };
 use crate::{Call, Failure};
 
@@ -71,7 +71,9 @@ pub(super) fn resets(stored: &TopicConfig) -> Vec<Edit<'static>> {
     // With `keep_until_settled`, that number limits the backlog, which Kafka does not know.
     let names =
         mapped_names().filter(|it| !(stored.keep_until_settled() && *it == "retention.bytes"));
+    // A program that is older than tiering must not change it.
     names
+        .filter(|it| !it.starts_with("local."))
         .map(|name| Edit {
             name,
             operation: DELETE,
@@ -102,7 +104,7 @@ pub(crate) fn audited(edits: &[Edit<'_>]) -> String {
 }
 
 fn mapped_names() -> impl Iterator<Item = &'static str> {
-    NUMBERS.iter().map(|it| it.name).chain([POLICY])
+    NUMBERS.iter().map(|it| it.name).chain([POLICY, TIERED])
 }
 
 impl<'a> Edit<'a> {
@@ -126,6 +128,12 @@ impl<'a> Edit<'a> {
             && !self.name.ends_with(".throttled.replicas")
         {
             return Err("is not a list: set or delete it".to_owned());
+        }
+        // As in Kafka, a deletion does not turn it off. The disks would fill up after a tool has copied other settings.
+        if let (TIERED, Some(value)) = (self.name, value) {
+            let is_on = value.to_ascii_lowercase().parse::<bool>();
+            settings.config.tiered = is_on.map_err(|_| "must be true or false")?.then_some(true);
+            return Ok(());
         }
         let Some(number) = NUMBERS.iter().find(|it| it.name == self.name) else {
             // MirrorMaker deletes every setting that its source has not set, also those of newer versions.

@@ -33,14 +33,9 @@ pub(super) fn check(name: &str, value: &str) -> Result<(), String> {
         "compression.gzip.level" | "compression.lz4.level" | "compression.zstd.level" => {
             number(value, -131_072, 22).map(drop)
         }
-        // These mean nothing without remote storage.
-        "local.retention.ms" | "local.retention.bytes" => at_least(-2),
-        "remote.log.copy.disable" | "remote.log.delete.on.disable" => {
-            one_of(&value.to_ascii_lowercase(), BOOLEANS)
-        }
-        "remote.storage.enable" => ensure(
+        "remote.log.copy.disable" | "remote.log.delete.on.disable" => ensure(
             value.eq_ignore_ascii_case("false"),
-            "must be false, since all records stay on the disks of the nodes",
+            "must be false: remote.storage.enable=false stops the uploads, and keeps all records readable",
         ),
         "message.timestamp.type" => ensure(
             value == "CreateTime",

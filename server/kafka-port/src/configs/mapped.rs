@@ -4,7 +4,8 @@
 //! `delete` in its policy exactly if it has a limit of retention.
 
 use kelda_machine::topic_config::{
-    COMPACT_WITHIN_MS_DEFAULT, Effective, RETENTION_MS_DEFAULT, TOMBSTONE_RETENTION_MS_DEFAULT,
+    COMPACT_WITHIN_MS_DEFAULT, Effective, LOCAL_RETENTION_MS_DEFAULT, RETENTION_MS_DEFAULT,
+    TOMBSTONE_RETENTION_MS_DEFAULT,
 };
 use kelda_proto::{
     limits::{BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX},
@@ -12,7 +13,10 @@ use kelda_proto::{
 };
 
 pub(super) const POLICY: &str = "cleanup.policy";
+pub(super) const TIERED: &str = "remote.storage.enable";
 pub(super) const UNLIMITED: i64 = -1;
+/// A local retention that is as long as the retention, and so no limit of its own.
+const AS_RETENTION: i64 = -2;
 /// A limit that is never reached. It marks `compact,delete` without limits, so that a later limit takes effect.
 const ENDLESS_MS: i64 = i64::MAX;
 
@@ -91,11 +95,36 @@ pub(super) const NUMBERS: &[Number] = &[
         get: |it| it.compact_within_ms,
         set: |it, value| it.compact_within_ms = value,
     },
+    Number {
+        name: "local.retention.ms",
+        broker_name: "log.local.retention.ms",
+        field: "local_retention_ms",
+        min: AS_RETENTION,
+        max: i64::MAX,
+        default: LOCAL_RETENTION_MS_DEFAULT,
+        get: |it| it.local_retention_ms.map(shown_local),
+        set: |it, value| it.local_retention_ms = value.map(limit),
+    },
+    Number {
+        name: "local.retention.bytes",
+        broker_name: "log.local.retention.bytes",
+        field: "local_retention_bytes",
+        min: AS_RETENTION,
+        max: i64::MAX,
+        default: AS_RETENTION,
+        get: |it| it.local_retention_bytes.map(shown_local),
+        set: |it, value| it.local_retention_bytes = value.map(limit),
+    },
 ];
 
 /// Kafka takes 0, and any negative number for no limit.
 fn limit(value: i64) -> i64 {
     if value < 0 { UNLIMITED } else { value.max(1) }
+}
+
+/// Kafka refuses -1 beside a limited retention, so a tool could not copy that value.
+fn shown_local(value: i64) -> i64 {
+    if value < 0 { AS_RETENTION } else { value }
 }
 
 /// Whether the policy is `compact` without `delete`.
@@ -160,6 +189,7 @@ pub(super) fn changed_fields(old: &TopicConfig, new: &TopicConfig) -> Vec<String
     changed
         .map(|it| it.field)
         .chain(policy)
+        .chain((old.tiered != new.tiered).then_some("tiered"))
         .map(str::to_owned)
         .collect()
 }

@@ -5,8 +5,8 @@ use kelda_proto::v1::TopicConfig;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{
-    edit::{DELETE, Edit, SET, audited, edited},
-    mapped::{POLICY, Settings, changed_fields},
+    edit::{DELETE, Edit, SET, audited, edited, resets},
+    mapped::{POLICY, Settings, TIERED, changed_fields},
 };
 
 const EDITS: &[(&str, Option<&str>)] = &[
@@ -67,4 +67,21 @@ fn the_audit_log_gets_no_value_of_an_unknown_setting() {
         Edit::set(POLICY, Some("a\nb")),
     ];
     assert_eq!(audited(&edits), r#" cleanup.policy="a\nb""#);
+}
+
+#[test]
+fn only_an_explicit_false_turns_tiering_off() {
+    let edits = [
+        Edit::set(TIERED, Some("TRUE")),
+        Edit::set("local.retention.ms", Some("-2")),
+        Edit::set("local.retention.bytes", Some("9")),
+    ];
+    let on = edited(&TopicConfig::default(), &edits).unwrap();
+    assert_eq!(
+        (on.tiered, on.local_retention_ms, on.local_retention_bytes),
+        (Some(true), Some(-1), Some(9))
+    );
+    assert_eq!(edited(&on, &resets(&on)).unwrap(), on);
+    let off = edited(&on, &[Edit::set(TIERED, Some("false"))]).unwrap();
+    assert_eq!(changed_fields(&on, &off), ["tiered"]);
 }

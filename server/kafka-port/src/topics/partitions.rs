@@ -68,7 +68,7 @@ impl Change for CreatePartitionsRequestTopic {
         };
         let admin = call.port.broker.topics();
         let outcome = match changes.validate_only {
-            true => admin.check_update(&proof, &update).map(drop),
+            true => admin.check_update(&proof, &update).await.map(drop),
             false => admin.update_topic(&proof, update).boxed().await.map(drop),
         };
         match outcome {
