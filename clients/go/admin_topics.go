@@ -24,6 +24,9 @@ func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequ
 	if err == nil && !response.GetExisted() && lacksTableSettings(response.GetTopic(), request.GetConfig()) {
 		return nil, ignoredError("settings of a table; the topic now exists without them")
 	}
+	if err == nil && !response.GetExisted() && lacksTiering(response.GetTopic(), request.GetConfig()) {
+		return nil, ignoredError("setting tiered; the topic now exists without it")
+	}
 	return response.GetTopic(), err
 }
 
@@ -49,6 +52,9 @@ func (a Admin) UpdateTopic(ctx context.Context, request *keldav1.UpdateTopicRequ
 	// An older broker refuses a mask with a setting that it does not know.
 	if err == nil && len(request.GetUpdateMask().GetPaths()) == 0 && lacksTableSettings(response.GetTopic(), request.GetConfig()) {
 		return nil, ignoredError("settings of a table")
+	}
+	if err == nil && len(request.GetUpdateMask().GetPaths()) == 0 && lacksTiering(response.GetTopic(), request.GetConfig()) {
+		return nil, ignoredError("setting tiered")
 	}
 	return response.GetTopic(), err
 }
@@ -92,4 +98,8 @@ func (a Admin) DescribeTable(ctx context.Context, name string) (*keldav1.Describ
 
 func lacksTableSettings(topic *keldav1.Topic, asked *keldav1.TopicConfig) bool {
 	return asked.GetCompact() && !topic.GetConfig().GetCompact() || asked.GetKeyIndex() && !topic.GetConfig().GetKeyIndex()
+}
+
+func lacksTiering(topic *keldav1.Topic, asked *keldav1.TopicConfig) bool {
+	return asked.GetTiered() && !topic.GetConfig().GetTiered()
 }

@@ -9,9 +9,10 @@ use kelda_proto::v1::{
 };
 
 use crate::client::{Called, Client, table_service, topic_service};
-use crate::error::{Error, NEW_TABLE_SETTINGS, TABLE_SETTINGS};
+use crate::error::{Error, NEW_TABLE_SETTINGS, NEW_TIER_SETTINGS, TABLE_SETTINGS, TIER_SETTINGS};
 
-const DAY_MS: i64 = 86_400_000;
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Manages topics. Calls are repeated as [`crate::Options::retry`] says; when an attempt that seemed to fail took
 /// effect after all, that counts as success.
@@ -26,7 +27,7 @@ impl Topics {
     }
 
     /// Creates a topic and returns it with its partitions. After [`Error::Unsupported`], it exists without its schema, or
-    /// without compaction and key index. With `if_not_exists`, it returns a topic that exists as it is.
+    /// without compaction, key index and tiering. With `if_not_exists`, it returns a topic that exists as it is.
     pub async fn create(&self, request: CreateTopicRequest) -> Result<Topic, Error> {
         given(self.create_with(request).await?.topic)
     }
@@ -49,14 +50,13 @@ impl Topics {
                 Topic { schema: None, .. } if request.schema.is_some() && !response.existed => {
                     return Err(Error::Unsupported { feature: "schema" });
                 }
-                topic if !response.existed && lacks_table_settings(&topic, request.config) => {
-                    let feature = match request.validate_only {
-                        true => TABLE_SETTINGS,
-                        false => NEW_TABLE_SETTINGS,
-                    };
-                    return Err(Error::Unsupported { feature });
-                }
-                topic => (topic, response.existed),
+                topic => match ignored(&topic, request.config).filter(|_| !response.existed) {
+                    Some([feature, _]) if request.validate_only => {
+                        return Err(Error::Unsupported { feature });
+                    }
+                    Some([_, feature]) => return Err(Error::Unsupported { feature }),
+                    None => (topic, response.existed),
+                },
             },
             // An older node ignores the field.
             Err(error) if request.if_not_exists && exists(&error) => {
@@ -135,22 +135,16 @@ impl Topics {
     }
 
     /// Changes a topic and returns it, with its partitions if the request has a `partition_count`.
-    /// [`Error::Unsupported`] if the node is too old for compaction and the key index.
+    /// [`Error::Unsupported`] if the node is too old for compaction, the key index or tiering.
     pub async fn update(&self, request: UpdateTopicRequest) -> Result<Topic, Error> {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { topic_service(channel).update_topic(request).await }
         });
-        let too_old = Error::Unsupported {
-            feature: TABLE_SETTINGS,
-        };
-        let topic = match called.await.result {
-            Err(error) if refuses_table_settings(&error) => return Err(too_old),
-            result => given(result?.topic)?,
-        };
+        let topic = given(called.await.result.map_err(explain_unknown_path)?.topic)?;
         let has_mask = request.update_mask.is_some_and(|it| !it.paths.is_empty());
-        if !has_mask && lacks_table_settings(&topic, request.config) {
-            return Err(too_old);
+        if let Some([feature, _]) = ignored(&topic, request.config).filter(|_| !has_mask) {
+            return Err(Error::Unsupported { feature });
         }
         Ok(topic)
     }
@@ -292,33 +286,52 @@ fn has(mut config: TopicConfig, asked: Option<TopicConfig>) -> bool {
         idempotency_window_ms: asked.idempotency_window_ms.or(config.idempotency_window_ms),
         ..config
     };
-    config == with_asked && table_settings(config) == table_settings(asked)
+    config == with_asked && newer_settings(config) == newer_settings(asked)
 }
 
-/// The settings of tables by their paths. As in a response, a default is absent.
-fn table_settings(it: TopicConfig) -> [(&'static str, Option<i64>); 5] {
+/// The names of a feature in [`Error::Unsupported`]: after an update, and after a create.
+type Feature = [&'static str; 2];
+
+/// The settings that older nodes lack, by their paths. As in a response, a default is absent.
+fn newer_settings(it: TopicConfig) -> [(&'static str, Option<i64>, Feature); 8] {
+    let table = [TABLE_SETTINGS, NEW_TABLE_SETTINGS];
+    let tier = [TIER_SETTINGS, NEW_TIER_SETTINGS];
     let settings = [
-        ("compact", it.compact.map(i64::from), 0),
-        ("key_index", it.key_index.map(i64::from), 0),
-        ("tombstone_retention_ms", it.tombstone_retention_ms, DAY_MS),
-        ("compact_after_ms", it.compact_after_ms, 0),
-        ("compact_within_ms", it.compact_within_ms, 7 * DAY_MS),
+        ("compact", it.compact.map(i64::from), 0, table),
+        ("key_index", it.key_index.map(i64::from), 0, table),
+        (
+            "tombstone_retention_ms",
+            it.tombstone_retention_ms,
+            DAY_MS,
+            table,
+        ),
+        ("compact_after_ms", it.compact_after_ms, 0, table),
+        ("compact_within_ms", it.compact_within_ms, 7 * DAY_MS, table),
+        ("tiered", it.tiered.map(i64::from), 0, tier),
+        ("local_retention_ms", it.local_retention_ms, HOUR_MS, tier),
+        ("local_retention_bytes", it.local_retention_bytes, -1, tier),
     ];
-    settings.map(|(path, value, default)| (path, value.filter(|it| *it != default)))
+    settings
+        .map(|(path, value, default, feature)| (path, value.filter(|it| *it != default), feature))
 }
 
 /// An older node ignores the fields that it does not know.
-fn lacks_table_settings(topic: &Topic, asked: Option<TopicConfig>) -> bool {
-    let [asked, stored] = [asked, topic.config].map(|it| table_settings(it.unwrap_or_default()));
+fn ignored(topic: &Topic, asked: Option<TopicConfig>) -> Option<Feature> {
+    let [asked, stored] = [asked, topic.config].map(|it| newer_settings(it.unwrap_or_default()));
     let mut both = asked.into_iter().zip(stored);
-    both.any(|(asked, stored)| asked.1.is_some() && stored.1.is_none())
+    both.find_map(|(asked, stored)| (asked.1.is_some() && stored.1.is_none()).then_some(asked.2))
 }
 
 /// An older node refuses their paths in a mask. Only its message tells that from an invalid value, and a release never changes.
-fn refuses_table_settings(error: &Error) -> bool {
-    let (message, settings) = (error.to_string(), table_settings(TopicConfig::default()));
-    let is_unknown = |(path, _)| message.contains(&format!("\"{path}\" is not one of"));
-    error.reason() == Some(ErrorReason::InvalidField) && settings.into_iter().any(is_unknown)
+fn explain_unknown_path(error: Error) -> Error {
+    let message = error.to_string();
+    let mut settings = newer_settings(TopicConfig::default()).into_iter();
+    match settings.find(|(path, ..)| message.contains(&format!("\"{path}\" is not one of"))) {
+        Some((.., [feature, _])) if error.reason() == Some(ErrorReason::InvalidField) => {
+            Error::Unsupported { feature }
+        }
+        _ => error,
+    }
 }
 
 fn given(topic: Option<Topic>) -> Result<Topic, Error> {

@@ -138,9 +138,13 @@ export class Topics {
   }
 }
 
-/** An older node ignores the settings of a table, and its retention would then delete keys. */
-function confirm(asked?: Pick<TopicConfig, "compact" | "keyIndex">, made?: TopicConfig): void {
+/** An older node ignores newer settings, and would then delete keys or fill its disk. */
+function confirm(
+  asked?: Pick<TopicConfig, "compact" | "keyIndex" | "tiered">,
+  made?: TopicConfig,
+): void {
   if ((asked?.compact && !made?.compact) || (asked?.keyIndex && !made?.keyIndex)) {
     throw ignored("table settings");
   }
+  if (asked?.tiered && !made?.tiered) throw ignored("setting tiered");
 }

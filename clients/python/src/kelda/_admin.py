@@ -475,7 +475,9 @@ class Admin:
 
 
 def _confirmed(topic: Topic, asked: TopicConfig) -> Topic:
-    """An older node ignores the settings of a table, and its retention would then delete keys."""
+    """An older node ignores newer settings, and would then delete keys or fill its disk."""
     if (asked.compact and not topic.config.compact) or (asked.key_index and not topic.config.key_index):
         raise ignored_error("table settings")
+    if asked.tiered and not topic.config.tiered:
+        raise ignored_error("setting tiered")
     return topic

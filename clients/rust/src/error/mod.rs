@@ -16,6 +16,10 @@ use tonic_types::StatusExt;
 pub(crate) use table::{NEW_TABLE_SETTINGS, TABLE_SETTINGS};
 pub use violation::Violation;
 
+/// The features of [`Error::Unsupported`] after an update and after a create.
+pub(crate) const TIER_SETTINGS: &str = "settings for tiered storage";
+pub(crate) const NEW_TIER_SETTINGS: &str = "new topic's settings for tiered storage";
+
 /// Ends the detail of an [`Error::Connect`] that no retry mends. The variant can gain no field for that.
 pub(crate) const UNVERIFIED: &str = "check the CA file, and that the certificate names the host";
 
@@ -179,7 +183,7 @@ pub enum Error {
 fn left_behind(feature: &str) -> &'static str {
     match feature {
         "schema" => "; the topic now exists without it",
-        NEW_TABLE_SETTINGS => "; it now exists as a plain topic",
+        NEW_TABLE_SETTINGS | NEW_TIER_SETTINGS => "; it now exists as a plain topic",
         _ => "",
     }
 }

@@ -51,12 +51,15 @@ final class Declarations {
     return hasMask ? topic : confirmed(topic, request.getConfig());
   }
 
-  /** An older node ignores the settings of a table, and its retention would then delete keys. */
+  /** An older node ignores newer settings, and would then delete keys or fill its disk. */
   private static Topic confirmed(Topic topic, TopicConfig asked) {
     TopicConfig made = topic.getConfig();
     if ((asked.getCompact() && !made.getCompact())
         || (asked.getKeyIndex() && !made.getKeyIndex())) {
       throw KeldaException.ignored("table settings");
+    }
+    if (asked.getTiered() && !made.getTiered()) {
+      throw KeldaException.ignored("setting tiered");
     }
     return topic;
   }
