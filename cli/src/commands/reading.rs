@@ -90,7 +90,7 @@ impl Reader {
         })
     }
 
-    fn options(&self) -> Options {
+    pub(super) fn options(&self) -> Options {
         Options {
             servers: vec![self.address.clone()],
             tls: self.security.tls.clone(),

@@ -2,8 +2,8 @@
 
 use kelda_client::Error;
 use kelda_proto::v1::{
-    CreateGroupRequest, CreateTopicRequest, ErrorReason, PutScheduleRequest, UpdateGroupRequest,
-    UpdateSchemaRequest, UpdateTopicRequest,
+    CreateGroupRequest, CreateTopicRequest, ErrorReason, PutScheduleRequest, TopicConfig,
+    UpdateGroupRequest, UpdateSchemaRequest, UpdateTopicRequest,
 };
 use kelda_server::types::access::{Operation, Permission, Resource};
 
@@ -86,7 +86,9 @@ impl Checker<'_> {
         }
         match &step.action {
             Action::CreateTopic(request) => Box::pin(self.try_topic(request.clone())).await,
-            Action::UpdateTopic(request, _) => Box::pin(self.check_placement(request)).await,
+            Action::UpdateTopic(request, [old, new]) => {
+                Box::pin(self.check_placement(request, new.tiered && !old.tiered)).await
+            }
             Action::CreateGroup(request) => Box::pin(self.try_group(request.clone())).await,
             Action::UpdateGroup(request) if step.phase != Phase::Undeclare => {
                 Box::pin(self.check_group(request)).await
@@ -154,12 +156,17 @@ impl Checker<'_> {
         refusal.map_or(Ok(()), |it| Err(Objection::Denied(it)))
     }
 
-    /// An update has no trial, but that of a new topic tells whether the nodes have room for the replicas.
-    async fn check_placement(&self, request: &UpdateTopicRequest) -> Result<(), Objection> {
+    /// An update has no trial, but that of a new topic tells whether the nodes have room for the replicas, and a --tier.
+    async fn check_placement(
+        &self,
+        request: &UpdateTopicRequest,
+        needs_tier: bool,
+    ) -> Result<(), Objection> {
         let Some(stored) = self.cluster.topics.get(&request.name) else {
             return Ok(());
         };
         let replication_factor = match (request.replication_factor, request.partition_count) {
+            (0, 0) if needs_tier => 1,
             (0, 0) => return Ok(()),
             (0, _) => stored.replication_factor,
             (asked, _) => asked,
@@ -168,6 +175,10 @@ impl Checker<'_> {
             name: request.name.clone(),
             partition_count: (request.partition_count - stored.partition_count).max(1),
             replication_factor,
+            config: needs_tier.then(|| TopicConfig {
+                tiered: Some(true),
+                ..Default::default()
+            }),
             ..Default::default()
         });
         match trial.await {

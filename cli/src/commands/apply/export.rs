@@ -340,6 +340,9 @@ fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
         tombstone_retention: config.tombstone_retention_ms.map(values::Age),
         compact_after: config.compact_after_ms.map(values::Age),
         compact_within: config.compact_within_ms.map(values::Age),
+        tiered: config.tiered.map(Flag),
+        local_retention: config.local_retention_ms.map(values::Retention),
+        local_retention_bytes: config.local_retention_bytes.map(values::RetentionBytes),
         schema,
     }
 }

@@ -28,12 +28,13 @@ const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 /// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders, and for nodes to be ready.
 ///
 /// It also names the consumer groups that are stalled, and those for which retention waits. Neither makes the cluster unhealthy,
-/// so that no worker can stop a rolling restart.
+/// so that no worker can stop a rolling restart. The same holds for problems of tiered storage.
 ///
 /// JSON: healthy, catalog_leader (its name, or null), silent_nodes, unready_nodes and full_nodes (their names), leaderless_partition_count,
 /// unknown_partition_count, unsettled_partition_count, unwell_replicas [{topic, partition, node_id, node_name, state (behind,
 /// closed or damaged), behind_bytes, behind_ms}], retention_holds [{topic, partition, group, waiting}], stalled_group_count
-/// (null if it is unknown), stalled_groups [{group, stalls [{reason, message, topic}]}].
+/// (null if it is unknown), stalled_groups [{group, stalls [{reason, message, topic}]}], and with tiered storage tier_problems
+/// [{node_id, problem}].
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Wait until the cluster is healthy, for at most --timeout
@@ -303,7 +304,7 @@ impl View {
         } else {
             "not known"
         };
-        pairs(&[
+        let mut facts = vec![
             ("healthy", healthy.to_owned()),
             (
                 "leader of the catalog",
@@ -330,7 +331,9 @@ impl View {
             ("unhealthy replicas", first_of(replicas)),
             ("retention held", first_of(holds)),
             ("stalled consumer groups", self.stalls.text(SHOWN_MAX)),
-        ])
+        ];
+        facts.extend(self.stalls.tier_text().map(|it| ("tier", it)));
+        pairs(&facts)
     }
 }
 

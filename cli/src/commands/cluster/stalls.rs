@@ -1,14 +1,18 @@
-//! The stalled consumer groups in `kelda cluster health`.
+//! The stalled consumer groups and uploads in `kelda cluster health`.
 
 use std::time::Duration;
 
 use kelda_client::{Client, Error};
-use kelda_proto::v1::{GetClusterStatsRequest, GroupStall, GroupStats};
+use kelda_proto::v1::{GetClusterStatsRequest, GroupStall, GroupStats, NodeStats};
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::{client::ClientOptions, commands::group};
+use crate::{
+    client::ClientOptions,
+    commands::{group, topic::tier},
+    output::counted,
+};
 
 /// The health of the nodes is of use without them, above all while the cluster is in trouble.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -18,6 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct Stalls {
     stalled_group_count: Option<usize>,
     stalled_groups: Vec<Stalled>,
+    /// Absent without tiered storage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier_problems: Option<Vec<TierProblem>>,
     #[serde(skip)]
     is_incomplete: bool,
 }
@@ -26,6 +33,25 @@ pub(super) struct Stalls {
 struct Stalled {
     group: String,
     stalls: Vec<GroupStall>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct TierProblem {
+    node_id: u64,
+    problem: String,
+}
+
+fn tier_problems(nodes: &[NodeStats]) -> Option<Vec<TierProblem>> {
+    let problems = nodes.iter().filter_map(|it| {
+        Some(TierProblem {
+            node_id: it.node_id,
+            problem: tier::problem(it.tier.as_ref()?)?,
+        })
+    });
+    nodes
+        .iter()
+        .any(|it| it.tier.is_some())
+        .then(|| problems.collect())
 }
 
 impl Stalls {
@@ -44,6 +70,7 @@ impl Stalls {
                 Ok(Self {
                     stalled_group_count: stats.stalled_group_count.try_into().ok(),
                     is_incomplete: stats.groups_incomplete,
+                    tier_problems: tier_problems(&stats.nodes),
                     ..Self::of(stats.stalled_groups)
                 })
             }
@@ -68,7 +95,18 @@ impl Stalls {
             stalled_group_count: Some(stalled.len()),
             stalled_groups: stalled.collect(),
             is_incomplete: false,
+            tier_problems: None,
         }
+    }
+
+    /// The first problem, since all nodes usually have the same.
+    pub(super) fn tier_text(&self) -> Option<String> {
+        let problems = self.tier_problems.as_ref()?;
+        let nodes = counted(problems.len(), "node");
+        Some(match problems.first() {
+            Some(first) => format!("{} (kelda doctor names {nodes})", first.problem),
+            None => "ok".to_owned(),
+        })
     }
 
     /// The first so many with their reasons.

@@ -5,7 +5,7 @@ use kelda_client::Client;
 use kelda_proto::v1::GetStatusResponse;
 
 use crate::{
-    commands::node_names::NodeNames,
+    commands::{node_names::NodeNames, topic::tier},
     failure::Failure,
     output::{OutputOption, pairs},
     parse::size,
@@ -17,7 +17,8 @@ use crate::{
 /// topic_count, partition_count, leaderless_partition_count, storage {used_bytes, free_bytes, reusable_bytes,
 /// floor_bytes, writable}, limits {record_bytes_max, batch_bytes_max, request_bytes_max, batch_records_max,
 /// record_headers_max, decompressed_bytes_max, partition_sessions_max, session_bytes_max,
-/// zstd_window_bytes_max}, start_time. The HTTP page /cluster/status returns the same.
+/// zstd_window_bytes_max}, start_time, and with tiered storage tier {state, location, problem, check_time_ms, upload_lag_ms,
+/// upload_error}. The HTTP page /cluster/status returns the same.
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -42,7 +43,7 @@ fn description(status: &GetStatusResponse, names: &NodeNames) -> String {
     let leader = names.name_or_none(status.catalog_leader_id);
     let untold = || "hidden without --gossip-key-file".to_owned();
     let cluster = status.cluster_id.clone().unwrap_or_else(untold);
-    pairs(&[
+    let mut facts = vec![
         ("cluster", cluster),
         (
             "cluster digest",
@@ -90,5 +91,11 @@ fn description(status: &GetStatusResponse, names: &NodeNames) -> String {
             "takes records",
             yes_or(storage.writable, "no: free disk space is below the floor"),
         ),
-    ])
+    ];
+    if let Some(it) = &status.tier {
+        let state = tier::problem(it).unwrap_or_else(|| "ok".to_owned());
+        let text = format!("{} ({state})", it.location);
+        facts.push(("tier", text.trim_start().to_owned()));
+    }
+    pairs(&facts)
 }

@@ -13,6 +13,7 @@ mod ports;
 mod resources;
 mod secrets;
 mod seeds;
+mod tier;
 
 use std::path::PathBuf;
 
@@ -34,7 +35,7 @@ use crate::{
 /// Check whether this machine is fit to run a node, and say how to fix each problem
 ///
 /// It checks the data directory, disk space and speed, fsync, the limit of open files, memory, ports, seeds, versions,
-/// clocks, secrets, the expiry of certificates, and the advertised Kafka addresses.
+/// clocks, secrets, the expiry of certificates, the advertised Kafka addresses, and the store of tiered topics.
 /// Run it as the user of the node, before or while the node runs, and with the node's settings: it takes
 /// all flags and environment variables of `kelda serve`. It writes about 32 MiB to a temporary file on the data disk.
 ///
@@ -119,6 +120,11 @@ async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
         own_node::find(config, options),
         seeds::check(config, timeout)
     );
+    if !matches!(own, OwnNode::Running(_))
+        && let Some(store) = &config.tier.store
+    {
+        findings.push(tier::from_here(store, timeout).await);
+    }
     let (ports, own) = match own {
         OwnNode::Absent => (ports::check(config, None), None),
         OwnNode::Running(it) => (
@@ -137,6 +143,9 @@ async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
     findings.extend(of_servers);
     findings.extend(contacts.iter().flat_map(certificates::reported));
     findings.extend(kafka::check(&contacts, false, timeout).await);
+    if let Some(contact) = contacts.first() {
+        findings.extend(Box::pin(tier::of_nodes(contact, timeout)).await);
+    }
     findings.push(cluster::versions(&contacts));
     findings.extend(clock::check(&contacts, timeout).await);
     findings

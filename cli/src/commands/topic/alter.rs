@@ -6,7 +6,7 @@ use prost_types::FieldMask;
 
 use super::{
     config::{ConfigOptions, Field},
-    table, view,
+    table, tier, view,
 };
 use crate::{
     client::ClientOptions,
@@ -58,6 +58,7 @@ impl Alter {
         let topic = client.topics().update(request).await?;
         self.note_on_records(&topic, &before);
         self.config.note_on_table(&topic);
+        tier::note(&self.config.config(), &topic);
         if self.config.config().key_index() {
             table::check_new_index(&client, &topic).await;
         }

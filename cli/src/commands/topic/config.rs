@@ -56,6 +56,17 @@ pub(crate) struct ConfigOptions {
     /// With --compact: start a pass at the latest when a record has this age; new topics have 7d
     #[arg(long, value_name = "DURATION", value_parser = compact_within)]
     compact_within: Option<i64>,
+    /// Upload records to the nodes' --tier, and keep only the newest on their disks; --retention still deletes records, in both
+    /// tiers. --tiered=false stops the uploads
+    #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    tiered: Option<bool>,
+    /// With --tiered: age at which uploaded records leave the disks, or forever; new topics have 1h
+    #[arg(long, value_name = "DURATION", value_parser = duration_or_forever, allow_hyphen_values = true)]
+    local_retention: Option<i64>,
+    /// With --tiered: size of a replica above which its oldest uploaded records leave the disk; new topics have unlimited
+    #[arg(long, value_name = "SIZE", value_parser = size::size_or_unlimited, allow_hyphen_values = true)]
+    local_retention_bytes: Option<i64>,
 }
 
 /// A field of a topic's configuration.
@@ -72,6 +83,9 @@ pub(crate) enum Field {
     TombstoneRetention,
     CompactAfter,
     CompactWithin,
+    Tiered,
+    LocalRetention,
+    LocalRetentionBytes,
 }
 
 impl Field {
@@ -89,6 +103,9 @@ impl Field {
             Self::TombstoneRetention => "tombstone_retention_ms",
             Self::CompactAfter => "compact_after_ms",
             Self::CompactWithin => "compact_within_ms",
+            Self::Tiered => "tiered",
+            Self::LocalRetention => "local_retention_ms",
+            Self::LocalRetentionBytes => "local_retention_bytes",
         }
     }
 }
@@ -108,6 +125,9 @@ impl ConfigOptions {
             tombstone_retention_ms: self.tombstone_retention,
             compact_after_ms: self.compact_after,
             compact_within_ms: self.compact_within,
+            tiered: self.tiered,
+            local_retention_ms: self.local_retention,
+            local_retention_bytes: self.local_retention_bytes,
         }
     }
 
@@ -128,6 +148,12 @@ impl ConfigOptions {
             ),
             (Field::CompactAfter, self.compact_after.is_some()),
             (Field::CompactWithin, self.compact_within.is_some()),
+            (Field::Tiered, self.tiered.is_some()),
+            (Field::LocalRetention, self.local_retention.is_some()),
+            (
+                Field::LocalRetentionBytes,
+                self.local_retention_bytes.is_some(),
+            ),
         ];
         given
             .into_iter()

@@ -3,7 +3,7 @@
 use clap::Args;
 use kelda_proto::v1::CreateTopicRequest;
 
-use super::{config::ConfigOptions, silent, view};
+use super::{config::ConfigOptions, silent, tier, view};
 use crate::{
     client::ClientOptions,
     commands::schema::{Source, ValidationOptions, warnings},
@@ -70,6 +70,7 @@ impl Create {
         } else {
             self.config.warn_if_ignored(&topic);
             self.config.note_on_table(&topic);
+            tier::note(&self.config.config(), &topic);
             let (sent, current) = (schema.as_ref(), topic.schema.as_ref());
             warnings::of_dropped_files(&client, &topic.name, sent, current).await;
             "created"

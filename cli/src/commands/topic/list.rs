@@ -13,7 +13,8 @@ use crate::{
 ///
 /// JSON: an array of objects with name, id, partition_count, replication_factor, config {retention_ms, retention_bytes,
 /// record_bytes_max, batch_bytes_max, keep_until_settled, idempotency_window_ms, compact, key_index, tombstone_retention_ms,
-/// compact_after_ms, compact_within_ms} with -1 for no limit, create_time, and for a typed topic schema as in `kelda topic describe`.
+/// compact_after_ms, compact_within_ms, tiered, local_retention_ms, local_retention_bytes} with -1 for no limit, create_time,
+/// and for a typed topic schema as in `kelda topic describe`.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// List only topics whose name starts with this

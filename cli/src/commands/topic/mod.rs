@@ -10,6 +10,7 @@ mod list;
 mod release;
 pub(crate) mod silent;
 pub(crate) mod table;
+pub(crate) mod tier;
 mod trim;
 pub(crate) mod view;
 

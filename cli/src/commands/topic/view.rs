@@ -1,12 +1,14 @@
 //! How topics are shown.
 
+use std::array;
+
 use kelda_proto::{
     GROUPS_TOPIC, TRANSACTIONS_TOPIC,
     limits::IDEMPOTENCY_WINDOW_MS,
     v1::{PartitionInfo, RestoreState, TablePartition, Topic, TopicConfig, ValidationStats},
 };
 
-use super::table;
+use super::{table, tier};
 use crate::{
     commands::{node_names::NodeNames, replica::trouble, schema},
     output::{Table, counted, pairs},
@@ -61,6 +63,7 @@ pub(super) fn description(
         ("idempotency window", duration::human(window_ms)),
     ];
     facts.extend(table::facts(topic, state));
+    facts.extend(tier::facts(topic));
     facts.extend(restore(topic).map(|it| ("restore", it)));
     facts.extend(
         topic
@@ -68,8 +71,20 @@ pub(super) fn description(
             .iter()
             .flat_map(|it| schema::view::facts(it, stats)),
     );
-    let mut text = pairs(&facts);
-    let mut table = Table::new([
+    let partitions = match tier::has_tiers(topic) {
+        true => partitions::<9>(topic, state, names),
+        false => partitions::<7>(topic, state, names),
+    };
+    format!("{}\n{partitions}", pairs(&facts))
+}
+
+/// The table of partitions with its first `N` columns.
+fn partitions<const N: usize>(
+    topic: &Topic,
+    state: &[TablePartition],
+    names: &NodeNames,
+) -> String {
+    let titles = [
         "PARTITION",
         "LEADER",
         "REPLICAS",
@@ -77,20 +92,22 @@ pub(super) fn description(
         "END",
         "RECORDS",
         "SIZE",
-    ]);
+        "LOCAL-START",
+        "UPLOADED-END",
+    ];
+    let mut table = Table::new::<N>(array::from_fn(|at| titles[at]));
     for partition in &topic.partitions {
         let counted = state.get(partition.partition as usize);
         // Without holes, the count should fit the offsets that are shown.
         let records = match counted.filter(|it| it.compacted_offset > it.log_start_offset) {
             Some(it) => Some(table::records(it)),
-            None if counted.is_none() && config.compact() => None,
+            None if counted.is_none() && config(topic).compact() => None,
             None => offsets(partition),
         };
-        table.row(cells(partition, records, names));
+        let cells = cells(partition, records, names);
+        table.row::<N>(array::from_fn(|at| cells[at].clone()));
     }
-    text.push('\n');
-    text.push_str(&table.render());
-    text
+    table.render()
 }
 
 fn config(topic: &Topic) -> TopicConfig {
@@ -145,7 +162,7 @@ fn offsets(partition: &PartitionInfo) -> Option<i64> {
     Some(end_offset.saturating_sub(partition.log_start_offset?))
 }
 
-fn cells(partition: &PartitionInfo, records: Option<i64>, names: &NodeNames) -> [String; 7] {
+fn cells(partition: &PartitionInfo, records: Option<i64>, names: &NodeNames) -> [String; 9] {
     let replicas = partition.replicas.iter();
     let replicas = replicas.map(|replica| match trouble(replica) {
         none if none.is_empty() => names.name(replica.node_id),
@@ -162,6 +179,8 @@ fn cells(partition: &PartitionInfo, records: Option<i64>, names: &NodeNames) -> 
         number(partition.end_offset),
         number(records),
         partition.size_bytes.map_or_else(unknown, size::human),
+        number(partition.tier.map(|it| it.local_start_offset)),
+        number(partition.tier.map(|it| it.uploaded_end_offset)),
     ]
 }
 
@@ -243,6 +262,7 @@ mod tests {
                 log_start_offset: Some(10),
                 end_offset: Some(30),
                 size_bytes: Some(2048),
+                tier: None,
             }],
             ..Default::default()
         }

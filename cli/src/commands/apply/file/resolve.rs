@@ -124,6 +124,9 @@ impl Resolver {
                 tombstone_retention_ms: given.tombstone_retention.map(|it| it.0),
                 compact_after_ms: given.compact_after.map(|it| it.0),
                 compact_within_ms: given.compact_within.map(|it| it.0),
+                tiered: given.tiered.map(|it| it.0),
+                local_retention_ms: given.local_retention.map(|it| it.0),
+                local_retention_bytes: given.local_retention_bytes.map(|it| it.0),
             },
             typed: given.schema.map(|it| self.typed(it)).transpose()?,
         })

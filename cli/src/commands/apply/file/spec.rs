@@ -132,6 +132,12 @@ section! {
         compact_after: Age,
         /// With compact: start a pass at the latest when a record has this age. Default: 7d.
         compact_within: Age,
+        /// Upload records to the nodes' --tier. Retention counts both tiers. Default for a new topic: false.
+        tiered: Flag,
+        /// With tiered: age at which uploaded records leave the disks, or forever. Default: 1h.
+        local_retention: Retention,
+        /// With tiered: size of a replica above which its oldest uploaded records leave the disk. Default: unlimited.
+        local_retention_bytes: RetentionBytes,
         /// The protobuf type of its values.
         schema: TopicSchema,
     }

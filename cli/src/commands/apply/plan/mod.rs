@@ -77,6 +77,7 @@ pub(super) struct Step {
 
 /// One call.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "a plan lives for one command")]
 pub(super) enum Action {
     Grant(String, Vec<Permission>),
     Revoke(String, Vec<Permission>),

@@ -6,7 +6,10 @@ use kelda_proto::{
     DEAD_LETTER_SUFFIX,
     v1::{self, CreateTopicRequest, TopicConfig, UpdateTopicRequest},
 };
-use kelda_server::{machine::topic_config::Effective, types::access::is_internal_topic};
+use kelda_server::{
+    machine::topic_config::{Effective, check_tiering},
+    types::access::is_internal_topic,
+};
 use prost_types::FieldMask;
 
 use super::{
@@ -28,7 +31,7 @@ use crate::{
 };
 
 /// Each setting with its key in the file, its path in an update mask, and its value as the file would have it.
-fn settings(it: Effective) -> [(&'static str, &'static str, String); 11] {
+fn settings(it: Effective) -> [(&'static str, &'static str, String); 14] {
     let size = |bytes: usize| exact_size(bytes as i64);
     let retention_bytes = it.retention_bytes.map_or(-1, u64::cast_signed);
     [
@@ -79,6 +82,17 @@ fn settings(it: Effective) -> [(&'static str, &'static str, String); 11] {
             "compact_within_ms",
             human(it.compact_within_ms),
         ),
+        ("tiered", "tiered", it.tiered.to_string()),
+        (
+            "local-retention",
+            "local_retention_ms",
+            human(it.local_retention_ms.unwrap_or(-1)),
+        ),
+        (
+            "local-retention-bytes",
+            "local_retention_bytes",
+            exact_size(it.local_retention_bytes.map_or(-1, u64::cast_signed)),
+        ),
     ]
 }
 
@@ -121,6 +135,7 @@ impl Planner<'_> {
         let schema = topic.typed.as_ref().map(|it| &it.schema);
         let mut config = effective(name, topic.config);
         self.check_table(name, config);
+        self.note_tiering(name, topic, config);
         let phase = filters.phase_of_new(name, schema, config.keep_until_settled);
         // Records that its first consumer group settles would be gone for the second.
         if config.keep_until_settled && phase == Phase::BeforeGroups && self.readers(name) > 1 {
@@ -194,6 +209,16 @@ impl Planner<'_> {
         let old = Effective::of(&stored.config.unwrap_or_default());
         let new = self.without_surprises(name, old, topic.config);
         self.check_table(name, new);
+        if !old.tiered {
+            self.note_tiering(name, topic, new);
+        }
+        if !(new.tiered && new.requires_keys())
+            && let Err(rule) = check_tiering(old.tiered, &old.into(), &new.into())
+        {
+            let key = rule.field.trim_start_matches("config.").replace('_', "-");
+            let cause = format!("{key} {}", rule.message);
+            return self.refuse(Exit::Failed, &["topics", name, &key], cause);
+        }
         let (mut paths, mut details): (Vec<_>, Vec<_>) = differences(old, new).unzip();
         if old.requires_keys() != new.requires_keys() && old.retention_ms == new.retention_ms {
             // Otherwise a retention that was never set would change with its default.
@@ -240,6 +265,18 @@ impl Planner<'_> {
         }
     }
 
+    fn note_tiering(&mut self, name: &str, topic: &Topic, new: Effective) {
+        if new.tiered
+            && !new.keep_until_settled
+            && let (None, Some(age)) = (topic.config.retention_ms, new.retention_ms)
+        {
+            self.plan.notes.push(format!(
+                "topic {name} still deletes records after {}, in both tiers: retention: forever keeps them",
+                human(age)
+            ));
+        }
+    }
+
     fn check_table(&mut self, name: &str, config: Effective) {
         let key = match (config.compact, config.key_index) {
             (true, _) => "compact",
@@ -248,6 +285,8 @@ impl Planner<'_> {
         };
         let cause = if name.ends_with(DEAD_LETTER_SUFFIX) {
             format!("a dead-letter topic cannot be a table: leave out {key}")
+        } else if config.tiered {
+            format!("{key} and tiered exclude each other: set one to false")
         } else if config.keep_until_settled {
             format!("{key} and keep-until-settled exclude each other: set one to false")
         } else {
@@ -279,6 +318,18 @@ impl Planner<'_> {
                     "topic {name} keeps {key}: {kept}, since the default may delete records: write that into the file, or {key}: {default}"
                 ));
             }
+        }
+        if old.tiered && given.tiered.is_none() {
+            new.tiered = true;
+            if given.local_retention_ms.is_none() {
+                new.local_retention_ms = old.local_retention_ms;
+            }
+            if given.local_retention_bytes.is_none() {
+                new.local_retention_bytes = old.local_retention_bytes;
+            }
+            self.plan.notes.push(format!(
+                "topic {name} keeps tiered: true and its local retention, since the disks may fill up otherwise: write that into the file, or tiered: false"
+            ));
         }
         new
     }

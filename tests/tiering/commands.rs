@@ -1,0 +1,81 @@
+//! The settings of a tiered topic, and what the commands and calls tell about its tiers.
+
+use kelda_proto::v1::{self, cluster_service_client::ClusterServiceClient};
+use support::{TestNode, cluster::channel, secure::SecureNode, transcript::check_transcript_at};
+use tonic::Code;
+
+use crate::fixtures::{
+    Bucket, Fault, Operation, TOPIC, alter, cold, create, kelda, produce, tiered,
+};
+
+#[tokio::test]
+async fn the_commands_set_keep_and_refuse_tiering() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    check_transcript_at(node.node.address(), include_str!("commands.sh")).await;
+}
+
+#[tokio::test]
+async fn a_node_without_a_store_refuses_tiering() {
+    let node = TestNode::ephemeral().await;
+    let created = kelda(node.node.address(), &["topic", "create", TOPIC, "--tiered"]).await;
+    assert!(
+        String::from_utf8_lossy(&created.stderr).contains("needs --tier"),
+        "{created:?}"
+    );
+    let channel = channel(node.node.address());
+    create(&channel, 1, v1::TopicConfig::default()).await;
+    let refusal = alter(&channel, tiered()).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::FailedPrecondition);
+}
+
+#[tokio::test]
+async fn every_node_reports_both_tiers_of_a_partition() {
+    let bucket = Bucket::new();
+    let cluster = bucket.cluster(2).await;
+    let channels = [0, 1].map(|at| channel(cluster[at].address()));
+    create(&channels[0], 1, tiered()).await;
+    produce(&channels[0], 0, 0..128).await;
+    for channel in &channels {
+        let partition = cold(channel, 0, 128).await;
+        let tier = partition.tier.unwrap();
+        assert_eq!((tier.uploaded_end_offset, tier.pending_bytes), (128, 0));
+        assert!(tier.uploaded_bytes > 128 << 10, "{tier:?}");
+        assert_eq!(partition.size_bytes, Some(tier.uploaded_bytes));
+    }
+}
+
+#[tokio::test]
+async fn an_outage_refuses_no_topic_and_doctor_names_it() {
+    let (bucket, data) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let node = bucket.node().await;
+    let address = node.node.address();
+    bucket.inject(&[Operation::Put], Fault::Fail);
+    create(&channel(address), 1, tiered()).await;
+    let (data, port) = (data.path().to_str().unwrap(), address.port().to_string());
+    let doctor = ["doctor", "--data-dir", data, "--port", port.as_str()];
+    let report = String::from_utf8(kelda(address, &doctor).await.stdout).unwrap();
+    assert!(report.contains("FAILED   tier"), "{report}");
+    let health = kelda(address, &["cluster", "health", "--wait"]).await;
+    assert!(health.status.success(), "{health:?}");
+    assert!(
+        String::from_utf8_lossy(&health.stdout).contains("cannot write"),
+        "{health:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_tenant_does_not_learn_the_location() {
+    let bucket = Bucket::new();
+    let node = SecureNode::start_with(|it| it.tier = bucket.config(None).tier).await;
+    let tenant = node.bearer(&node.token("tenant", Vec::new()).await);
+    for (caller, expected) in [(node.admin(), Some(bucket.location())), (tenant, None)] {
+        let status = ClusterServiceClient::new(caller)
+            .get_status(v1::GetStatusRequest {})
+            .await;
+        assert_eq!(
+            status.unwrap().into_inner().tier.map(|it| it.location),
+            expected
+        );
+    }
+}
