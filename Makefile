@@ -17,14 +17,14 @@ T ?=
 S ?=
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka", "transactions" or "kill-leader wipe": see tests/chaos/main.rs.
+# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka", "transactions", "tiering" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
 # The commit of a new release, for `make record-release`.
 COMMIT ?=
 
 # Seconds that each fuzz target runs.
 export FUZZ_SECONDS ?= 10
-# How many seeds the simulation runs, with which faults (mixed, compaction, transactions, power, busy, far, rows, storm or large), and from which seed on.
+# How many seeds the simulation runs, with which faults (mixed, compaction, transactions, tiering, power, busy, far, rows, storm or large), and from which seed on.
 export SEEDS ?= 50
 export FAULTS ?= mixed
 export FROM ?= 1
@@ -45,6 +45,8 @@ STEPS = python3 -B tools/steps
 SUITES := $(filter-out test test-all DEFAULT,$(shell sed -nE 's/^\[(.*)\]$$/\1/p' tests/suites.ini))
 # Without root, or with fewer libraries, `make test-all` leaves checks out.
 IS_WHOLE = $(and $(filter 0,$(shell id -u)),$(filter 5,$(words $(CLIENTS))))
+# The words of CHAOS that name faults. Without any, all are injected.
+CHAOS_KINDS = $(strip $(shell echo '$(CHAOS)' | sed -E 's/--[a-z]+ +[^ ]+//g'))
 # The binaries that users run are built without the flags of .cargo/config.toml.
 AS_SHIPPED = RUSTFLAGS="$${RUSTFLAGS:-}"
 # One release build for benchmarks and faults: another set of packages would have other features, and build them anew.
@@ -103,7 +105,8 @@ bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ an
 	target/release/kelda-bench $(BENCH)
 	python3 -B bench/report
 
-chaos: build ## Injects faults into clusters under load for some fifty minutes, and writes bench/results/ (CHAOS="--scale 0.1" for less).
+chaos: build ## Injects faults into clusters under load for about an hour, and writes bench/results/ (CHAOS="--scale 0.1" for less).
+	@$(if $(filter tiering%,$(or $(CHAOS_KINDS),tiering)),tools/install openssl seaweedfs)
 	$(RELEASE)
 	trap 'python3 -B bench/report' EXIT; \
 		KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)

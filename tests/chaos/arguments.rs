@@ -8,20 +8,24 @@ use support::{
     faults::Kind, group_faults::Kind as GroupKind, transaction_faults::Kind as TransactionKind,
 };
 
-/// The clients of a run. Each choice has a report of its own.
+/// The clients of a run, and their topic. Each choice has a report of its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Clients {
     Grpc,
     GrpcAndKafka,
+    OfTieredTopic,
 }
 
 /// The run with Kafka's clients injects this share of the faults of each kind.
 const KAFKA_SHARE: f64 = 0.5;
+/// The same for the run with a tiered topic.
+const TIER_SHARE: f64 = 0.2;
 
 /// The command line.
 pub(crate) struct Arguments {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) kafka_kinds: Vec<Kind>,
+    pub(crate) tier_kinds: Vec<Kind>,
     pub(crate) group_kinds: Vec<GroupKind>,
     pub(crate) transaction_kinds: Vec<TransactionKind>,
     /// Where the report goes.
@@ -37,6 +41,7 @@ impl Arguments {
         let mut arguments = Self {
             kinds: Vec::new(),
             kafka_kinds: Vec::new(),
+            tier_kinds: Vec::new(),
             group_kinds: Vec::new(),
             transaction_kinds: Vec::new(),
             results: PathBuf::from("bench/results"),
@@ -56,7 +61,17 @@ impl Arguments {
                 }
                 "groups" => arguments.group_kinds.extend(GroupKind::ALL),
                 "kafka" => arguments.kafka_kinds.extend(Kind::WITH_KAFKA),
-                name if name.starts_with("kafka-") => arguments.kafka_kinds.push(kafka_kind(name)?),
+                name if name.starts_with("kafka-") => {
+                    arguments
+                        .kafka_kinds
+                        .push(kind_after("kafka-", &Kind::WITH_KAFKA, name)?);
+                }
+                "tiering" => arguments.tier_kinds.extend(Kind::WITH_TIER),
+                name if name.starts_with("tiering-") => {
+                    arguments
+                        .tier_kinds
+                        .push(kind_after("tiering-", &Kind::WITH_TIER, name)?);
+                }
                 "transactions" => arguments.transaction_kinds.extend(TransactionKind::ALL),
                 name if name.starts_with("transactions-") => {
                     arguments.transaction_kinds.push(transaction_kind(name)?);
@@ -70,10 +85,12 @@ impl Arguments {
         if arguments.kinds.is_empty()
             && arguments.group_kinds.is_empty()
             && arguments.kafka_kinds.is_empty()
+            && arguments.tier_kinds.is_empty()
             && arguments.transaction_kinds.is_empty()
         {
             arguments.transaction_kinds = TransactionKind::ALL.to_vec();
             arguments.kafka_kinds = Kind::WITH_KAFKA.to_vec();
+            arguments.tier_kinds = Kind::WITH_TIER.to_vec();
             arguments.group_kinds = GroupKind::ALL.to_vec();
             arguments.kinds = Kind::ALL.to_vec();
         }
@@ -93,6 +110,7 @@ impl Arguments {
         let share = match clients {
             Clients::Grpc => 1.0,
             Clients::GrpcAndKafka => KAFKA_SHARE,
+            Clients::OfTieredTopic => TIER_SHARE,
         };
         let count = f64::from(kind.count()) * share * self.scale;
         // A number that is too large is the largest there is.
@@ -100,11 +118,11 @@ impl Arguments {
     }
 }
 
-fn kafka_kind(name: &str) -> anyhow::Result<Kind> {
-    let is_named = |kind: &Kind| name.strip_prefix("kafka-") == Some(kind.name());
-    let names = Kind::WITH_KAFKA.map(Kind::name).join(", ");
-    let kind = Kind::WITH_KAFKA.into_iter().find(is_named);
-    kind.with_context(|| format!("{name} is no kind of fault: kafka- goes before {names}"))
+fn kind_after(prefix: &str, kinds: &[Kind], name: &str) -> anyhow::Result<Kind> {
+    let is_named = |kind: &Kind| name.strip_prefix(prefix) == Some(kind.name());
+    let names = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(", ");
+    let kind = kinds.iter().copied().find(is_named);
+    kind.with_context(|| format!("{name} is no kind of fault: {prefix} goes before {names}"))
 }
 
 fn transaction_kind(name: &str) -> anyhow::Result<TransactionKind> {

@@ -4,7 +4,8 @@
 //! they say, times the factor. Exit code 1 means that something was lost, or that a fault was never really there.
 //! The word `groups` stands for all faults of consumer groups, which have a report of their own.
 //! So has `kafka`, which adds Kafka's clients to the load and needs Go; `kafka-KIND` is one of its faults.
-//! `transactions` and `transactions-KIND` do the same for the faults of transactions.
+//! `transactions` and `transactions-KIND` do the same for the faults of transactions, and `tiering` and `tiering-KIND`
+//! for a tiered topic, which needs SeaweedFS.
 
 /// As the benchmarks describe it.
 #[path = "../../bench/src/machine.rs"]
@@ -43,6 +44,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     for (clients, kinds) in [
         (Clients::Grpc, &arguments.kinds),
         (Clients::GrpcAndKafka, &arguments.kafka_kinds),
+        (Clients::OfTieredTopic, &arguments.tier_kinds),
     ] {
         let mut report = Report::new(&machine, &arguments, clients);
         for kind in kinds {
@@ -99,6 +101,7 @@ async fn stage(
     let mut stage = match clients {
         Clients::Grpc => Stage::start(kind, kind.lasts()).await?,
         Clients::GrpcAndKafka => Stage::start_with_kafka(kind, kind.lasts()).await?,
+        Clients::OfTieredTopic => Box::pin(Stage::start_with_tier(kind.lasts())).await,
     };
     for number in 1..=count {
         let seen = stage.gaps().len();

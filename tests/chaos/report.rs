@@ -54,6 +54,7 @@ impl<'a> Report<'a> {
         let name = match self.clients {
             Clients::Grpc => "chaos",
             Clients::GrpcAndKafka => "chaos-kafka",
+            Clients::OfTieredTopic => "chaos-tiering",
         };
         save(directory, name, self.json())
     }
@@ -82,6 +83,8 @@ impl<'a> Report<'a> {
         if self.clients == Clients::Grpc {
             text += "\n| goal | reached | met |\n|---|---|---|\n";
             text.extend(GOALS.iter().filter_map(|goal| self.goal(goal)));
+        } else if self.clients == Clients::OfTieredTopic {
+            text += "\nThe topic is tiered to SeaweedFS. An object in which the bucket differs from the committed state is a violation too.\n";
         } else {
             text += "\nEach gap is also at least the longest wait of a record of franz-go for its ack or its delivery, and `roll` has one for each node. franz-go has its default timeouts, except in `freeze-leader`.\n";
         }

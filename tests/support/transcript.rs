@@ -1,15 +1,18 @@
 //! A transcript is a shell script whose lines with `#>` are its whole output.
 
-use std::{env, process::Command};
+use std::{env, net::SocketAddr, process::Command};
 
 use crate::{TestNode, cluster::Build, root};
 
 /// Runs the script against a new node, and compares the output.
 pub async fn check_transcript(script: &str) {
-    let (node, directory) = (
-        TestNode::ephemeral().await,
-        tempfile::tempdir().expect("a directory is made"),
-    );
+    let node = TestNode::ephemeral().await;
+    check_transcript_at(node.node.address(), script).await;
+}
+
+/// The same against a node that runs.
+pub async fn check_transcript_at(server: SocketAddr, script: &str) {
+    let directory = tempfile::tempdir().expect("a directory is made");
     std::os::unix::fs::symlink(Build::This.path(), directory.path().join("kelda"))
         .expect("the link is made");
     let path = format!(
@@ -24,7 +27,7 @@ pub async fn check_transcript(script: &str) {
         .env_clear()
         .env("HOME", directory.path())
         .env("PATH", path)
-        .env("KELDA_SERVER", node.node.address().to_string());
+        .env("KELDA_SERVER", server.to_string());
     let ended = tokio::task::spawn_blocking(move || shell.output().expect("the shell starts"));
     let ended = ended.await.expect("the shell has run");
     let output = String::from_utf8_lossy(&ended.stdout);

@@ -14,6 +14,5 @@ mod recover;
 mod runbooks;
 mod s3;
 mod schemas;
-mod seaweed;
 mod silent;
 mod unavailable;

@@ -1,12 +1,11 @@
 //! Backups in a real S3 server that stops, refuses, or holds a damaged object.
 
 use rustix::process::Signal;
-use support::{cluster::Cluster, wait::eventually};
+use support::{cluster::Cluster, seaweed::Seaweed, wait::eventually};
 
 use super::{
     kills::begin_restore,
     operator::{Operator, PIECEMEAL, assert_same, items, number},
-    seaweed::Seaweed,
 };
 
 const BUCKET: &str = "s3://backups/prod";

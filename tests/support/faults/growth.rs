@@ -1,7 +1,10 @@
 //! Nodes that join and leave for good.
 
-use super::Stage;
-use crate::cluster::operator::{at_rest, drain, node_is, nodes, places, remove, settled};
+use super::{Stage, tier};
+use crate::cluster::{
+    Options, Ports,
+    operator::{at_rest, drain, node_is, nodes, places, remove, settled},
+};
 
 /// The node that says where all is: one that stays.
 const ASKED: usize = 1;
@@ -11,7 +14,15 @@ const REPLICAS: usize = 3;
 pub(super) async fn grow_and_shrink(stage: &mut Stage) {
     let name = format!("node{}", stage.cluster.nodes().len() + 1);
     stage.workload.mark();
-    let new = stage.cluster.join(&name);
+    let seed = stage.cluster[0].cluster_address();
+    let mut options = Options::new(&name, &Ports::cluster());
+    options.seeds.extend(seed.map(|it| it.to_string()));
+    if let Some(store) = &stage.store {
+        tier::configure(&mut options, store);
+    }
+    let new = stage.cluster.nodes().len();
+    stage.cluster.add(options);
+    stage.cluster[new].start();
     stage.nodes += 1;
     stage.ready().await;
     stage.note_gap().await;

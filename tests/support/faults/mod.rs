@@ -13,6 +13,7 @@ mod kills;
 mod replicas;
 mod restarts;
 mod stage;
+mod tier;
 
 pub use stage::{Operations, Outcome, Stage};
 
@@ -53,9 +54,14 @@ pub enum Kind {
     CancelAdmin,
     /// A new node joins and gets replicas, is emptied, taken out of the cluster and stopped.
     Grow,
+    /// The store of a tiered topic is killed with -9. The leader is killed too, and starts before the store does.
+    StopStore,
+    /// The store stands still while the leader is killed, and then carries out the requests of the dead leader.
+    FreezeStore,
 }
 
 impl Kind {
+    /// The kinds that need no store.
     pub const ALL: [Self; 16] = [
         Self::KillLeader,
         Self::KillAll,
@@ -87,6 +93,18 @@ impl Kind {
         Self::Roll,
     ];
 
+    /// The kinds for [`Stage::start_with_tier`].
+    pub const WITH_TIER: [Self; 8] = [
+        Self::StopStore,
+        Self::FreezeStore,
+        Self::KillLeader,
+        Self::CutPower,
+        Self::FreezeLeader,
+        Self::Roll,
+        Self::Wipe,
+        Self::Grow,
+    ];
+
     pub fn name(self) -> &'static str {
         match self {
             Self::KillLeader => "kill-leader",
@@ -105,6 +123,8 @@ impl Kind {
             Self::JumpClock => "jump-clock",
             Self::CancelAdmin => "cancel-admin",
             Self::Grow => "grow",
+            Self::StopStore => "stop-store",
+            Self::FreezeStore => "freeze-store",
         }
     }
 
@@ -113,6 +133,7 @@ impl Kind {
         match self {
             Self::KillLeader => 100,
             Self::KillAll | Self::CutPower | Self::FreezeLeader => 20,
+            Self::StopStore | Self::FreezeStore => 20,
             Self::CutLeader => 17,
             Self::CutMinority | Self::MuteLeader | Self::DeafenLeader => 11,
             Self::Roll | Self::Grow | Self::Damage => 10,
@@ -124,7 +145,7 @@ impl Kind {
     /// How long it lasts at least in the long run.
     pub fn lasts(self) -> Duration {
         match self {
-            Self::FreezeLeader => Duration::from_secs(10),
+            Self::FreezeLeader | Self::StopStore | Self::FreezeStore => Duration::from_secs(10),
             _ if self.is_cut() => Duration::from_secs(5),
             _ => Duration::ZERO,
         }
@@ -169,6 +190,8 @@ impl Kind {
             Self::JumpClock => clocks::jump(stage).await,
             Self::CancelAdmin => admin::cancel(stage).await,
             Self::Grow => growth::grow_and_shrink(stage).await,
+            Self::StopStore => tier::stop_store(stage).await,
+            Self::FreezeStore => tier::freeze_store(stage).await,
         }
     }
 }

@@ -37,8 +37,7 @@ pub(super) async fn compare(directories: &[PathBuf]) -> (usize, Vec<String>) {
     (compared, found)
 }
 
-/// The logs of a node that has stopped.
-async fn node(directory: &Path) -> Vec<Dump> {
+pub(super) fn open(directory: &Path) -> Storage {
     let config = Config {
         data_dir: Some(directory.to_owned()),
         free_floor_bytes: 0,
@@ -47,7 +46,12 @@ async fn node(directory: &Path) -> Vec<Dump> {
         volume_bytes: 16 << 20,
         allows_damage: false,
     };
-    let storage = Storage::open(config, Hooks::default()).expect("the node has stopped");
+    Storage::open(config, Hooks::default()).expect("the node has stopped")
+}
+
+/// The logs of a node that has stopped.
+async fn node(directory: &Path) -> Vec<Dump> {
+    let storage = open(directory);
     let name = directory.file_name().unwrap_or_default();
     let mut dumps = Vec::new();
     for group in storage.groups().expect("it is open") {

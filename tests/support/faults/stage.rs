@@ -2,10 +2,11 @@
 
 use std::{ops::Range, time::Duration};
 
-use super::{Kind, replicas};
+use super::{Kind, replicas, tier};
 use crate::{
     cluster::{Build, Cluster, Node, Options, Ports, Settings, Verdict, Workload, operator},
     power::Power,
+    seaweed::Seaweed,
     wait::eventually,
 };
 
@@ -15,7 +16,7 @@ const NODES: usize = 3;
 
 /// Records between two faults, and while one lasts.
 const BETWEEN: u64 = 300;
-const MEANWHILE: u64 = 100;
+pub(super) const MEANWHILE: u64 = 100;
 
 /// Pause of each client, so that what an hour of load leaves can be checked.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -25,6 +26,7 @@ pub struct Stage {
     pub(super) cluster: Cluster,
     pub(super) workload: Workload,
     pub(super) power: Option<Power>,
+    pub(super) store: Option<Box<Seaweed>>,
     /// How many nodes the cluster has by its own account.
     pub(super) nodes: usize,
     /// How long each fault kept the slowest probe from getting on.
@@ -55,6 +57,23 @@ impl Stage {
         stage.workload.mark();
         stage.workload.gap().await;
         Some(stage)
+    }
+
+    /// The same with a topic that is tiered to SeaweedFS and keeps almost nothing, for any of [`Kind::WITH_TIER`].
+    pub async fn start_with_tier(lasts: Duration) -> Self {
+        let (store, power) = (Box::new(Seaweed::new().await), Power::on());
+        let nodes = (1..=NODES).map(|number| {
+            let mut options = Options::new(&format!("node{number}"), &Ports::cluster());
+            options.environment = power.environment(&options.name);
+            tier::configure(&mut options, &store);
+            options
+        });
+        let mut cluster = Cluster::empty();
+        cluster.found(nodes.collect()).await;
+        let mut stage = Self::on(cluster, lasts).await;
+        tier::turn_on(&stage.cluster).await;
+        (stage.store, stage.power) = (Some(store), Some(power));
+        stage
     }
 
     async fn start_with_power(
@@ -93,6 +112,7 @@ impl Stage {
             workload: Workload::start(settings, cluster.addresses()),
             cluster,
             power: None,
+            store: None,
             nodes: NODES,
             gaps: Vec::new(),
             lasts,
@@ -141,6 +161,9 @@ impl Stage {
     pub async fn finish(mut self) -> Outcome {
         self.workload.progress(BETWEEN).await;
         let verdict = self.workload.finish().await;
+        if let Some(store) = &self.store {
+            Box::pin(tier::settle(&self.cluster, store)).await;
+        }
         let calm = Operations::outside(&verdict, &self.windows);
         let all = Operations::outside(&verdict, &[]);
         let mut directories = Vec::new();
@@ -152,7 +175,10 @@ impl Stage {
             }
             directories.push(node.directory().to_owned());
         }
-        let (compared, divergences) = replicas::compare(&directories).await;
+        let (compared, mut divergences) = replicas::compare(&directories).await;
+        if let Some(store) = &self.store {
+            divergences.extend(Box::pin(tier::compare(&directories, store)).await);
+        }
         let outcome = Outcome {
             verdict,
             injected: self.injected,
@@ -213,7 +239,7 @@ pub struct Outcome {
     pub calm: Operations,
     /// Entries that more than one replica holds.
     pub compared: usize,
-    /// Entries in which replicas differ.
+    /// Entries in which replicas differ, and objects in which the store differs from them.
     pub divergences: Vec<String>,
 }
 

@@ -7,8 +7,8 @@ use std::{
     process::{Child, Command},
 };
 
+use crate::{PATIENCE, cluster::Ports, wait::eventually_after};
 use rustix::process::{Pid, Signal, kill_process};
-use support::{PATIENCE, cluster::Ports, wait::eventually_after};
 use tempfile::TempDir;
 
 const PORTS: [&str; 9] = [
@@ -32,14 +32,14 @@ const USERS: &str = r#"{"identities": [
     {"name": "reader", "credentials": [{"accessKey": "reader", "secretKey": "secret"}], "actions": ["Read", "List"]}
 ]}"#;
 
-pub(super) struct Seaweed {
+pub struct Seaweed {
     child: Option<Child>,
     ports: [Ports; PORTS.len()],
     directory: TempDir,
 }
 
 impl Seaweed {
-    pub(super) async fn new() -> Self {
+    pub async fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         fs::write(directory.path().join("users.json"), USERS).expect("written");
         let made = Command::new("openssl")
@@ -57,7 +57,7 @@ impl Seaweed {
     }
 
     /// Starts it on its directory, and waits until it stores objects.
-    pub(super) async fn start(&mut self) {
+    pub async fn start(&mut self) {
         let log = File::create(self.directory.path().join("log")).expect("a file");
         let child = Command::new("weed")
             .args(ARGUMENTS.split_whitespace())
@@ -77,7 +77,7 @@ impl Seaweed {
         .await;
     }
 
-    pub(super) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("it is a child");
             child.wait().expect("it ends");
@@ -89,13 +89,13 @@ impl Seaweed {
         }
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         let child = self.child.as_ref().expect("it runs");
         kill_process(Pid::from_child(child), signal).expect("it runs");
     }
 
     /// The variables of a user who speaks `http` or `https`.
-    pub(super) fn environment(&self, scheme: &str, user: &str) -> Vec<(&'static str, String)> {
+    pub fn environment(&self, scheme: &str, user: &str) -> Vec<(&'static str, String)> {
         let port = self.port(if scheme == "http" {
             "s3.port"
         } else {
@@ -113,11 +113,11 @@ impl Seaweed {
     }
 
     /// Reads or writes an object through the server's own HTTP interface, which needs no signature.
-    pub(super) fn filer(&self, method: &str, object: &str, body: &[u8]) -> Option<Vec<u8>> {
+    pub fn filer(&self, method: &str, object: &str, body: &[u8]) -> Option<Vec<u8>> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port("filer.port"))).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).ok()?;
         let head = format!(
-            "{method} /buckets/backups/{object} HTTP/1.0\r\nContent-Length: {}\r\n\r\n",
+            "{method} /buckets/backups/{object} HTTP/1.0\r\nAccept: application/json\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat()).ok()?;
@@ -127,6 +127,26 @@ impl Seaweed {
         response
             .starts_with(b"HTTP/1.0 2")
             .then(|| response.split_off(start))
+    }
+
+    /// The names of all objects below a folder.
+    pub fn list(&self, folder: &str) -> Option<Vec<String>> {
+        /// The bit of a directory in Go's file modes.
+        const DIRECTORY: u64 = 1 << 31;
+        let listed = self.filer("GET", &format!("{folder}/?limit=100000"), b"")?;
+        let listed: serde_json::Value = serde_json::from_slice(&listed).ok()?;
+        let mut objects = Vec::new();
+        for entry in listed["Entries"].as_array().into_iter().flatten() {
+            let name = entry["FullPath"]
+                .as_str()?
+                .strip_prefix("/buckets/backups/")?;
+            if entry["Mode"].as_u64()? & DIRECTORY == 0 {
+                objects.push(name.to_owned());
+            } else {
+                objects.extend(self.list(name)?);
+            }
+        }
+        Some(objects)
     }
 
     fn port(&self, name: &str) -> u16 {
