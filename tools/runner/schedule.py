@@ -25,6 +25,8 @@ HEAVY = (
     "beside::",
     "cancelled::",
     "crashes::killed::",
+    "faults::disk::",
+    "faults::s3::",
     "faults::transfers_",
     "moving::",
     "quiet::",

@@ -1,0 +1,16 @@
+//! Topics whose older records are in a bucket.
+
+#![cfg(test)]
+
+mod backups;
+mod commands;
+mod faults;
+mod fixtures;
+mod legacy;
+mod model;
+mod objects;
+mod page;
+mod reads;
+mod recovery;
+mod settings;
+mod uploads;
