@@ -28,7 +28,7 @@ class Cluster:
     async def start(self) -> "Cluster":
         # Another program may take a port before its node does.
         for attempts_left in (2, 1, 0):
-            self.directory.mkdir()
+            (self.directory / "tier").mkdir(parents=True)
             self.ports, self.gossip_ports = ([machine.free_port() for _ in NODES] for _ in range(2))
             try:
                 await self.heal()
@@ -45,7 +45,7 @@ class Cluster:
             self.processes[node] = await machine.spawn(
                 self.kelda, "serve", f"--node-id={NAMES[node]}", f"--data-dir={NAMES[node]}", "--workers=2",
                 f"--port={self.ports[node]}", f"--cluster-port={self.gossip_ports[node]}", "--bootstrap-expect=3",
-                f"--seeds={seeds}", "--free-floor-bytes=1MiB", "--retention-interval=2s", "--look-while-asleep",
+                f"--seeds={seeds}", "--free-floor-bytes=1MiB", "--retention-interval=2s", "--look-while-asleep", "--tier=tier",
                 # Only a change of the cluster then moves leaders.
                 "--rebalance-interval=1h", *self.node_options,
                 cwd=self.directory, stdout=log, stderr=log,
