@@ -24,6 +24,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         restore: None,
         growths: Vec::new(),
         longer_keys_end_ms: 0,
+        tier_id: 0,
         schema: None,
     });
     let part = |(number, responded)| {

@@ -85,6 +85,9 @@ fn topic(number: usize) -> CatalogTopic {
             tombstone_retention_ms: Some(i64::MAX),
             compact_after_ms: Some(i64::MAX),
             compact_within_ms: Some(i64::MAX),
+            tiered: Some(true),
+            local_retention_ms: Some(i64::MAX),
+            local_retention_bytes: Some(i64::MAX),
         }),
         create_time_ms: i64::MAX,
         partitions: (0..each).map(partition).collect(),
@@ -211,6 +214,7 @@ const LONGEST_DESCRIPTION: TierObject = TierObject {
     first_append_time_ms: -1,
     append_time_ms: -1,
     max_timestamp_ms: -1,
+    own_timestamp_ms: Some(-1),
 };
 
 #[test]

@@ -4,6 +4,7 @@ mod deletions;
 mod description;
 mod growth;
 mod nodes;
+mod outcome;
 mod quotas;
 mod raising;
 mod recent;
@@ -12,6 +13,7 @@ mod replicas;
 mod restore;
 mod schemas;
 mod stored;
+mod tier;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -23,7 +25,7 @@ pub use deletions::{DELETIONS_BYTES_MAX, Heard};
 pub use growth::home;
 use kelda_proto::CLAIMS_TOPIC;
 use kelda_proto::internal::v1::{
-    CatalogCommand, CatalogSchema, MachineKind, PartitionRecovery, TopicGrowth,
+    CatalogCommand, CatalogSchema, CatalogTier, MachineKind, PartitionRecovery, TopicGrowth,
     catalog_command::Command,
 };
 use kelda_proto::v1::{TopicConfig, TopicRestore};
@@ -37,8 +39,10 @@ use super::{access::Access, protocol::FIRST};
 pub use description::{
     ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
 };
+pub use outcome::{Change, Rejection};
 pub use restore::SOURCE_ID_MAX;
 pub use schemas::{CLUSTER_SCHEMA_BYTES_MAX, DESCRIPTOR_SET_ROW, TOPIC_SCHEMA_BYTES_MAX};
+pub use tier::{DELETED_TIERED_TOPICS_MAX, inherit_tier};
 
 // A catalog that is full to all limits still fits into one message between nodes, which a node that is far behind needs.
 
@@ -63,6 +67,7 @@ pub struct Catalog {
     groups: RedBlackTreeMapSync<RaftGroupId, (Arc<str>, PartitionNumber)>,
     recent: Recent,
     deletions: Deletions,
+    tier: Arc<CatalogTier>,
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
     access: Access,
@@ -129,6 +134,8 @@ pub struct Topic {
     pub growths: Vec<TopicGrowth>,
     /// Until this time, it may have idempotency keys with a longer window than its present one.
     pub longer_keys_end_ms: i64,
+    /// The topic id in the names of its objects, which a recovery keeps; 0: it was never tiered.
+    pub tier_id: u64,
     /// Only if it has ever had a schema; see [`Topic::current_schema`].
     pub schema: Option<Arc<CatalogSchema>>,
 }
@@ -153,134 +160,6 @@ pub struct TopicRange<'a> {
     pub prefix: &'a str,
     /// Only names behind this one; empty: all.
     pub after: &'a str,
-}
-
-/// What a command changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// The cluster has an id.
-    ClusterFounded,
-    /// A node is known, or known anew.
-    NodeRegistered {
-        /// Its id.
-        id: NodeId,
-    },
-    /// There is a new topic.
-    TopicCreated {
-        /// Its id.
-        topic: TopicId,
-    },
-    /// A new topic takes records.
-    TopicOpened,
-    /// A topic has another configuration.
-    TopicUpdated,
-    /// A topic is gone.
-    TopicDeleted {
-        /// Groups of its partitions: nothing refers to them any more.
-        groups: Vec<RaftGroupId>,
-    },
-    /// A topic has more partitions.
-    PartitionsAdded,
-    /// A partition has a new, empty Raft group.
-    PartitionReset,
-    /// Partitions are to be on other nodes.
-    ReplicasMoved,
-    /// A node is to be drained, or no more.
-    NodeDrained,
-    /// A node is gone.
-    NodeRemoved,
-    /// The cluster speaks a later version of the protocol.
-    ProtocolRaised,
-    /// A quota was set or deleted.
-    QuotasChanged,
-    /// Tokens or grants have changed.
-    AccessChanged,
-    /// Somebody has left a note.
-    #[cfg(feature = "tomorrow")]
-    Noted,
-    /// Nothing: the catalog was already as the command wants it.
-    Unchanged,
-}
-
-/// Why a command changed nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
-    /// The name is taken.
-    #[error("a topic with this name already exists")]
-    TopicExists,
-    /// There is no such topic.
-    #[error("the topic does not exist")]
-    UnknownTopic,
-    /// A node id that was never given, or of a node that was removed.
-    #[error("the node does not exist")]
-    UnknownNode,
-    /// Somebody else added partitions.
-    #[error("the topic now has {partition_count} partitions")]
-    PartitionCountChanged {
-        /// Partitions that it has.
-        partition_count: u32,
-    },
-    /// Somebody else moved a partition.
-    #[error(
-        "the replicas of partition {partition} have changed: read them again, and repeat the change if it is still wanted"
-    )]
-    ReplicasChanged {
-        /// The partition.
-        partition: PartitionNumber,
-    },
-    /// The node holds data.
-    #[error("{partitions} partitions have replicas on the node: drain it first")]
-    NodeInUse {
-        /// How many.
-        partitions: usize,
-    },
-    /// The node received a partition after the caller checked it.
-    #[error("the node received partitions in version {version}: read the state again")]
-    NodeGivenPartitions {
-        /// The version of the catalog that did so last.
-        version: u64,
-    },
-    /// Without it there is no cluster.
-    #[error("the node is the last one of the cluster")]
-    LastNode,
-    /// Some node would not understand it.
-    #[error("not all nodes support protocol version {protocol}: start the newest kelda on each")]
-    ProtocolTooNew {
-        /// The version that it needs.
-        protocol: u32,
-    },
-    /// The node would not understand the others.
-    #[error(
-        "the cluster uses protocol version {protocol}: start this node with the newest kelda of the cluster"
-    )]
-    NodeTooOld {
-        /// The version that the cluster speaks.
-        protocol: u32,
-    },
-    /// The cluster is full.
-    #[error("the cluster's limit of {limit} is reached")]
-    LimitReached {
-        /// The limit.
-        limit: usize,
-    },
-    /// More partitions would separate the keys of an indexed topic from their records.
-    #[error("a topic with a key index cannot get more partitions")]
-    PartitionsFixed,
-    /// Somebody else changed the configuration that the command builds on.
-    #[error("the configuration of the topic has changed")]
-    ConfigChanged,
-    /// Somebody else changed the topic's schema.
-    #[error("the schema has changed: compare with it again")]
-    SchemaChanged,
-    /// The topic or the cluster has no room for a schema.
-    #[error("the limit of {limit} for schemas is reached")]
-    SchemaLimitReached {
-        /// The limit.
-        limit: usize,
-    },
-    /// The command is not one that a broker proposes.
-    #[error("malformed command: {0}")]
-    Malformed(&'static str),
 }
 
 impl Topic {
@@ -312,6 +191,7 @@ impl Default for Catalog {
             groups: RedBlackTreeMapSync::default(),
             recent: Recent::default(),
             deletions: Deletions::default(),
+            tier: Arc::default(),
             quotas: Arc::default(),
             access: Access::default(),
             descriptor_sets: DescriptorSets::default(),
@@ -445,6 +325,10 @@ impl Catalog {
             Some(Command::RecoverPartition(it)) => self.recover_partition(it, command.time_ms),
             Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),
             Some(Command::SetKafkaAddress(set)) => self.set_kafka_address(set),
+            Some(Command::ReportTier(report)) => self.report_tier(report),
+            Some(Command::PinTier(marker)) => Ok(self.pin_tier(*marker)),
+            Some(Command::OwnTier(marker)) => Ok(self.own_tier(*marker)),
+            Some(Command::ForgetTieredTopic(id)) => Ok(self.forget_tiered_topic(*id)),
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),
             Some(Command::RaiseProtocol(raise)) => self.raise(raise),

@@ -99,6 +99,7 @@ impl Catalog {
             0 if self.nodes.len() == 1 => Err(Rejection::LastNode),
             0 => {
                 self.nodes.remove(&id);
+                self.change_tier(|tier| tier.nodes.retain(|it| it.id != id.0));
                 Ok(Change::NodeRemoved)
             }
             partitions => Err(Rejection::NodeInUse { partitions }),

@@ -65,6 +65,8 @@ impl Catalog {
         let lowest = topic.id.0.max(passed + 1).max(by_clock);
         let id = TopicId(lowest + u64::from(lowest == begin.source_topic_id));
         (topic.id, self.next_topic_id) = (id, id.0 + 1);
+        topic.tier_id = 0;
+        topic.note_tiering();
         topic.restore = Some(TopicRestore {
             state: RestoreState::Restoring.into(),
             restore_id: begin.restore_id,

@@ -42,6 +42,7 @@ impl Catalog {
                 newest: Arc::new(state.deletions.into()),
                 forgotten_ms: state.forgotten_deletion_ms,
             },
+            tier: Arc::new(state.tier.unwrap_or_default()),
             protocol: state.protocol.max(FIRST),
             access: Access::restore(&state.tokens, &state.grants, state.access_version)
                 .map_err(|_| Invalid("tokens or grants not valid"))?,
@@ -83,6 +84,7 @@ impl Catalog {
         CatalogState {
             deletions: deletions.newest.iter().cloned().collect(),
             forgotten_deletion_ms: deletions.forgotten_ms,
+            tier: self.stored_tier(),
             cluster_id: self.cluster_id.clone(),
             nodes: self.nodes.values().map(stored_node).collect(),
             topics: Vec::new(),
@@ -154,6 +156,7 @@ impl Catalog {
             restore: stored.restore,
             growths: stored.growths,
             longer_keys_end_ms: stored.longer_keys_end_ms,
+            tier_id: stored.tier_id,
             schema: schema.map_err(|_| Invalid("schema not valid"))?,
             partitions,
         };
@@ -250,6 +253,7 @@ impl Topic {
             restore: self.restore,
             growths: self.growths.clone(),
             longer_keys_end_ms: self.longer_keys_end_ms,
+            tier_id: self.tier_id,
             schema: self.schema_state(),
         }
     }

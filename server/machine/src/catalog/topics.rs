@@ -75,8 +75,10 @@ impl Catalog {
             restore: None,
             growths: Vec::new(),
             longer_keys_end_ms: 0,
+            tier_id: 0,
             schema,
         };
+        topic.note_tiering();
         let name: Arc<str> = create.name.as_str().into();
         self.grow(&name, &mut topic, &create.partitions);
         self.put_topic(name, topic);
@@ -106,6 +108,9 @@ impl Catalog {
         let new = update.config.unwrap_or_default();
         let config = topic_config::merge(&topic.config, &new, &update.update_mask)
             .map_err(|_| Rejection::Malformed("invalid configuration or mask"))?;
+        // The proposer has checked this too, so another update has come first.
+        topic_config::check_tiering(topic.was_tiered(), &topic.config, &config)
+            .map_err(|_| Rejection::ConfigChanged)?;
         let replication_factor = match update.replication_factor {
             0 => topic.replication_factor,
             asked => asked,
@@ -121,6 +126,7 @@ impl Catalog {
         let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
         topic.note_window(&config, time_ms);
         topic.config = config;
+        topic.note_tiering();
         topic.replication_factor = replication_factor;
         if grows {
             self.note_growth(&mut topic, time_ms);
@@ -149,6 +155,7 @@ impl Catalog {
         if topic.is_open() {
             self.deletions.add(&topic, time_ms);
         }
+        self.note_deleted_objects(&topic);
         self.remove_topic(&delete.name);
         self.delete_quotas_of(&delete.name);
         for group in &groups {

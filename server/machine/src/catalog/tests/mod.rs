@@ -14,6 +14,7 @@ mod recovery;
 mod reset;
 mod restore;
 mod schemas;
+mod tier;
 
 use kelda_proto::internal::v1::{
     CatalogPartition, CatalogState, ReplicaSet,

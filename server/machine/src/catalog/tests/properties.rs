@@ -42,6 +42,10 @@ impl Model {
             | Command::AdvanceRestore(_)
             | Command::SetSchema(_)
             | Command::SetKafkaAddress(_)
+            | Command::ReportTier(_)
+            | Command::PinTier(_)
+            | Command::OwnTier(_)
+            | Command::ForgetTieredTopic(_)
             | Command::ResetPartition(_)
             | Command::RecoverPartition(_)
             | Command::RaiseProtocol(_) => false,

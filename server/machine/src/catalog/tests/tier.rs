@@ -1,0 +1,116 @@
+//! The marker of the store, copies of the cluster, and the objects of deleted topics.
+
+use kelda_proto::internal::v1::catalog_command::ReportTier;
+
+use super::raising::{knows, raise};
+use super::*;
+use crate::protocol::THIRD;
+
+fn report(node: u64, origin: u64, marker: u64) -> Command {
+    Command::ReportTier(ReportTier {
+        node,
+        origin,
+        marker,
+    })
+}
+
+fn set_tiered(is_on: bool) -> Command {
+    let config = TopicConfig {
+        tiered: Some(is_on),
+        ..TopicConfig::default()
+    };
+    update(1, "a", &[], config)
+}
+
+/// Applies commands, with a restart after each.
+fn run(catalog: &mut Catalog, commands: impl IntoIterator<Item = Command>) {
+    for command in commands {
+        apply(catalog, command).unwrap();
+        *catalog = Catalog::restore(catalog.state()).unwrap();
+    }
+}
+
+/// Nodes 1 and 2 see the marker 7, and the topic `a` is tiered.
+fn tiered() -> Catalog {
+    let mut catalog = three_nodes();
+    run(&mut catalog, (1..=3).map(|id| knows(id, THIRD)));
+    run(&mut catalog, [raise(THIRD), create("a", &[&[1]])]);
+    run(
+        &mut catalog,
+        [report(1, 1, 7), report(2, 2, 7), set_tiered(true)],
+    );
+    catalog
+}
+
+#[test]
+fn nothing_is_stored_about_the_tier_until_all_nodes_know_it() {
+    let mut catalog = three_nodes();
+    let refused = apply(&mut catalog, report(1, 1, 7));
+    assert_eq!(refused, Err(Rejection::ProtocolTooNew { protocol: 3 }));
+    assert_eq!(catalog.state().tier, None);
+}
+
+#[test]
+fn the_first_marker_counts_until_no_node_sees_it() {
+    let mut catalog = tiered();
+    run(&mut catalog, [report(1, 1, 0), report(3, 3, 8)]);
+    assert_eq!(catalog.tier().marker, 7);
+    run(
+        &mut catalog,
+        [report(2, 2, 0), report(3, 3, 8), Command::PinTier(7)],
+    );
+    assert_eq!(
+        (catalog.tier().marker, catalog.tier().is_pinned),
+        (8, false)
+    );
+}
+
+#[test]
+fn an_upload_binds_the_cluster_to_its_store_until_the_topic_is_deleted() {
+    let mut catalog = tiered();
+    run(&mut catalog, [Command::PinTier(7), set_tiered(false)]);
+    run(
+        &mut catalog,
+        [report(1, 1, 0), report(2, 2, 0), report(1, 1, 8)],
+    );
+    assert_eq!(catalog.tier().marker, 7);
+    run(&mut catalog, [delete(1, "a"), report(1, 1, 8)]);
+    assert_eq!(catalog.tier().marker, 8);
+}
+
+#[test]
+fn a_deleted_topic_is_remembered_only_if_it_was_tiered() {
+    for deletion in [delete(1, "a"), take_back(1, "a")] {
+        let mut catalog = tiered();
+        run(&mut catalog, [set_tiered(false), deletion]);
+        run(&mut catalog, [create("a", &[&[1]]), delete(2, "a")]);
+        assert_eq!(catalog.tier().deleted_topics, [1]);
+        run(&mut catalog, [Command::ForgetTieredTopic(1)]);
+        assert!(catalog.tier().deleted_topics.is_empty());
+    }
+}
+
+#[test]
+fn a_copy_stays_one_through_restarts_and_joins_until_it_owns_the_store() {
+    let mut catalog = tiered();
+    assert!(!catalog.may_be_copy());
+    run(
+        &mut catalog,
+        [report(1, 9, 7), report(1, 9, 7), report(3, 3, 7)],
+    );
+    let copies = catalog.tier().nodes.iter().map(|it| it.is_copy);
+    assert!(copies.eq([true, false, true]));
+    run(&mut catalog, [Command::OwnTier(7)]);
+    assert!(!catalog.may_be_copy());
+}
+
+#[test]
+fn a_recovered_cluster_is_a_copy_whose_new_topics_get_unused_folders() {
+    let mut state = tiered().state();
+    inherit_tier(&mut state, 5000);
+    let mut catalog = Catalog::restore(state).unwrap();
+    assert!(catalog.may_be_copy() && !catalog.is_tier_free());
+    run(&mut catalog, [create("b", &[&[1]])]);
+    assert_eq!(catalog.topic("a").unwrap().tier_id, 1);
+    assert_eq!(catalog.topic("b").unwrap().id, TopicId(5000));
+}

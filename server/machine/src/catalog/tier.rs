@@ -1,0 +1,143 @@
+//! Which store has the objects of tiered topics, and whether this cluster may delete them (ADR 0062).
+//!
+//! A cluster that runs on copies of data directories has the id and the marker of its original, whose objects it must spare.
+//! So a node with another directory than before counts as a copy, until an unmoved node or the operator says otherwise.
+
+use std::sync::Arc;
+
+use kelda_proto::internal::v1::{CatalogState, CatalogTier, TierNode, catalog_command::ReportTier};
+use kelda_types::NodeId;
+
+use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic};
+
+/// Most deleted topics whose objects wait for their deletion. Beyond that, those of the oldest stay in the store.
+pub const DELETED_TIERED_TOPICS_MAX: usize = 10_000;
+
+impl Topic {
+    /// Whether it may have objects.
+    pub fn was_tiered(&self) -> bool {
+        self.tier_id != 0
+    }
+
+    pub(super) fn note_tiering(&mut self) {
+        if self.config.tiered() && !self.was_tiered() {
+            self.tier_id = self.id.0;
+        }
+    }
+}
+
+impl Catalog {
+    /// The store of tiered topics.
+    pub fn tier(&self) -> &CatalogTier {
+        &self.tier
+    }
+
+    /// The last report of a node about its store.
+    pub fn tier_node(&self, id: NodeId) -> Option<&TierNode> {
+        self.tier.nodes.iter().find(|it| it.id == id.0)
+    }
+
+    /// Whether the objects may belong to another cluster too.
+    pub fn may_be_copy(&self) -> bool {
+        self.tier.nodes.iter().any(|it| it.is_copy)
+    }
+
+    /// Whether the cluster can take another store: no node uses the present one, and no topic has records in it.
+    pub fn is_tier_free(&self) -> bool {
+        let has_records = || self.tier.is_pinned && self.topics.values().any(|it| it.was_tiered());
+        !(self.tier.nodes.iter().any(|it| it.sees_marker) || has_records())
+    }
+
+    pub(super) fn stored_tier(&self) -> Option<CatalogTier> {
+        Some(self.tier().clone()).filter(|it| *it != CatalogTier::default())
+    }
+
+    pub(super) fn report_tier(&mut self, report: &ReportTier) -> Result<Change, Rejection> {
+        let id = NodeId(report.node);
+        self.node(id).ok_or(Rejection::UnknownNode)?;
+        let is_new = ![0, self.tier.marker].contains(&report.marker) && self.is_tier_free();
+        if is_new {
+            self.tier = Arc::new(CatalogTier {
+                root: self.cluster_id.clone(),
+                marker: report.marker,
+                is_pinned: false,
+                ..self.tier().clone()
+            });
+        }
+        let node = TierNode {
+            id: id.0,
+            origin: report.origin,
+            sees_marker: report.marker != 0 && report.marker == self.tier.marker,
+            is_copy: match self.tier_node(id) {
+                // No other cluster has objects under a new marker.
+                _ if is_new => false,
+                Some(known) => known.is_copy || known.origin != report.origin,
+                // A node that joins a copy must not vouch for it.
+                None => self.may_be_copy(),
+            },
+        };
+        // A new marker changes the node too, since no node saw the old one.
+        Ok(self.change_tier(
+            |tier| match tier.nodes.iter_mut().find(|it| it.id == node.id) {
+                Some(known) => *known = node,
+                None => tier.nodes.push(node),
+            },
+        ))
+    }
+
+    pub(super) fn pin_tier(&mut self, marker: u64) -> Change {
+        self.change_tier(|tier| tier.is_pinned |= marker != 0 && tier.marker == marker)
+    }
+
+    pub(super) fn own_tier(&mut self, marker: u64) -> Change {
+        self.change_tier(|tier| {
+            for node in &mut tier.nodes {
+                node.is_copy &= tier.marker != marker;
+            }
+        })
+    }
+
+    pub(super) fn note_deleted_objects(&mut self, topic: &Topic) {
+        if topic.was_tiered() && self.tier.marker != 0 {
+            let deleted = &mut Arc::make_mut(&mut self.tier).deleted_topics;
+            deleted.push(topic.tier_id);
+            if deleted.len() > DELETED_TIERED_TOPICS_MAX {
+                deleted.remove(0);
+            }
+        }
+    }
+
+    pub(super) fn forget_tiered_topic(&mut self, id: u64) -> Change {
+        self.change_tier(|tier| tier.deleted_topics.retain(|it| *it != id))
+    }
+
+    pub(super) fn change_tier(&mut self, change: impl FnOnce(&mut CatalogTier)) -> Change {
+        let mut tier = self.tier().clone();
+        change(&mut tier);
+        if tier == *self.tier {
+            return Change::Unchanged;
+        }
+        self.tier = Arc::new(tier);
+        Change::TierChanged
+    }
+}
+
+/// Hands the objects of an old cluster to the recovered or salvaged one in `state`, which must have its new nodes.
+pub fn inherit_tier(state: &mut CatalogState, now_ms: i64) {
+    let Some(tier) = &mut state.tier else {
+        return;
+    };
+    tier.inherited_count = tier.inherited_count.saturating_add(1);
+    // The recovered catalog may be older than the first upload.
+    tier.is_pinned = tier.marker != 0;
+    tier.deleted_topics.clear();
+    let nodes = state.nodes.iter().map(|node| TierNode {
+        id: node.id,
+        is_copy: true,
+        ..TierNode::default()
+    });
+    tier.nodes = nodes.collect();
+    // The old cluster may have given out later ids, whose folders no new topic may get. The clock is ahead of them.
+    let by_clock = now_ms.max(0).cast_unsigned().min(SOURCE_ID_MAX);
+    state.next_topic_id = state.next_topic_id.max(by_clock);
+}
