@@ -34,6 +34,7 @@ mod tables;
 mod tenure;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod tier;
 mod timing;
 mod to_the_end;
 #[cfg(feature = "tomorrow")]
@@ -88,6 +89,7 @@ pub use read::{
 pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;
 pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
+pub use tier::TierConfig;
 pub use topics::{Location, TopicAdmin};
 pub use transactions::participant::Participants;
 pub use transactions::{Transactions, writers::Writers};
@@ -130,6 +132,8 @@ pub struct Config {
     pub oidc_issuers: Vec<String>,
     /// Where Kafka's clients reach this node, as host:port.
     pub kafka_address: Option<String>,
+    /// The store of tiered topics.
+    pub tier: Option<TierConfig>,
 }
 
 impl Default for Config {
@@ -150,6 +154,7 @@ impl Default for Config {
             quotas: Vec::new(),
             oidc_issuers: Vec::new(),
             kafka_address: None,
+            tier: None,
         }
     }
 }

@@ -27,6 +27,7 @@ use super::{
     produce::{capacity::Capacity, forward::Forwarder},
     readiness::Readiness,
     route::{Leaders, Router},
+    tier::{self, Tier},
     to_the_end::ChangeRunner,
     topics,
     transactions::{
@@ -50,7 +51,8 @@ impl Broker {
             ..
         } = &resources;
         raft_groups.count_absences();
-        let opener = Opener::new(raft_groups.clone());
+        let tier = Arc::new(Tier::new(&resources));
+        let opener = Opener::new(raft_groups.clone(), Arc::clone(&tier));
         let mut tasks = JoinSet::new();
         let reconciler = (&mut tasks, &threads.metadata);
         let directory = reconcile::follow(opener, catalog.watch(), storage, reconciler).await;
@@ -64,7 +66,8 @@ impl Broker {
             interval,
         );
         let leaders = Arc::new(Leaders::default());
-        let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders));
+        let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders), &tier);
+        keep_tier(&mut tasks, &resources, &tier, &directory);
         gauges::register(&broker.status, &resources.metrics);
         let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
         tasks.spawn_on(scrubber.run(), &threads.background);
@@ -104,11 +107,13 @@ impl Broker {
         resources: &Resources,
         directory: watch::Receiver<Arc<Directory>>,
         leaders: Arc<Leaders>,
+        tier: &Arc<Tier>,
     ) -> Self {
         let Resources { storage, config, .. } = resources;
         let catalog = || resources.catalog.clone();
         let raft_groups = || resources.raft_groups.clone();
         let metrics = || Arc::clone(&resources.metrics);
+        let tier = || Arc::clone(tier);
         // A leader of the catalog has the current one, and is ready at once.
         let leads = resources.catalog.group().leads();
 
@@ -140,7 +145,7 @@ impl Broker {
         ));
         let topics = shared(TopicAdmin::new(
             catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
-            changes.clone(),
+            changes.clone(), tier(),
         ));
         let homes = shared(Homes::new(lookup(), router(), topics()));
         let consumer_groups = Arc::new(ConsumerGroups::new(
@@ -148,7 +153,7 @@ impl Broker {
             homes(), readiness(), metrics(), quotas(), changes, auth,
         ));
         let status = shared(NodeStatus::new(
-            catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
+            catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(), tier(),
             resources.start_time_ms, config.tells_cluster_id,
         ));
         let stats = shared(Stats::new(resources, lookup(), status(), Arc::clone(&consumer_groups)));
@@ -262,6 +267,28 @@ impl Broker {
 fn shared<T>(part: T) -> impl Fn() -> Arc<T> {
     let part = Arc::new(part);
     move || Arc::clone(&part)
+}
+
+/// Checks the store of tiered topics, and uploads and deletes their objects.
+fn keep_tier(
+    tasks: &mut JoinSet<()>,
+    resources: &Resources,
+    tier: &Arc<Tier>,
+    directory: &watch::Receiver<Arc<Directory>>,
+) {
+    let (tier, raft_groups) = (|| Arc::clone(tier), || resources.raft_groups.clone());
+    let (config, background) = (&resources.config, &resources.threads.background);
+    let (storage, interval) = (resources.storage.clone(), config.retention_interval);
+    let uploading = tier::upload::run(tier(), directory.clone(), raft_groups(), storage, interval);
+    tasks.spawn_on(uploading, background);
+    let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
+        return;
+    };
+    let probing = tier::probe::run(tier(), Arc::clone(&resources.metrics));
+    tasks.spawn_on(probing, background);
+    let sweeping = tier::sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
+    tasks.spawn_on(sweeping, background);
+    tasks.spawn_on(tier::deleted::run(tier(), raft_groups(), delay), background);
 }
 
 /// Keeps the groups of this node as they are to be.

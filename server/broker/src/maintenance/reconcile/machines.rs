@@ -13,6 +13,7 @@ use crate::{
     log::Log,
     partition::{AnyMachine, Partition},
     produce::pending::Key,
+    tier::Tier,
     transactions::home::Replica,
 };
 
@@ -23,12 +24,14 @@ pub(super) async fn open(
     id: RaftGroupId,
     founders: &[NodeId],
     runtime: Handle,
+    tier: &Arc<Tier>,
 ) -> Result<Arc<Partition>, OpenError> {
     let stopped = watch::Sender::default();
     let (raft_group, machine) = match MachineKind::try_from(topic.machine) {
         Ok(MachineKind::Log | MachineKind::Unspecified) => {
             let opened = raft_groups.open_partition(id, founders).await?;
-            let log = Log::new(Key::new(topic, number), opened, stopped.clone());
+            let key = Key::new(topic, number);
+            let log = Log::new(key, opened, stopped.clone(), Arc::clone(tier));
             any((log.raft_group.group().clone(), log))
         }
         Ok(MachineKind::Table) => {

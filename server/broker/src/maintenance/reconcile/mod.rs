@@ -26,6 +26,7 @@ use tokio::{
 use crate::{
     directory::{Directory, NotOpen, Slot, TopicHandle},
     partition::Partition,
+    tier::Tier,
 };
 
 /// Groups that are opened at a time: each waits for a few commits, which it shares with the others.
@@ -46,6 +47,7 @@ mod unhealthy;
 pub(crate) struct Opener {
     pub(crate) raft_groups: Groups,
     pub(crate) runtime: Handle,
+    pub(crate) tier: Arc<Tier>,
     /// Groups that had something stored when the node started.
     pub(crate) stored: Arc<HashSet<RaftGroupId>>,
 }
@@ -60,10 +62,11 @@ pub(crate) struct Closed {
 
 impl Opener {
     /// Coordinators run on the current runtime.
-    pub(crate) fn new(raft_groups: Groups) -> Self {
+    pub(crate) fn new(raft_groups: Groups, tier: Arc<Tier>) -> Self {
         Self {
             raft_groups,
             runtime: Handle::current(),
+            tier,
             stored: Arc::default(),
         }
     }
@@ -91,6 +94,7 @@ impl Opener {
                     *raft_group,
                     founders,
                     runtime,
+                    &self.tier,
                 )
                 .await
             }

@@ -79,6 +79,7 @@ impl Fixture {
         Opener {
             raft_groups: self.raft_groups.clone(),
             runtime: Handle::current(),
+            tier: Arc::new(Tier::off(self.catalog.clone(), NodeId(1))),
             stored: Arc::default(),
         }
     }

@@ -1,0 +1,101 @@
+//! The catalog's leader deletes the objects of deleted topics.
+//!
+//! A put may arrive after the deletion, and a node that is cut off goes on uploading. So the folder is emptied several times,
+//! and the catalog forgets the topic only after all nodes have been in touch for a while.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use kelda_consensus::Groups;
+use kelda_proto::internal::v1::catalog_command::Command;
+use kelda_tier::{Store, StoreError, names};
+use tokio::time::{Instant, sleep};
+
+use super::{NAMES_AT_ONCE, Tier};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_secs(5);
+/// It is longer than a put takes.
+const LAST_PAUSE: Duration = Duration::from_secs(120);
+/// Pauses between the passes over a folder.
+const PAUSES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), LAST_PAUSE];
+
+/// The next pass over a topic's folder.
+#[derive(Clone, Copy)]
+struct Pass {
+    number: usize,
+    since: Instant,
+    pause: Duration,
+}
+
+impl Pass {
+    fn after(pause: Duration, number: usize) -> Self {
+        Self {
+            number,
+            since: Instant::now(),
+            pause,
+        }
+    }
+}
+
+/// Runs until the broker ends.
+pub(crate) async fn run(tier: Arc<Tier>, raft_groups: Groups, delay: Duration) {
+    let (mut catalog, silent) = (tier.catalog.watch(), raft_groups.silent());
+    let mut passes = BTreeMap::<u64, Pass>::new();
+    while catalog
+        .wait_for(|it| !it.tier().deleted_topics.is_empty())
+        .await
+        .is_ok()
+    {
+        let first = Pass::after(delay, 0);
+        passes = (tier.catalog.view().tier().deleted_topics.iter())
+            .map(|id| (*id, passes.get(id).copied().unwrap_or(first)))
+            .collect();
+        for (topic, pass) in &mut passes {
+            if !(tier.catalog.group().may_lead() && tier.may_delete()) {
+                break;
+            }
+            if pass.number == PAUSES.len() && !silent.borrow().is_empty() {
+                *pass = Pass::after(LAST_PAUSE, pass.number);
+            } else if pass.since.elapsed() >= pass.pause {
+                *pass = run_pass(&tier, *topic, pass.number).await;
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the next pass, in case that the catalog keeps the topic.
+async fn run_pass(tier: &Tier, topic: u64, number: usize) -> Pass {
+    let folder = names::topic(&tier.catalog.view().tier().root, topic);
+    if let Err(error) = tier.with_store(|store| empty(store, folder)).await {
+        tracing::warn!(topic_id = topic, %error, "cannot delete the objects of a deleted topic yet");
+        // The next topic would most likely fail too.
+        sleep(RETRY).await;
+        return Pass::after(Duration::ZERO, number);
+    }
+    if let Some(pause) = PAUSES.get(number) {
+        return Pass::after(*pause, number + 1);
+    }
+    // A directory that is not mounted looks empty too.
+    if tier.confirm_store().await {
+        tier.commit(Command::ForgetTieredTopic(topic)).await;
+    }
+    Pass::after(RETRY, number)
+}
+
+/// Deletes all segments and pages in a folder, and spares foreign files.
+async fn empty(store: Arc<dyn Store>, folder: String) -> Result<(), StoreError> {
+    let mut after: Option<String> = None;
+    loop {
+        let listed = store.list(&folder, after.as_deref(), NAMES_AT_ONCE).await?;
+        after = listed.get(NAMES_AT_ONCE - 1).map(|it| it.name.clone());
+        let mut objects: Vec<_> = listed.into_iter().map(|it| it.name).collect();
+        objects.retain(|name| names::parse(name).is_some());
+        if !objects.is_empty() {
+            store.delete(&objects).await?;
+        }
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}

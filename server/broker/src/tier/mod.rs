@@ -1,0 +1,307 @@
+//! Tiered storage: the older records of a topic are objects in a store that all nodes share (ADR 0062).
+//!
+//! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
+//! `cold/` reads them. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
+
+pub(crate) mod cold;
+pub(crate) mod deleted;
+mod metered;
+pub(crate) mod probe;
+pub(crate) mod sweep;
+pub(crate) mod upload;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use kelda_consensus::CatalogGroup;
+use kelda_machine::recovery::recoveries_before;
+use kelda_proto::internal::v1::catalog_command::Command;
+use kelda_tier::{Store, StoreError, names};
+use kelda_types::{NodeId, PartitionNumber, TopicId};
+use metered::Metered;
+use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::timeout};
+
+use crate::{
+    Resources,
+    catalog::{RESPONSE_TIMEOUT, commit, wait_for_version},
+    log::Log,
+};
+
+/// Longest wait of an operator for a probe.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Names in one listing or deletion, which is the most that S3 takes in a request.
+const NAMES_AT_ONCE: usize = 1000;
+
+/// A node's store for tiered topics.
+#[derive(Clone)]
+pub struct TierConfig {
+    /// The store.
+    pub store: Arc<dyn Store>,
+    /// Its address for people, without secrets.
+    pub location: String,
+    /// Runs its requests, and encodes and verifies its objects.
+    pub runtime: Handle,
+    /// Size at which a segment is uploaded.
+    pub segment_bytes: usize,
+    /// How long an object stays after it has become needless.
+    pub delete_delay: Duration,
+    /// Memory for reads from the store.
+    pub read_bytes: usize,
+    /// Descriptions of segments in a page.
+    pub page_segments: usize,
+}
+
+impl fmt::Debug for TierConfig {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = formatter.debug_struct("TierConfig");
+        fields
+            .field("location", &self.location)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Where the objects of a partition are. A recovered cluster has new ids, but keeps these.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) root: String,
+    pub(crate) topic: TopicId,
+    pub(crate) partition: PartitionNumber,
+    /// That of new objects.
+    pub(crate) generation: u64,
+}
+
+impl Place {
+    pub(crate) fn folder(&self) -> String {
+        names::partition(&self.root, self.topic.0, self.partition.0.cast_unsigned())
+    }
+}
+
+/// The result of a probe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TierState {
+    /// The node has no store.
+    #[default]
+    Off,
+    /// The first probe runs, or the catalog cannot take its result yet.
+    Waiting,
+    Ok,
+    /// A request has failed.
+    Failing,
+    /// The store lacks the cluster's marker.
+    OtherStore,
+    SharedWithBackups,
+    /// The store works, but the cluster may be a copy of another one, and deletes nothing.
+    Copy,
+}
+
+/// The state of the store, for operators.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TierStatus {
+    pub(crate) state: TierState,
+    pub(crate) location: String,
+    /// Empty if there is none.
+    pub(crate) problem: String,
+    /// When the last probe ended; 0: none has.
+    pub(crate) check_time_ms: i64,
+}
+
+/// The findings of the probes so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Probed {
+    status: TierStatus,
+    /// The marker that the store had at its last answer; 0: none.
+    marker: u64,
+    /// [`Tier::requests`] when the last probe began.
+    requests: u64,
+}
+
+/// The part that knows this node's store. A node without one has it too.
+pub(crate) struct Tier {
+    config: Option<TierConfig>,
+    catalog: CatalogGroup,
+    node: NodeId,
+    cold: cold::Cold,
+    /// A number of the data directory that a copy does not have.
+    origin: u64,
+    probed: watch::Sender<Probed>,
+    /// Counts the requests for a probe.
+    requests: watch::Sender<u64>,
+}
+
+impl Tier {
+    pub(crate) fn new(resources: &Resources) -> Self {
+        let mut tier = Self::off(resources.catalog.clone(), resources.raft_groups.node());
+        if let Some(mut config) = resources.config.tier.clone() {
+            let (store, metrics) = (config.store, Arc::clone(&resources.metrics));
+            metrics.tier().set_usable(false);
+            config.store = Arc::new(Metered { store, metrics });
+            let status = TierStatus {
+                state: TierState::Waiting,
+                location: config.location.clone(),
+                problem: "the first check of the store has not ended yet".to_owned(),
+                check_time_ms: 0,
+            };
+            tier.probed.send_modify(|probed| probed.status = status);
+            tier.origin = resources.storage.origin().first().copied().unwrap_or(0);
+            tier.config = Some(config);
+        }
+        tier
+    }
+
+    /// That of a node without a store.
+    pub(crate) fn off(catalog: CatalogGroup, node: NodeId) -> Self {
+        Self {
+            config: None,
+            catalog,
+            node,
+            cold: cold::Cold::default(),
+            origin: 0,
+            probed: watch::Sender::default(),
+            requests: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn config(&self) -> Option<&TierConfig> {
+        self.config.as_ref()
+    }
+
+    /// Whether this node has seen the cluster's marker in its store. An outage does not change that.
+    pub(crate) fn is_verified(&self) -> bool {
+        let seen = self.probed.borrow().marker;
+        seen != 0 && seen == self.catalog.view().tier().marker
+    }
+
+    /// Changes with each probe.
+    pub(crate) fn changes(&self) -> watch::Receiver<Probed> {
+        self.probed.subscribe()
+    }
+
+    /// Returns whether an object may be put now. The first call binds the cluster to its store.
+    pub(crate) async fn begin_upload(&self) -> bool {
+        if !self.may_write() {
+            return false;
+        }
+        if !self.catalog.view().tier().is_pinned {
+            let marker = self.probed.borrow().marker;
+            self.commit(Command::PinTier(marker)).await;
+        }
+        self.catalog.view().tier().is_pinned && self.is_verified()
+    }
+
+    /// Whether the store has the marker now. Otherwise a missing object may be elsewhere, and is no damage.
+    pub(crate) async fn confirm_store(&self) -> bool {
+        let found = self.find_marker().await;
+        if found == Ok(0) && self.is_verified() {
+            self.request_probe();
+        }
+        found.is_ok_and(|marker| marker != 0)
+    }
+
+    /// `None` if this node's catalog knows of no objects of the log.
+    pub(crate) fn place(&self, log: &Log) -> Option<Place> {
+        let catalog = self.catalog.view();
+        let (tier, topic) = (catalog.tier(), catalog.topic(&log.topic)?);
+        (topic.id == log.topic_id && topic.was_tiered() && tier.marker != 0).then(|| {
+            // The catalog's count would give a fenced replica the generation of its successor.
+            let recoveries = recoveries_before(log.raft_group.group().term());
+            Place {
+                root: tier.root.clone(),
+                topic: TopicId(topic.tier_id),
+                partition: log.number,
+                generation: (u64::from(tier.inherited_count) << 32) | u64::from(recoveries),
+            }
+        })
+    }
+
+    /// The result of the last probe, which is old on a node that nobody has asked.
+    pub(crate) fn status(&self) -> TierStatus {
+        self.probed.borrow().status.clone()
+    }
+
+    /// The result of a probe that begins after this call.
+    pub(crate) async fn check(&self) -> TierStatus {
+        if self.config.is_none() {
+            return self.status();
+        }
+        let (request, mut probed) = (self.request_probe(), self.changes());
+        let answered = async { probed.wait_for(|it| it.requests >= request).await.is_ok() };
+        let is_late = timeout(CHECK_TIMEOUT, answered).await.is_err();
+        let mut status = self.status();
+        // An earlier failure says more than the silence.
+        if is_late && status.state != TierState::Failing {
+            status.state = TierState::Failing;
+            status.problem = format!(
+                "the check of the store has not ended within {CHECK_TIMEOUT:?}: ask again in a minute for the cause"
+            );
+        }
+        status
+    }
+
+    fn request_probe(&self) -> u64 {
+        self.requests.send_modify(|count| *count += 1);
+        *self.requests.borrow()
+    }
+
+    fn may_write(&self) -> bool {
+        self.is_verified() && self.probed.borrow().status.state != TierState::SharedWithBackups
+    }
+
+    fn may_delete(&self) -> bool {
+        let catalog = self.catalog.view();
+        // The catalog recognises a copy only by its report.
+        let has_reported = catalog
+            .tier_node(self.node)
+            .is_some_and(|it| it.origin == self.origin);
+        has_reported && !catalog.may_be_copy() && self.may_write()
+    }
+
+    /// The cluster's marker if the store has it, and otherwise 0.
+    async fn find_marker(&self) -> Result<u64, StoreError> {
+        let catalog = self.catalog.view();
+        let marker = catalog.tier().marker;
+        let is_there = marker != 0 && self.has(marker_name(&catalog.tier().root, marker)).await?;
+        Ok(if is_there { marker } else { 0 })
+    }
+
+    async fn has(&self, name: String) -> Result<bool, StoreError> {
+        match self
+            .with_store(|store| async move { store.size(&name).await })
+            .await
+        {
+            Ok(_) => Ok(true),
+            Err(StoreError::NotFound) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs `work` on the store's thread, until it ends or this call is dropped.
+    async fn with_store<T, F>(
+        &self,
+        work: impl FnOnce(Arc<dyn Store>) -> F,
+    ) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, StoreError>> + Send + 'static,
+    {
+        let mut task = JoinSet::new();
+        if let Some(config) = &self.config {
+            task.spawn_on(work(Arc::clone(&config.store)), &config.runtime);
+        }
+        match task.join_next().await {
+            Some(Ok(result)) => result,
+            _ => Err(StoreError::Failed("the store is closed".to_owned())),
+        }
+    }
+
+    /// Returns whether this node has applied the command. Otherwise it may still take effect.
+    async fn commit(&self, command: Command) -> bool {
+        let applied = Box::pin(async {
+            let changed = commit(&self.catalog, command).await.ok()?;
+            wait_for_version(&self.catalog, changed.version).await.ok()
+        });
+        matches!(timeout(RESPONSE_TIMEOUT, applied).await, Ok(Some(())))
+    }
+}
+
+fn marker_name(root: &str, marker: u64) -> String {
+    names::marker(root, &format!("{marker:016x}"))
+}

@@ -1,0 +1,235 @@
+//! Checks that this node can use its store, and that the store is the cluster's.
+//!
+//! Nodes recognise the store by a marker, and not by its address, so a bucket may be copied to another place. A probe runs at
+//! the start, when the catalog changes its facts about the store, and on request. Only a failed one is repeated.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use kelda_machine::{catalog::Catalog, protocol::THIRD};
+use kelda_proto::internal::v1::catalog_command::{Command, ReportTier};
+use kelda_telemetry::{Metrics, clock};
+use kelda_tier::{Store, StoreError, names};
+use tokio::time::sleep;
+
+use super::{Tier, TierState, marker_name};
+use crate::random;
+
+/// Least time between two probes, however many are requested.
+const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+const MARKER_TEXT: &[u8] =
+    b"The nodes of a Kelda cluster recognise their store by this object. Keep it.\n";
+const OWNER_TEXT: &[u8] =
+    b"While this object exists, a copy of the Kelda cluster deletes nothing here.\n";
+
+/// The texts never have the cluster's id, which is a secret of nodes without keys.
+struct Problem(TierState, String);
+
+impl From<StoreError> for Problem {
+    fn from(error: StoreError) -> Self {
+        Self(TierState::Failing, error.to_string())
+    }
+}
+
+/// Runs until the broker ends.
+pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
+    let (mut catalog, mut requests) = (tier.catalog.watch(), tier.requests.subscribe());
+    if catalog
+        .wait_for(|it| it.node(tier.node).is_some())
+        .await
+        .is_err()
+    {
+        return;
+    }
+    let (mut proposal, mut retry) = (None, PAUSE);
+    loop {
+        let (request, before) = (*requests.borrow_and_update(), facts(&tier.catalog.view()));
+        let problem = probe(&tier, &mut proposal).await.err();
+        if facts(&tier.catalog.view()) != before {
+            continue;
+        }
+        let Problem(state, problem) = problem.unwrap_or(Problem(TierState::Ok, String::new()));
+        let awaits_upgrade = state == TierState::Waiting && tier.catalog.view().protocol() < THIRD;
+        let works = awaits_upgrade || matches!(state, TierState::Ok | TierState::Copy);
+        metrics.tier().set_usable(works);
+        publish(&tier, request, state, problem);
+        retry = if works {
+            PAUSE
+        } else {
+            (retry * 2).min(RETRY_MAX)
+        };
+        sleep(PAUSE).await;
+        let changed = async { catalog.wait_for(|it| facts(it) != before).await.is_ok() };
+        // All only watch.
+        tokio::select! {
+            goes_on = changed => if !goes_on { return; },
+            _ = requests.changed() => {}
+            () = sleep(retry), if !works => {}
+        }
+    }
+}
+
+/// The facts of the catalog on which the result of a probe depends.
+fn facts(catalog: &Catalog) -> (u64, [bool; 3]) {
+    let is_seen = catalog.tier().nodes.iter().any(|it| it.sees_marker);
+    let flags = [catalog.protocol() >= THIRD, is_seen, catalog.may_be_copy()];
+    (catalog.tier().marker, flags)
+}
+
+fn publish(tier: &Tier, request: u64, state: TierState, problem: String) {
+    let before = tier.status();
+    if before.state != state {
+        let location = before.location;
+        match state {
+            TierState::Ok => tracing::info!(location, "the store of tiered topics works"),
+            _ => tracing::warn!(
+                location,
+                problem,
+                "the store of tiered topics needs attention"
+            ),
+        }
+    }
+    tier.probed.send_modify(|probed| {
+        probed.requests = request;
+        probed.status.state = state;
+        probed.status.problem = problem;
+        probed.status.check_time_ms = clock::now_ms();
+    });
+}
+
+async fn probe(tier: &Tier, proposal: &mut Option<u64>) -> Result<(), Problem> {
+    // This comes first, since reads need neither the right to write nor a majority of the catalog.
+    let marker = tier.find_marker().await?;
+    tier.probed.send_modify(|probed| probed.marker = marker);
+    let backups = tier.with_store(|store| async move { store.find_backups().await });
+    if let Some(backups) = backups.await? {
+        let text = format!(
+            "the location overlaps with the backups in {backups}: give --tier a prefix of its own"
+        );
+        return Err(Problem(TierState::SharedWithBackups, text));
+    }
+    if tier.catalog.view().tier().marker != 0 {
+        report(tier, marker).await?;
+    }
+    let catalog = tier.catalog.view();
+    if marker == 0 && !catalog.is_tier_free() {
+        let name = marker_name("CLUSTER_ID", catalog.tier().marker);
+        let text = format!(
+            "the store lacks the cluster's marker {name}: give all nodes the same --tier, or copy all objects of the former store to this one"
+        );
+        return Err(Problem(TierState::OtherStore, text));
+    }
+    let root = match marker {
+        0 => catalog.cluster_id(),
+        _ => catalog.tier().root.as_str(),
+    };
+    let (folder, name) = (root.to_owned(), names::probe(root, tier.node.0));
+    tier.with_store(|store| exercise(store, folder, name))
+        .await?;
+    if catalog.protocol() < THIRD {
+        let text =
+            "the store works, but some nodes are too old for tiered topics: upgrade all nodes";
+        return Err(Problem(TierState::Waiting, text.to_owned()));
+    }
+    match marker {
+        0 => propose_marker(tier, root, proposal).await,
+        _ => check_owner(tier, root, marker).await,
+    }
+}
+
+/// Makes each kind of request that tiering needs.
+async fn exercise(store: Arc<dyn Store>, folder: String, name: String) -> Result<(), StoreError> {
+    let text = Bytes::from_static(names::LABEL_TEXT);
+    let (label, object) = (
+        store.put(names::LABEL, text.clone()),
+        store.put(&name, text.clone()),
+    );
+    tokio::try_join!(label, object).map_err(cannot("write"))?;
+    let (read, listed) = tokio::join!(
+        store.get(&name, 0..text.len() as u64),
+        store.list(&folder, None, 1)
+    );
+    let deleted = store.delete(std::slice::from_ref(&name)).await;
+    if read.map_err(cannot("read"))? != text {
+        return Err(StoreError::Failed(
+            "the store returns other bytes than it was given".to_owned(),
+        ));
+    }
+    listed.map_err(cannot("list"))?;
+    deleted.map_err(cannot("delete"))
+}
+
+fn cannot(verb: &'static str) -> impl Fn(StoreError) -> StoreError {
+    move |error| StoreError::Failed(format!("the node cannot {verb} objects: {error}"))
+}
+
+/// The first proposal that the catalog gets wins. A repeat has the same id, so that it leaves no further object.
+async fn propose_marker(
+    tier: &Tier,
+    root: &str,
+    proposal: &mut Option<u64>,
+) -> Result<(), Problem> {
+    let new = random().map_err(|error| Problem(TierState::Failing, error.to_string()))?;
+    let marker = *proposal.get_or_insert(new);
+    let name = marker_name(root, marker);
+    put(tier, names::owner(root), OWNER_TEXT).await?;
+    put(tier, name.clone(), MARKER_TEXT).await?;
+    commit(tier, report_of(tier, marker)).await?;
+    *proposal = None;
+    if tier.catalog.view().tier().marker != marker {
+        tier.with_store(|store| async move { store.delete(&[name]).await })
+            .await?;
+    }
+    let text = "the node has not seen the new marker of the store yet";
+    Err(Problem(TierState::Waiting, text.to_owned()))
+}
+
+/// A cluster owns the objects if one of its nodes is no copy, or if the operator has deleted the owner's object.
+async fn check_owner(tier: &Tier, root: &str, marker: u64) -> Result<(), Problem> {
+    let catalog = tier.catalog.view();
+    let is_copy = catalog.tier_node(tier.node).is_none_or(|it| it.is_copy);
+    let has_owner = tier.has(names::owner(root)).await?;
+    if is_copy && has_owner {
+        let text = "the cluster runs on copied or recovered data directories, so it deletes no objects: if the original cluster will never use this store again, delete the object CLUSTER_ID/owner there, and run `kelda doctor`";
+        return Err(Problem(TierState::Copy, text.to_owned()));
+    }
+    if catalog.may_be_copy() {
+        commit(tier, Command::OwnTier(marker)).await?;
+    }
+    if !has_owner {
+        put(tier, names::owner(root), OWNER_TEXT).await?;
+    }
+    Ok(())
+}
+
+async fn report(tier: &Tier, marker: u64) -> Result<(), Problem> {
+    let known = tier.catalog.view().tier_node(tier.node).copied();
+    if known.is_some_and(|it| it.origin == tier.origin && it.sees_marker == (marker != 0)) {
+        return Ok(());
+    }
+    commit(tier, report_of(tier, marker)).await
+}
+
+fn report_of(tier: &Tier, marker: u64) -> Command {
+    Command::ReportTier(ReportTier {
+        node: tier.node.0,
+        origin: tier.origin,
+        marker,
+    })
+}
+
+async fn commit(tier: &Tier, command: Command) -> Result<(), Problem> {
+    if tier.commit(command).await {
+        return Ok(());
+    }
+    let text = "the catalog has not recorded the check of the store yet: most nodes must run";
+    Err(Problem(TierState::Waiting, text.to_owned()))
+}
+
+async fn put(tier: &Tier, name: String, text: &'static [u8]) -> Result<(), StoreError> {
+    let bytes = Bytes::from_static(text);
+    tier.with_store(|store| async move { store.put(&name, bytes).await })
+        .await
+}

@@ -1,0 +1,282 @@
+//! Deletes the objects of partitions that are trimmed, or that were put and never committed.
+//!
+//! A leader copies the committed state, waits for the delay of deletions, and lets that copy judge a listing. Its first sweep in
+//! a term lists the whole folder. Later ones list only the trimmed front and the objects after the last page, so their cost does
+//! not grow with the history. A deposed leader sweeps twice more, since its own puts may arrive after its successor's sweep.
+
+use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
+
+use kelda_consensus::Groups;
+use kelda_machine::{
+    partition::tier::{Found, Sweep, Verdict},
+    recovery::recoveries_before,
+};
+use kelda_proto::internal::v1::TierObject;
+use kelda_tier::{Store, StoreError, names, page};
+use kelda_types::RaftGroupId;
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+    time::sleep,
+};
+
+use super::{NAMES_AT_ONCE, Tier};
+use crate::{directory::Directory, log::Log, maintenance::deleting::logs};
+
+const SWEEPS_AT_ONCE: usize = 4;
+const RETRY: Duration = Duration::from_secs(5);
+/// Pauses before the sweeps of a deposed leader: it catches up in the first, and its puts end in the second.
+const DEPOSED_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(120)];
+
+/// A sweep finds nothing new while this stays the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Position {
+    term: u64,
+    log_start: u64,
+    uploaded_end: u64,
+    paged_end: u64,
+}
+
+impl Position {
+    fn of(log: &Log) -> Self {
+        let term = log.raft_group.group().term();
+        log.raft_group.with_state(|state| Self {
+            term,
+            log_start: state.log_start().0,
+            uploaded_end: state.tier().uploaded_end.0,
+            paged_end: state.tier().paged_end.0,
+        })
+    }
+
+    /// The start offsets of the objects whose verdicts may have changed since `swept`.
+    fn unswept(self, swept: Option<Self>) -> [Range<u64>; 2] {
+        let from = swept.map_or(0, |it| it.paged_end);
+        let is_trimmed = swept.is_some_and(|it| it.log_start != self.log_start);
+        let front_end = if is_trimmed {
+            self.log_start.min(from)
+        } else {
+            0
+        };
+        [0..front_end, from..self.uploaded_end.max(self.log_start)]
+    }
+}
+
+/// The sweeps of one replica. Dropping it ends them.
+#[derive(Default)]
+struct Progress {
+    swept: Option<Position>,
+    leads: bool,
+    /// At most one, which returns the position that it has swept.
+    task: JoinSet<Option<Position>>,
+    deposed: JoinSet<()>,
+}
+
+#[derive(Clone)]
+struct Sweeper {
+    tier: Arc<Tier>,
+    turns: Arc<Semaphore>,
+    delay: Duration,
+}
+
+/// Looks for due sweeps every `interval`, unless all Raft groups are asleep. Runs until the broker ends.
+pub(crate) async fn run(
+    tier: Arc<Tier>,
+    mut directory: watch::Receiver<Arc<Directory>>,
+    raft_groups: Groups,
+    (interval, delay): (Duration, Duration),
+) {
+    let turns = Arc::new(Semaphore::new(SWEEPS_AT_ONCE));
+    let sweeper = Sweeper { tier, turns, delay };
+    let mut replicas = HashMap::new();
+    loop {
+        let (asleep, now) = (raft_groups.asleep(), directory.borrow_and_update().clone());
+        let is_done = sweeper.check_all(&now, &mut replicas);
+        drop(now);
+        // Both only watch.
+        let has_changed = tokio::select! {
+            () = raft_groups.rest(interval, asleep.filter(|_| is_done)) => false,
+            _ = directory.changed() => true,
+        };
+        if has_changed {
+            raft_groups.rest(interval, None).await;
+        }
+    }
+}
+
+impl Sweeper {
+    /// Returns whether all led partitions are swept.
+    fn check_all(
+        &self,
+        directory: &Directory,
+        replicas: &mut HashMap<RaftGroupId, Progress>,
+    ) -> bool {
+        let (mut before, mut is_done) = (std::mem::take(replicas), true);
+        for topic in directory.topics().filter(|it| it.topic.was_tiered()) {
+            for log in logs(topic) {
+                let id = log.raft_group.group().id();
+                let mut progress = before.remove(&id).unwrap_or_default();
+                is_done &= self.check(log, &mut progress);
+                replicas.insert(id, progress);
+            }
+        }
+        is_done
+    }
+
+    fn check(&self, log: &Arc<Log>, progress: &mut Progress) -> bool {
+        if let Some(Ok(Some(swept))) = progress.task.try_join_next() {
+            progress.swept = Some(swept);
+        }
+        let has_led = std::mem::replace(&mut progress.leads, log.may_lead());
+        if !progress.leads {
+            if has_led {
+                let sweeping = self.clone().sweep_deposed(Arc::clone(log), progress.swept);
+                progress.deposed = JoinSet::new();
+                progress.deposed.spawn(sweeping);
+            }
+            return true;
+        }
+        let now = Position::of(log);
+        let swept = progress.swept.filter(|it| it.term == now.term);
+        let is_done = swept == Some(now);
+        if !is_done && progress.task.is_empty() && self.tier.may_delete() {
+            progress
+                .task
+                .spawn(self.clone().sweep(Arc::clone(log), swept));
+        }
+        is_done
+    }
+
+    async fn sweep_deposed(self, log: Arc<Log>, swept: Option<Position>) {
+        let replica = Arc::downgrade(&log);
+        drop(log);
+        for pause in DEPOSED_PAUSES {
+            sleep(pause).await;
+            let Some(log) = replica.upgrade() else { return };
+            self.clone().sweep(log, swept).await;
+        }
+    }
+
+    async fn sweep(self, log: Arc<Log>, swept: Option<Position>) -> Option<Position> {
+        // The position comes first, so that the next sweep covers whatever happens in between.
+        let (position, place) = (Position::of(&log), self.tier.place(&log)?);
+        let judge = log.raft_group.with_state(|it| it.sweep(place.generation));
+        let (id, topic) = (log.raft_group.group().id(), log.topic.clone());
+        drop(log);
+        sleep(self.delay).await;
+        let _turn = self.turns.acquire().await.ok()?;
+        let recovery = self.tier.catalog.view().placement_of_group(id)?.recovery;
+        // A forced recovery may have gone back behind the copied state.
+        if recovery.count != recoveries_before(position.term) || !self.tier.may_delete() {
+            return None;
+        }
+        // One without a survivor has started the log here. Nobody has trimmed the objects before that.
+        let floor = recovery.start_offset.cast_unsigned();
+        let (ranges, path) = (position.unswept(swept), place.folder());
+        let sweeping = self.tier.with_store(|store| async move {
+            let mut folder = Folder {
+                store,
+                path,
+                judge,
+                page: None,
+            };
+            for range in ranges {
+                folder.sweep(range.start.max(floor)..range.end).await?;
+            }
+            Ok(())
+        });
+        if let Err(error) = sweeping.await {
+            tracing::warn!(topic, partition = place.partition.0, %error, "cannot delete old objects yet");
+            sleep(RETRY).await;
+            return None;
+        }
+        Some(position)
+    }
+}
+
+/// The objects of a partition during a sweep.
+struct Folder {
+    store: Arc<dyn Store>,
+    path: String,
+    judge: Sweep,
+    /// The page that was read last, with its segments unless it is missing or damaged.
+    page: Option<(TierObject, Option<Vec<TierObject>>)>,
+}
+
+impl Folder {
+    /// Deletes the needless objects that start at these offsets.
+    async fn sweep(&mut self, offsets: Range<u64>) -> Result<(), StoreError> {
+        let mut next = (!offsets.is_empty()).then(|| names::before(&self.path, offsets.start));
+        while let Some(after) = next {
+            let listed = self
+                .store
+                .list(&self.path, Some(&after), NAMES_AT_ONCE)
+                .await?;
+            next = listed.get(NAMES_AT_ONCE - 1).map(|it| it.name.clone());
+            let mut needless = Vec::new();
+            for object in listed {
+                let Some(found) = parse(&object.name) else {
+                    continue;
+                };
+                if found.start_offset >= offsets.end {
+                    next = None;
+                    break;
+                }
+                if self.is_needless(found).await? {
+                    needless.push(object.name);
+                }
+            }
+            if !needless.is_empty() {
+                self.store.delete(&needless).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_needless(&mut self, found: Found) -> Result<bool, StoreError> {
+        let asked = match self.judge.judge(&found) {
+            Verdict::AskPage(asked) => asked,
+            verdict => return Ok(verdict == Verdict::Delete),
+        };
+        if self.page.as_ref().is_none_or(|(last, _)| *last != asked) {
+            let name = names::object(&self.path, &asked);
+            let segments = match self.store.get(&name, 0..asked.bytes).await {
+                Ok(bytes) => page::decode(&asked, bytes).ok(),
+                Err(StoreError::NotFound) => None,
+                Err(error) => return Err(error),
+            };
+            self.page = Some((asked, segments));
+        }
+        let segments = self.page.as_ref().and_then(|(_, it)| it.as_deref());
+        Ok(segments.is_some_and(|it| found.judge_by_page(it) == Verdict::Delete))
+    }
+}
+
+fn parse(name: &str) -> Option<Found> {
+    names::parse(name).map(|name| Found {
+        is_page: name.is_page,
+        start_offset: name.start_offset,
+        end_offset: name.end_offset,
+        generation: name.generation,
+        crc32c: name.crc32c,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Position;
+
+    #[test]
+    fn only_the_first_sweep_lists_the_middle_of_the_history() {
+        let at = |log_start, paged_end, uploaded_end| Position {
+            term: 1,
+            log_start,
+            uploaded_end,
+            paged_end,
+        };
+        let swept = at(10, 900, 950);
+        assert_eq!(swept.unswept(None), [0..0, 0..950]);
+        assert_eq!(at(10, 960, 990).unswept(Some(swept)), [0..0, 900..990]);
+        assert_eq!(at(20, 900, 950).unswept(Some(swept)), [0..20, 900..950]);
+        assert_eq!(at(999, 900, 950).unswept(Some(swept)), [0..900, 900..999]);
+    }
+}
