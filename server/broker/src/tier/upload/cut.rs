@@ -27,6 +27,7 @@ pub(super) struct Cut {
     /// Lost ones are left out.
     batches: Vec<StoredBatch>,
     bytes: usize,
+    own_timestamp_ms: Option<i64>,
 }
 
 impl Cut {
@@ -58,6 +59,10 @@ impl Cut {
                     (cut.last, next) = (read.row, read.row.end_offset());
                     if !header.lost {
                         cut.push(read, header.compression);
+                        // The header of a staged batch was written before its append time was known.
+                        let implied_ms = header.lacks_timestamps.then_some(read.row.append_time_ms);
+                        let own_ms = implied_ms.max(Some(header.max_timestamp_ms));
+                        cut.own_timestamp_ms = cut.own_timestamp_ms.max(own_ms);
                     }
                     if cut.bytes >= bytes_min || cut.batches.len() >= BATCHES_MAX {
                         break 'reading;
@@ -78,6 +83,7 @@ impl Cut {
             last: read.row,
             batches: Vec::new(),
             bytes: 0,
+            own_timestamp_ms: None,
         }
     }
 
@@ -107,6 +113,7 @@ impl Cut {
             start_bytes: self.start_bytes,
             end_bytes: self.last.end_bytes,
             max_timestamp_ms: self.last.max_timestamp_ms,
+            own_timestamp_ms: self.own_timestamp_ms,
             ..segment
         };
         Ok((segment, bytes))

@@ -161,6 +161,9 @@ pub fn page_of(
         crc32c,
         bytes,
         index_bytes: 0,
+        own_timestamp_ms: segments
+            .iter()
+            .try_fold(i64::MIN, |max, it| Some(max.max(it.own_timestamp_ms?))),
         segment_count: u32::try_from(segments.len()).ok()?,
         ..*segments.last()?
     })
