@@ -22,6 +22,13 @@ use crate::{Error, PageRecord, RECORD_OVERHEAD_MAX};
 
 /// Leases whose records are read at a time.
 const READS_AT_ONCE: usize = 4;
+/// How long a call that has only cold records waits for the store. Its caller may come too seldom to find them still loaded.
+const CALL_LOAD_WAIT: Duration = Duration::from_secs(1);
+/// The same for a member, which asks again at once, and may then get live records.
+const MEMBER_LOAD_WAIT: Duration = Duration::from_millis(100);
+
+/// The first records of a lease, encoded.
+type LeaseRead = (Result<(Bytes, Amount), Error>, GroupLease);
 
 /// A record of a lease.
 #[derive(Clone, Copy, Debug)]
@@ -142,20 +149,7 @@ impl ConsumerGroupCaller {
         // Records go back while their lease runs: otherwise they would lose an attempt that no member has had.
         let left_ms = leases.iter().map(|it| it.left_ms).min().unwrap_or(0);
         let deadline = leased + Duration::from_millis(left_ms.max(0).unsigned_abs()) / 2;
-        let bytes = leases.iter().map(|it| it.size_bytes as usize).sum();
-        let has_budget = timeout_at(deadline, budget.hold(bytes)).await.is_ok();
-        let reads = stream::iter(leases).map(|lease| async move {
-            match has_budget {
-                true => (self.read(&lease, deadline, encode).await, lease),
-                false => (
-                    Err(Error::Overloaded {
-                        limit: "bytes of answers",
-                    }),
-                    lease,
-                ),
-            }
-        });
-        let reads: Vec<_> = reads.buffered(READS_AT_ONCE).collect().await;
+        let reads = self.read_loaded(leases, deadline, budget, encode).await;
         // Checked before the records count, and paid after: otherwise one of the two could starve the other.
         let charges = charges
             .into_iter()
@@ -197,6 +191,62 @@ impl ConsumerGroupCaller {
         });
         let bytes = |it: &GroupRecords| it.encoded_len() + delivery.records[&it.lease_id].len();
         budget.shrink_to(response.leases.iter().map(bytes).sum());
+    }
+
+    /// Reads the leases. If all need the store, it waits a little for that, and holds no memory meanwhile.
+    async fn read_loaded(
+        &self,
+        leases: Vec<GroupLease>,
+        deadline: Instant,
+        budget: &Answer,
+        encode: EncodeLeased,
+    ) -> Vec<LeaseRead> {
+        let reads = self.read_all(leases, deadline, budget, encode).await;
+        let is_cold = reads
+            .iter()
+            .all(|it| it.0.as_ref().is_err_and(Error::is_loading));
+        let Some((_, first)) = reads.first().filter(|_| is_cold) else {
+            return reads;
+        };
+        budget.shrink_to(0);
+        let wait = match self.member {
+            Some(_) => MEMBER_LOAD_WAIT,
+            None => CALL_LOAD_WAIT,
+        };
+        let id = PartitionId::new(first.topic_id, first.partition);
+        let at = first.offsets.first().copied().unwrap_or_default();
+        let loading = self.reader.load(&first.topic, id, at);
+        if timeout_at(deadline.min(Instant::now() + wait), loading)
+            .await
+            .is_err()
+        {
+            return reads;
+        }
+        let leases = reads.into_iter().map(|it| it.1).collect();
+        self.read_all(leases, deadline, budget, encode).await
+    }
+
+    async fn read_all(
+        &self,
+        leases: Vec<GroupLease>,
+        deadline: Instant,
+        budget: &Answer,
+        encode: EncodeLeased,
+    ) -> Vec<LeaseRead> {
+        let bytes = leases.iter().map(|it| it.size_bytes as usize).sum();
+        let has_budget = timeout_at(deadline, budget.hold(bytes)).await.is_ok();
+        let reads = stream::iter(leases).map(|lease| async move {
+            match has_budget {
+                true => (self.read(&lease, deadline, encode).await, lease),
+                false => (
+                    Err(Error::Overloaded {
+                        limit: "bytes of answers",
+                    }),
+                    lease,
+                ),
+            }
+        });
+        reads.buffered(READS_AT_ONCE).collect().await
     }
 
     /// The offsets of a lease that are in holes, as far as they are found in time. Its first is known to be one.

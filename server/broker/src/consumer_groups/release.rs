@@ -9,6 +9,8 @@ use crate::Error;
 
 /// After how long records are tried again that could not be read.
 const UNREAD_DELAY_MS: i64 = 1000;
+/// The same for records that are on their way from the store of tiered topics.
+const LOADING_DELAY_MS: i64 = 100;
 
 /// Records that go back to the queue.
 #[derive(Default)]
@@ -80,6 +82,10 @@ impl Release {
 
     /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.
     pub(super) fn unread(&mut self, lease: &GroupLease, error: &Error) -> Option<GroupThrottle> {
+        if error.is_loading() {
+            self.add(lease, 0, LOADING_DELAY_MS);
+            return None;
+        }
         let (topic_id, partition, offsets) = match lease.letter_topic_id {
             0 => (lease.topic_id, lease.partition, &lease.offsets),
             id => (id, 0, &lease.letter_offsets),

@@ -27,7 +27,8 @@ pub(crate) struct BaseVersion {
 
 impl From<&PartitionView> for BaseVersion {
     fn from(view: &PartitionView) -> Self {
-        let end = Some(view.keep_from.offset).filter(|end| *end > view.log_start);
+        let end = Some(view.keep_from.offset)
+            .filter(|end| *end > view.log_start && !view.is_cold(view.log_start));
         Self {
             end: end.unwrap_or_default(),
             tombstone_horizon: view.tombstone_horizon,
@@ -155,13 +156,20 @@ impl LocalReader {
         }
     }
 
-    /// As [`LocalReader::attempt`], for an offset that the appended batches no longer serve.
+    /// As [`LocalReader::attempt`], for an offset that the appended batches no longer serve: it is in the base or in the tier.
     pub(super) async fn attempt_base(
         &self,
         from: Offset,
         to: Offset,
         bytes_max: usize,
     ) -> Result<Attempt, Error> {
+        if self.view().is_cold(from) {
+            return self
+                .log
+                .read_cold(from, to, bytes_max)
+                .await
+                .map(Attempt::Read);
+        }
         let rows = self.log.raft_group.with_carries(|rows| {
             let rows = rows_from(rows, from);
             let before = |it: &CarryRow| it.bytes_before + it.records_before * PLACE_BYTES;

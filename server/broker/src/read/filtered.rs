@@ -18,9 +18,7 @@ use super::{
     PartitionReader, Reader, Source, records::MESSAGE_OVERHEAD_MAX, remote::offset,
     scan::sent_bytes,
 };
-use crate::{
-    Bounds, Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may,
-};
+use crate::{Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may};
 
 /// A fetch scans at least so long for its first match, even if it is not to wait.
 const SEARCH_TIME_MIN: Duration = Duration::from_millis(250);
@@ -191,6 +189,15 @@ impl PartitionReader {
                 self.check_deletions(next, call.tombstone_horizon)?;
             }
             let matches = match read {
+                // With a position to tell, a search that has had its time does not wait for the store.
+                Err(error) if error.is_loading() => {
+                    if next > from && started.elapsed() >= call.wait_max.max(SEARCH_TIME_MIN) {
+                        break (Matches::none_before(next), permit);
+                    }
+                    drop(permit);
+                    self.load(next).await;
+                    continue;
+                }
                 Err(error) if call.skip_damaged => {
                     let skipped = gap.insert(self.skip_damaged(rest, error)?);
                     break (Matches::none_before(offset(skipped.to_offset)), permit);
@@ -218,15 +225,14 @@ impl PartitionReader {
                 waited?;
             }
         };
+        let mut bounds = self.bounds();
+        bounds.tombstone_horizon = tombstone_horizon;
         let fetched = Fetched {
             from,
             gap,
             batches: Vec::new(),
             permit,
-            bounds: Bounds {
-                tombstone_horizon,
-                ..self.bounds()
-            },
+            bounds,
             topic_id: self.topic.id,
         };
         Ok((fetched, matches))

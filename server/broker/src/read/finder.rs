@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use kelda_proto::batch::timestamp_of;
 use kelda_types::PartitionNumber;
 
-use super::{PartitionReader, Reader};
+use super::{PartitionReader, Reader, remote::offset};
 use crate::{Bounds, Error, Proof, Start, may};
 
 /// The search for the highest timestamp multiplies its step by this until it overshoots.
@@ -91,6 +91,7 @@ impl OffsetFinder {
                         timestamp_ms: timestamp_of(it.encoded).unwrap_or(it.append_time_ms),
                     }));
                 }
+                Err(error) if error.is_loading() => self.reader.load(offset(from)).await,
                 // Retention has overtaken the search. The caller has named no offset, and may simply ask again.
                 Err(Error::OffsetOutOfRange { .. }) => return Err(Error::NotReady),
                 Err(error) => {

@@ -161,6 +161,9 @@ impl LocalReader {
     /// The bytes from an offset on, to within a batch. As for retention, the copy of an open pass does not count.
     pub(super) async fn bytes_from(&self, from: Offset) -> Result<u64, Error> {
         let view = self.view();
+        if let Some((_, before)) = self.estimate_cold(from.max(view.log_start)) {
+            return Ok(view.end_bytes.saturating_sub(before));
+        }
         let base = self.log.raft_group.compaction().base.unwrap_or_default();
         let carry = self.log.carry_at(from.max(view.log_start));
         let carried = carry.map_or(0, |it| base.bytes.saturating_sub(it.bytes_before));

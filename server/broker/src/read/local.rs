@@ -61,7 +61,7 @@ impl LocalReader {
         *self.view.borrow()
     }
 
-    /// The first offset that is read from appended batches, and not from the base.
+    /// The first offset that is read from appended batches, and not from the base or the tier.
     pub(super) fn appended_from(&self) -> Offset {
         self.view.borrow().keep_from.offset
     }
@@ -147,7 +147,7 @@ impl LocalReader {
                 // Their checksums are right, so all replicas have the same.
                 return decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed));
             }
-            // A new base or a trim has overtaken the read.
+            // A new base, a trim or local retention has overtaken the read.
             _ if self.log.carry_at(from).is_some() || from < self.appended_from() => {
                 return self.attempt_base(from, to, bytes_max).boxed().await;
             }

@@ -8,6 +8,7 @@ mod filters;
 pub(super) mod finder;
 mod follow;
 pub(super) mod lag;
+mod loading;
 pub(super) mod local;
 mod nearby;
 pub(super) mod offsets;
@@ -17,6 +18,7 @@ pub(super) mod records;
 pub(super) mod remote;
 mod scan;
 pub(super) mod sparse;
+mod tiered;
 mod times;
 
 use std::{
@@ -304,6 +306,11 @@ impl Reader {
             let bytes_max = permit.limit(call.bytes_max);
             let reading = reader.read(from, known.end, bytes_max);
             let (batches, gap) = match trace.span("read").around(reading).await {
+                Err(error) if error.is_loading() => {
+                    drop(permit);
+                    reader.load(from).await;
+                    continue;
+                }
                 Err(error) if call.skip_damaged => {
                     let gap = reader.skip_damaged(from..Offset(u64::MAX), error)?;
                     (Vec::new(), Some(gap))
@@ -399,7 +406,7 @@ impl PartitionReader {
     }
 
     /// Committed batches from the one that holds `from`, while they begin below `to`; about `bytes_max` of them, but
-    /// at least one if there is one.
+    /// at least one if there is one. It does not wait for the store: see [`PartitionReader::load`].
     pub async fn read(
         &self,
         from: Offset,
@@ -437,7 +444,7 @@ impl PartitionReader {
         source.clone()
     }
 
-    /// Reads from the leader from now on: the replica here was moved away, or lacks its base.
+    /// Reads from the leader from now on: the replica here was moved away, lacks its base, or is a follower at cold records.
     async fn go_on_there(&self) -> Result<RemoteReader, Error> {
         let reader = RemoteReader::open(self.reader.clone(), &self.topic, self.number).await?;
         let mut source = self.source.locked();

@@ -27,9 +27,11 @@ impl PartitionReader {
         read_batches(fetching.await?)
     }
 
-    /// The page that holds an offset.
+    /// The page that holds an offset. It does not wait for the store: see [`PartitionReader::load`].
     pub async fn page(&self, offset: i64) -> Result<Arc<Page>, Error> {
-        self.reader.page(&self.topic.name, self.id(), offset).await
+        self.reader
+            .page_at_hand(&self.topic.name, self.id(), offset)
+            .await
     }
 
     pub(super) fn id(&self) -> PartitionId {
@@ -55,6 +57,7 @@ impl Reader {
             })
         };
         // If the replica here lacks the records, or cannot read them, the leader decides.
+        // Only the leader reads from the store, so that a run is loaded once.
         if let Some(partition) = self.replica_in_touch(topic, id)
             && let Ok(read) = self
                 .read_from(&partition, &request(topic, id, fetch()))

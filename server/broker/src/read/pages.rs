@@ -240,6 +240,17 @@ impl Reader {
         id: PartitionId,
         at: i64,
     ) -> Result<Arc<Page>, Error> {
+        let read = || self.page_at_hand(topic, id, at);
+        self.when_loaded((topic, id), at, read).await
+    }
+
+    /// As [`Reader::page`], but it fails with [`Error::is_loading`] instead of waiting for the store.
+    pub(crate) async fn page_at_hand(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        at: i64,
+    ) -> Result<Arc<Page>, Error> {
         if let Some(page) = self.cached(topic, id, at).await? {
             return Ok(page);
         }

@@ -18,12 +18,19 @@ impl Reader {
         take: fn(PageRecord<'_>) -> T,
     ) -> Result<Vec<T>, Error> {
         let mut picked = Vec::with_capacity(offsets.len());
-        self.pick_each(topic, id, offsets, |record| picked.push(take(record)))
-            .await?;
-        Ok(picked)
+        loop {
+            let rest = &offsets[picked.len()..];
+            let picking = self.pick_each(topic, id, rest, |record| picked.push(take(record)));
+            let outcome = picking.await;
+            match (outcome, offsets.get(picked.len())) {
+                (Err(error), Some(at)) if error.is_loading() => self.load(topic, id, *at).await,
+                (outcome, _) => return outcome.map(|()| picked),
+            }
+        }
     }
 
-    /// As [`Reader::pick`], for a caller that keeps the first records if the others fail or take too long.
+    /// As [`Reader::pick`], for a caller that keeps the first records if the others fail or take too long. It does not
+    /// wait for the store.
     pub(crate) async fn pick_each(
         &self,
         topic: &str,
@@ -67,7 +74,7 @@ impl Reader {
         mut see: impl FnMut(i64, Option<PageRecord<'_>>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         while let [first, ..] = offsets {
-            let page = self.page(topic, id, *first).await?;
+            let page = self.page_at_hand(topic, id, *first).await?;
             while let [next, rest @ ..] = offsets
                 && let Some(record) = page.records_from(*next).next()
             {

@@ -267,11 +267,12 @@ impl Reader {
                 response.offset = from.into();
                 response.append_time_ms = reader.append_time_ms(from).await?;
                 response.hole_count = log.hole_count(from).boxed().await;
-                response.size_bytes = log.raft_group.stored_bytes();
+                response.size_bytes = log.retained_bytes();
             }
             Some(Question::SizeOffset(from)) => {
                 response.size_bytes = reader.bytes_from(offset(*from)).boxed().await?;
             }
+            Some(Question::LoadOffset(at)) => log.load_cold(offset(*at)).boxed().await,
             Some(Question::Scan(scan)) => {
                 let id = PartitionId::new(request.topic_id, request.partition);
                 response.scanned = Some(self.scan_here(&reader, id, scan).boxed().await?);

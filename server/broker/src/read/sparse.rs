@@ -63,7 +63,7 @@ impl Places<'_> {
 
 impl ReadBatch {
     /// `None` if it lacks its batch, or its holes do not fit that.
-    pub(super) fn from_stored(stored: StoredBatch) -> Option<Self> {
+    pub(crate) fn from_stored(stored: StoredBatch) -> Option<Self> {
         Self::new(stored, None)
     }
 

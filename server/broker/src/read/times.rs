@@ -1,5 +1,6 @@
 //! Finds the offset of a time, and the time of an offset, in this node's replica.
 
+use futures::FutureExt as _;
 use kelda_proto::{batch, internal::v1::CarryRow, limits::DECOMPRESSED_BYTES_MAX};
 use kelda_storage::{Bracket, Damage, EntryHead, EntryKind, Search};
 use kelda_types::{LogIndex, Offset, OffsetRow};
@@ -18,14 +19,19 @@ impl LocalReader {
     /// Offset of the first record at or behind a time.
     pub(super) async fn offset_at_time(&self, timestamp_ms: i64) -> Result<Offset, Error> {
         loop {
-            let version = self.log.base_version();
+            let (version, local_start) = (self.log.base_version(), self.appended_from());
+            if let Some(found) = self.cold_at_time(timestamp_ms, local_start).boxed().await? {
+                return Ok(found);
+            }
             let found = match self.carried_at_time(timestamp_ms).await? {
                 Some(found) => found,
                 None => self.appended_at_time(timestamp_ms).await?,
             };
             self.check_lost_before(found, timestamp_ms).await?;
-            // Otherwise records may have moved into the base between the two searches.
-            if self.log.base_version() == version {
+            // Otherwise records may have moved into the base or the tier between the searches.
+            let view = self.view();
+            if self.log.base_version() == version && !view.is_cold(local_start.max(view.log_start))
+            {
                 return Ok(found);
             }
         }
@@ -98,7 +104,7 @@ impl LocalReader {
         while from < bounds.end {
             // One batch.
             let behind = Offset(from.0.saturating_add(1));
-            let read = self.read(from, behind, 0).await;
+            let read = self.read_loaded(from, behind, 0).await;
             match read {
                 Ok(batches) => {
                     let Some(last) = batches.last() else { break };
@@ -181,6 +187,9 @@ impl LocalReader {
         if from.max(log_start) >= end {
             return Ok(None);
         }
+        if let Some((time_ms, _)) = self.estimate_cold(from.max(log_start)) {
+            return Ok(Some(time_ms));
+        }
         if let Some(time_ms) = Box::pin(self.log.carried_time_ms(from.max(log_start))).await {
             return Ok(Some(time_ms));
         }
@@ -219,7 +228,7 @@ impl LocalReader {
 
     /// Offset of the first record that is late enough. The first batch may begin before `from`, with records that
     /// are deleted.
-    async fn first_in(
+    pub(super) async fn first_in(
         &self,
         batches: Vec<ReadBatch>,
         from: Offset,

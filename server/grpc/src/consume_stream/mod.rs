@@ -1,10 +1,11 @@
 //! A consume stream: one task that reads the partitions in turn and hands one message at a time to the connection.
 //!
-//! A partition is in one of two queues, `ready` if it may have something to read and `waiting` if it is at its end,
-//! or in none, once it has reached the offset it was to stop at. So a message costs the same whether one partition
+//! A partition is in one of two queues, `ready` if it may have something to read and `waiting` if it is at its end
+//! or waits for the store, or in none, once it has reached the offset it was to stop at. So a message costs the same whether one partition
 //! is read or thousands. The channel to the connection holds one message while the next is read; a slow client fills
 //! it, and reading stops.
 
+mod cold;
 mod deliver;
 mod pieces;
 mod plan;
@@ -180,6 +181,8 @@ struct Partition {
     stop_at: Option<Offset>,
     /// The reader knows that the tombstones before this offset are gone.
     tombstone_horizon: Offset,
+    /// The store of tiered topics has failed since its last records.
+    is_in_outage: bool,
 }
 
 impl Stream {
@@ -248,6 +251,7 @@ impl Stream {
             end: bounds.end.max(position),
             tombstone_horizon: saved.unwrap_or(bounds.tombstone_horizon),
             stop_at,
+            is_in_outage: false,
         });
         self.schedule(self.partitions.len() - 1);
         Ok(())
@@ -301,7 +305,6 @@ impl Stream {
         self.count_request().await?;
         while let Some(index) = self.next_ready().await? {
             self.read(index).await?;
-            self.schedule(index);
             if Instant::now() >= self.heartbeat_due {
                 self.heartbeat().await?;
             }
@@ -323,9 +326,10 @@ impl Stream {
 
     /// Puts a partition into the queue where it belongs, if it is to be read further.
     fn schedule(&mut self, index: usize) {
-        let partition = &self.partitions[index];
+        let partition = &mut self.partitions[index];
+        partition.is_in_outage = false;
         let position = partition.position;
-        if partition.stop_at.is_some_and(|stop_at| position >= stop_at) {
+        if partition.is_done() {
             return;
         }
         let Bounds { log_start, end, .. } = partition.reader.bounds();
@@ -370,7 +374,7 @@ impl Stream {
         }
     }
 
-    /// Reads from a partition and sends what is there.
+    /// Reads from a partition, sends what is there, and queues the partition again.
     async fn read(&mut self, index: usize) -> Result<(), Stopped> {
         // Only what the client takes is read.
         drop(self.slot().await?);
@@ -398,8 +402,12 @@ impl Stream {
         drop(reading);
         let outgoing = match outgoing {
             Ok(outgoing) => outgoing,
+            Err(error) if error.is_loading() || error.is_tier_outage() => {
+                return self.wait_for_store(index, error);
+            }
             Err(error) => {
                 let gap = self.partitions[index].skip(&self.plan, error)?;
+                self.schedule(index);
                 return self.send(Event::Gap(gap)).await;
             }
         };
@@ -409,6 +417,7 @@ impl Stream {
         for message in outgoing {
             self.deliver_records(index, message).await?;
         }
+        self.schedule(index);
         Ok(())
     }
 

@@ -323,6 +323,15 @@ impl LogFeed {
         };
         let done = done.map_err(|error| self.filtering.redact(error));
         if let (Err(error), Some(partition)) = (done, self.active(key)) {
+            if error.is_loading()
+                && let (Some(reader), Some(at)) = (partition.reader.clone(), partition.position)
+            {
+                let loading = async move {
+                    reader.load(at).await;
+                    (key, Woken::Opened(Ok(reader)))
+                };
+                return self.wait_for(key, loading.boxed());
+            }
             if let Error::FilterFailed { offset, .. } = error {
                 partition.failure = Some(error);
                 return self.park(key, offset);

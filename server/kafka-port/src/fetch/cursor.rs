@@ -34,6 +34,8 @@ pub(super) struct Cursor {
     pub(super) job: Option<Job>,
     expansion: f64,
     is_behind: bool,
+    /// Its next records must be loaded from the store of tiered topics.
+    pub(super) is_cold: bool,
     /// Whether the client has come back for the offset after its last response.
     is_continued: bool,
     /// While its topic is over a quota, it only tells the bounds of the log.
@@ -63,6 +65,7 @@ pub(super) struct Job {
 pub(super) enum JobKind {
     Open,
     Wait,
+    Load,
     Read { size: usize },
 }
 
@@ -92,6 +95,7 @@ impl Cursor {
             job: None,
             expansion: 1.0,
             is_behind: false,
+            is_cold: false,
             is_continued: false,
             is_throttled: false,
             asked: (0, Instant::now()),
@@ -204,6 +208,7 @@ impl Cursor {
                 self.expansion = found.expansion;
                 self.is_behind = found.is_behind;
             }
+            Err(error) if error.is_loading() => self.is_cold = true,
             Err(error) => self.error = Some(error),
         }
     }

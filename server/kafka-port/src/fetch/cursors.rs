@@ -186,8 +186,19 @@ impl Cursors {
         }
     }
 
+    /// A cold cursor loads its records first, without weight and without room.
     pub(super) fn start_read(&mut self, call: &Call, id: PartitionId, size: usize) {
-        if let Some(read) = self.get(id).read(call, size) {
+        let cursor = self.get(id);
+        if std::mem::take(&mut cursor.is_cold)
+            && let Some(reader) = cursor.reader.clone()
+        {
+            let at = Offset(cursor.read_to.cast_unsigned());
+            let loading = async move {
+                reader.load(at).await;
+                Ok(Done::Waited)
+            };
+            self.start(id, JobKind::Load, loading.boxed());
+        } else if let Some(read) = cursor.read(call, size) {
             self.start(
                 id,
                 JobKind::Read { size },

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     PARTITION_BYTES_MAX, RESPONSE_BYTES_MAX,
-    cursor::READ_WEIGHT_MIN,
+    cursor::{JobKind, READ_WEIGHT_MIN},
     cursors::{Cursors, Joined},
 };
 use crate::Call;
@@ -45,7 +45,7 @@ struct Totals {
     failed: usize,
     catching_up: usize,
     busy: usize,
-    /// Busy with a job that this fetch has started. An earlier job has already had its [`GRACE`].
+    /// Busy with a job that this fetch has started. An earlier job has already had its [`GRACE`], and a load gets none.
     newly_busy: usize,
     newly_opening: usize,
 }
@@ -222,7 +222,10 @@ impl<'a> Gathering<'a> {
     fn count(&mut self, id: PartitionId, operation: fn(usize, usize) -> usize) {
         let (fetch, totals) = (self.cursors.fetch, &mut self.totals);
         let cursor = self.cursors.get(id);
-        let is_new = cursor.job.as_ref().is_some_and(|it| it.fetch == fetch);
+        let is_new = cursor
+            .job
+            .as_ref()
+            .is_some_and(|it| it.fetch == fetch && it.kind != JobKind::Load);
         let is_opening = cursor.reader.is_none();
         let usable = usize::from(!cursor.is_throttled);
         for (total, part) in [

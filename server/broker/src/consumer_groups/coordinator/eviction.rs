@@ -54,6 +54,10 @@ async fn give_up(running: &Running, deletion: &mut Deletion) -> Option<i64> {
                     let end = error.damaged().map_or(from + 1, |it| it.end);
                     state.group.evict_damaged(deletion, from..end);
                 }),
+                Err(error) if error.is_loading() => {
+                    let id = PartitionId::from(&*deletion);
+                    running.reader.load(&deletion.topic, id, from).await;
+                }
                 Err(_) => return None,
             },
         }

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{Error, More, PageRecord, PartitionReader, consumer_groups::key_hash};
 
-/// Partitions that are read at a time, beside those that failed the last time.
+/// Partitions that are read at a time, beside those that failed the last time or wait for the store.
 const READS_AT_ONCE: usize = 8;
 /// Records that one read adds to the queue: about a millisecond of work.
 const READ_RECORDS_MAX: usize = 1024;
@@ -59,8 +59,14 @@ pub(super) struct Feed<'a> {
     last_dead: PartitionId,
 }
 
-/// Ends with whether it has succeeded.
-type Read<'a> = BoxFuture<'a, (PartitionId, bool)>;
+type Read<'a> = BoxFuture<'a, (PartitionId, Outcome)>;
+
+enum Outcome {
+    Done,
+    Failed,
+    /// The records of this topic at this offset must come from the store first.
+    Cold(String, i64),
+}
 
 /// Waits for the start or the end of a log to move.
 struct Watch {
@@ -165,7 +171,7 @@ impl<'a> Feed<'a> {
     /// Waits until something is done. Safe to cancel.
     pub(super) async fn next(&mut self) {
         // The futures stay in their sets.
-        let (id, has_succeeded) = tokio::select! {
+        let (id, outcome) = tokio::select! {
             Some(watch) = self.watches.next() => return watch.into_iter().for_each(|it| self.watch(it)),
             Some(last) = self.dead_letters.next() => {
                 self.last_dead = last;
@@ -175,10 +181,14 @@ impl<'a> Feed<'a> {
             Some(read) = self.retries.next() => read,
             else => pending().await,
         };
-        if has_succeeded {
-            self.reading.remove(&id);
-        } else {
-            self.retries.push(read_again(self.running, id).boxed());
+        let running = self.running;
+        match outcome {
+            Outcome::Done => _ = self.reading.remove(&id),
+            Outcome::Failed => self.retries.push(read_again(running, id).boxed()),
+            Outcome::Cold(topic, from) => self.retries.push(Box::pin(async move {
+                running.reader.load(&topic, id, from).await;
+                (id, Outcome::Done)
+            })),
         }
     }
 }
@@ -262,18 +272,26 @@ pub(super) async fn find_all(
     (id, topic): (PartitionId, &str),
     from: i64,
 ) -> Result<Vec<Judged>, Error> {
-    let page = running.reader.page(topic, id, from).await?;
+    let page = running.reader.page_at_hand(topic, id, from).await?;
     let records = page.records_from(from).take(READ_RECORDS_MAX);
     Ok(unfiltered(records, from))
 }
 
-async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
+async fn read(
+    running: &Running,
+    id: PartitionId,
+    topic: String,
+    from: i64,
+) -> (PartitionId, Outcome) {
     // Pages from the cache never wait, and Raft runs on the same thread. A write that has just begun goes first.
     yield_now().await;
     let (filter, wanted) = tell(running, |group| {
         (group.filter().to_owned(), group.window_left(id))
     });
     let found = find(running, (id, &topic), from, &filter, wanted).await;
+    if found.as_ref().is_err_and(Error::is_loading) {
+        return (id, Outcome::Cold(topic, from));
+    }
     let has_succeeded = running.with_state(|state, catalog| {
         // The grant may have been removed during the read, or since a read that failed.
         let may_read = running.may_read(state, catalog, &topic);
@@ -305,10 +323,13 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
         group.set_failure(id, failure.clone());
         failure.is_none()
     });
-    (id, has_succeeded)
+    match has_succeeded {
+        true => (id, Outcome::Done),
+        false => (id, Outcome::Failed),
+    }
 }
 
-async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, bool) {
+async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, Outcome) {
     sleep(RETRY).await;
     let wanted = tell(running, |group| {
         let wanted = group.to_read(PartitionId::default()).find(|it| it.0 == id);
@@ -316,7 +337,7 @@ async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, bool) {
     });
     let Some((topic, from)) = wanted else {
         tell(running, |group| group.set_failure(id, None));
-        return (id, true);
+        return (id, Outcome::Done);
     };
     read(running, id, topic, from).await
 }

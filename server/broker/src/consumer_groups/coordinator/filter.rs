@@ -128,10 +128,9 @@ impl Running {
         else {
             return RecordState::Done;
         };
-        let scanned = self
-            .reader
-            .scan_log(&record.topic, id, &filter, at..at + 1, 1)
-            .await;
+        let (reader, topic) = (&self.reader, record.topic.as_str());
+        let scan = || reader.scan_log(topic, id, &filter, at..at + 1, 1);
+        let scanned = reader.when_loaded((topic, id), at, scan).await;
         match scanned.as_ref().map(|it| it.records.first()) {
             Ok(None) => RecordState::Filtered,
             Ok(Some(found)) if found.failure.is_empty() => RecordState::Done,
