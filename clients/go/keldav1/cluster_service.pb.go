@@ -22,6 +22,79 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Whether a node can use the store of tiered topics.
+type TierState int32
+
+const (
+	// Not known to this client.
+	TierState_TIER_STATE_UNSPECIFIED TierState = 0
+	// It can write, read, list and delete there.
+	TierState_TIER_STATE_OK TierState = 1
+	// Its first check has not ended, or not all nodes are upgraded.
+	TierState_TIER_STATE_WAITING TierState = 2
+	// A request has failed.
+	TierState_TIER_STATE_FAILING TierState = 3
+	// It has no --tier, although a topic is or was tiered.
+	TierState_TIER_STATE_MISSING TierState = 4
+	// Its --tier is not the store of the cluster.
+	TierState_TIER_STATE_OTHER_STORE TierState = 5
+	// The location has backups, so the node does not use it.
+	TierState_TIER_STATE_SHARED_WITH_BACKUPS TierState = 6
+	// The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing.
+	TierState_TIER_STATE_COPY TierState = 7
+)
+
+// Enum value maps for TierState.
+var (
+	TierState_name = map[int32]string{
+		0: "TIER_STATE_UNSPECIFIED",
+		1: "TIER_STATE_OK",
+		2: "TIER_STATE_WAITING",
+		3: "TIER_STATE_FAILING",
+		4: "TIER_STATE_MISSING",
+		5: "TIER_STATE_OTHER_STORE",
+		6: "TIER_STATE_SHARED_WITH_BACKUPS",
+		7: "TIER_STATE_COPY",
+	}
+	TierState_value = map[string]int32{
+		"TIER_STATE_UNSPECIFIED":         0,
+		"TIER_STATE_OK":                  1,
+		"TIER_STATE_WAITING":             2,
+		"TIER_STATE_FAILING":             3,
+		"TIER_STATE_MISSING":             4,
+		"TIER_STATE_OTHER_STORE":         5,
+		"TIER_STATE_SHARED_WITH_BACKUPS": 6,
+		"TIER_STATE_COPY":                7,
+	}
+)
+
+func (x TierState) Enum() *TierState {
+	p := new(TierState)
+	*p = x
+	return p
+}
+
+func (x TierState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TierState) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_cluster_service_proto_enumTypes[0].Descriptor()
+}
+
+func (TierState) Type() protoreflect.EnumType {
+	return &file_kelda_v1_cluster_service_proto_enumTypes[0]
+}
+
+func (x TierState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TierState.Descriptor instead.
+func (TierState) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{0}
+}
+
 // Why something is moved.
 type AssignmentReason int32
 
@@ -79,11 +152,11 @@ func (x AssignmentReason) String() string {
 }
 
 func (AssignmentReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kelda_v1_cluster_service_proto_enumTypes[0].Descriptor()
+	return file_kelda_v1_cluster_service_proto_enumTypes[1].Descriptor()
 }
 
 func (AssignmentReason) Type() protoreflect.EnumType {
-	return &file_kelda_v1_cluster_service_proto_enumTypes[0]
+	return &file_kelda_v1_cluster_service_proto_enumTypes[1]
 }
 
 func (x AssignmentReason) Number() protoreflect.EnumNumber {
@@ -92,7 +165,7 @@ func (x AssignmentReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AssignmentReason.Descriptor instead.
 func (AssignmentReason) EnumDescriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{0}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{1}
 }
 
 // Asks for the status.
@@ -161,6 +234,8 @@ type GetStatusResponse struct {
 	// Identifies the cluster without giving its id away, as in a backup: the first 32 hex digits of the SHA-256 of
 	// "public cluster id " and the id. Absent: the node does not know the id yet, or is of release 0.3 or older.
 	ClusterDigest *string `protobuf:"bytes,12,opt,name=cluster_digest,json=clusterDigest,proto3,oneof" json:"cluster_digest,omitempty"`
+	// Absent: the node has no --tier and needs none, or the caller may not describe the cluster.
+	Tier          *TierStatus `protobuf:"bytes,13,opt,name=tier,proto3" json:"tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +354,104 @@ func (x *GetStatusResponse) GetClusterDigest() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetTier() *TierStatus {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+// A node's view of the store of tiered topics. An idle node sends no requests there, so it may be old.
+type TierStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Result of the last check.
+	State TierState `protobuf:"varint,1,opt,name=state,proto3,enum=kelda.v1.TierState" json:"state,omitempty"`
+	// Its --tier.
+	Location string `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
+	// The fault and its remedy, for people. Empty with TIER_STATE_OK.
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Time of the last check, in milliseconds since the Unix epoch. 0: there was none.
+	CheckTimeMs int64 `protobuf:"varint,4,opt,name=check_time_ms,json=checkTimeMs,proto3" json:"check_time_ms,omitempty"`
+	// The longest PartitionTier.upload_lag_ms of the partitions that it leads.
+	UploadLagMs int64 `protobuf:"varint,5,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
+	// Why a replica of this node cannot upload its records, or free their space. Empty: none has failed.
+	UploadError   string `protobuf:"bytes,6,opt,name=upload_error,json=uploadError,proto3" json:"upload_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TierStatus) Reset() {
+	*x = TierStatus{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TierStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TierStatus) ProtoMessage() {}
+
+func (x *TierStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TierStatus.ProtoReflect.Descriptor instead.
+func (*TierStatus) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TierStatus) GetState() TierState {
+	if x != nil {
+		return x.State
+	}
+	return TierState_TIER_STATE_UNSPECIFIED
+}
+
+func (x *TierStatus) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *TierStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *TierStatus) GetCheckTimeMs() int64 {
+	if x != nil {
+		return x.CheckTimeMs
+	}
+	return 0
+}
+
+func (x *TierStatus) GetUploadLagMs() int64 {
+	if x != nil {
+		return x.UploadLagMs
+	}
+	return 0
+}
+
+func (x *TierStatus) GetUploadError() string {
+	if x != nil {
+		return x.UploadError
+	}
+	return ""
+}
+
 // Storage of a node.
 type StorageStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -299,7 +472,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -311,7 +484,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -324,7 +497,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StorageStatus) GetUsedBytes() int64 {
@@ -371,7 +544,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +556,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +569,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 // The nodes.
@@ -410,7 +583,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -422,7 +595,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -435,7 +608,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -487,7 +660,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -499,7 +672,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -512,7 +685,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Node) GetId() uint64 {
@@ -631,7 +804,7 @@ type GetAssignmentPlanRequest struct {
 
 func (x *GetAssignmentPlanRequest) Reset() {
 	*x = GetAssignmentPlanRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +816,7 @@ func (x *GetAssignmentPlanRequest) String() string {
 func (*GetAssignmentPlanRequest) ProtoMessage() {}
 
 func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +829,7 @@ func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetAssignmentPlanRequest) GetMovesMax() int32 {
@@ -679,7 +852,7 @@ type GetAssignmentPlanResponse struct {
 
 func (x *GetAssignmentPlanResponse) Reset() {
 	*x = GetAssignmentPlanResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +864,7 @@ func (x *GetAssignmentPlanResponse) String() string {
 func (*GetAssignmentPlanResponse) ProtoMessage() {}
 
 func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +877,7 @@ func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetAssignmentPlanResponse) GetMoves() []*AssignmentMove {
@@ -746,7 +919,7 @@ type AssignmentMove struct {
 
 func (x *AssignmentMove) Reset() {
 	*x = AssignmentMove{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +931,7 @@ func (x *AssignmentMove) String() string {
 func (*AssignmentMove) ProtoMessage() {}
 
 func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +944,7 @@ func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentMove.ProtoReflect.Descriptor instead.
 func (*AssignmentMove) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AssignmentMove) GetTopic() string {
@@ -839,7 +1012,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +1024,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +1037,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 // The moves that were begun.
@@ -880,7 +1053,7 @@ type RebalanceResponse struct {
 
 func (x *RebalanceResponse) Reset() {
 	*x = RebalanceResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +1065,7 @@ func (x *RebalanceResponse) String() string {
 func (*RebalanceResponse) ProtoMessage() {}
 
 func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +1078,7 @@ func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RebalanceResponse) GetMoves() []*AssignmentMove {
@@ -935,7 +1108,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1120,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1133,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -988,7 +1161,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1173,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1186,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DrainNodeResponse) GetNode() *Node {
@@ -1036,7 +1209,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +1221,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +1234,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -1091,7 +1264,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1276,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1289,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveNodeResponse) GetRemoved() bool {
@@ -1150,7 +1323,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1335,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1348,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferLeadershipRequest) GetTopic() string {
@@ -1215,7 +1388,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1400,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1413,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 // Asks for the partitions that have lost their majority.
@@ -1258,7 +1431,7 @@ type ListLostPartitionsRequest struct {
 
 func (x *ListLostPartitionsRequest) Reset() {
 	*x = ListLostPartitionsRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1443,7 @@ func (x *ListLostPartitionsRequest) String() string {
 func (*ListLostPartitionsRequest) ProtoMessage() {}
 
 func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1456,7 @@ func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListLostPartitionsRequest) GetTopic() string {
@@ -1320,7 +1493,7 @@ type ListLostPartitionsResponse struct {
 
 func (x *ListLostPartitionsResponse) Reset() {
 	*x = ListLostPartitionsResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1505,7 @@ func (x *ListLostPartitionsResponse) String() string {
 func (*ListLostPartitionsResponse) ProtoMessage() {}
 
 func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1518,7 @@ func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListLostPartitionsResponse) GetPartitions() []*LostPartition {
@@ -1387,7 +1560,7 @@ type LostPartition struct {
 
 func (x *LostPartition) Reset() {
 	*x = LostPartition{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1572,7 @@ func (x *LostPartition) String() string {
 func (*LostPartition) ProtoMessage() {}
 
 func (x *LostPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1585,7 @@ func (x *LostPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPartition.ProtoReflect.Descriptor instead.
 func (*LostPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LostPartition) GetTopic() string {
@@ -1490,7 +1663,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1675,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1688,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecoverPartitionRequest) GetTopic() string {
@@ -1562,7 +1735,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1747,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1760,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 // Asks for changes.
@@ -1604,7 +1777,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1789,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1802,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatIntervalMs() int32 {
@@ -1663,7 +1836,7 @@ type WatchClusterResponse struct {
 
 func (x *WatchClusterResponse) Reset() {
 	*x = WatchClusterResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1848,7 @@ func (x *WatchClusterResponse) String() string {
 func (*WatchClusterResponse) ProtoMessage() {}
 
 func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1861,7 @@ func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterResponse.ProtoReflect.Descriptor instead.
 func (*WatchClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchClusterResponse) GetEvent() isWatchClusterResponse_Event {
@@ -1772,7 +1945,7 @@ type ClusterUpdate struct {
 
 func (x *ClusterUpdate) Reset() {
 	*x = ClusterUpdate{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1957,7 @@ func (x *ClusterUpdate) String() string {
 func (*ClusterUpdate) ProtoMessage() {}
 
 func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1970,7 @@ func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUpdate.ProtoReflect.Descriptor instead.
 func (*ClusterUpdate) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClusterUpdate) GetNodes() []*Node {
@@ -1870,7 +2043,7 @@ type PartitionAssignment struct {
 
 func (x *PartitionAssignment) Reset() {
 	*x = PartitionAssignment{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +2055,7 @@ func (x *PartitionAssignment) String() string {
 func (*PartitionAssignment) ProtoMessage() {}
 
 func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2068,7 @@ func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionAssignment.ProtoReflect.Descriptor instead.
 func (*PartitionAssignment) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PartitionAssignment) GetTopic() string {
@@ -1975,7 +2148,7 @@ type RetentionHold struct {
 
 func (x *RetentionHold) Reset() {
 	*x = RetentionHold{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2160,7 @@ func (x *RetentionHold) String() string {
 func (*RetentionHold) ProtoMessage() {}
 
 func (x *RetentionHold) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2173,7 @@ func (x *RetentionHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionHold.ProtoReflect.Descriptor instead.
 func (*RetentionHold) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RetentionHold) GetGroup() string {
@@ -2028,7 +2201,7 @@ type ClusterHeartbeat struct {
 
 func (x *ClusterHeartbeat) Reset() {
 	*x = ClusterHeartbeat{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2213,7 @@ func (x *ClusterHeartbeat) String() string {
 func (*ClusterHeartbeat) ProtoMessage() {}
 
 func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2226,7 @@ func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeartbeat.ProtoReflect.Descriptor instead.
 func (*ClusterHeartbeat) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClusterHeartbeat) GetCatalogVersion() uint64 {
@@ -2074,7 +2247,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2259,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2272,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -2118,7 +2291,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2303,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2316,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
 }
 
 // Deletes a quota.
@@ -2157,7 +2330,7 @@ type DeleteQuotaRequest struct {
 
 func (x *DeleteQuotaRequest) Reset() {
 	*x = DeleteQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2342,7 @@ func (x *DeleteQuotaRequest) String() string {
 func (*DeleteQuotaRequest) ProtoMessage() {}
 
 func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2355,7 @@ func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteQuotaRequest) GetKey() *QuotaKey {
@@ -2201,7 +2374,7 @@ type DeleteQuotaResponse struct {
 
 func (x *DeleteQuotaResponse) Reset() {
 	*x = DeleteQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2386,7 @@ func (x *DeleteQuotaResponse) String() string {
 func (*DeleteQuotaResponse) ProtoMessage() {}
 
 func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2399,7 @@ func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
 }
 
 // Asks for the quotas.
@@ -2238,7 +2411,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2423,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2436,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
 }
 
 // The quotas.
@@ -2277,7 +2450,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2462,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2475,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*QuotaInfo {
@@ -2317,7 +2490,7 @@ var File_kelda_v1_cluster_service_proto protoreflect.FileDescriptor
 const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1ekelda/v1/cluster_service.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15kelda/v1/limits.proto\x1a\x14kelda/v1/quota.proto\x1a\x14kelda/v1/topic.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xc5\x04\n" +
+	"\x10GetStatusRequest\"\xef\x04\n" +
 	"\x11GetStatusResponse\x12\"\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tH\x00R\tclusterId\x88\x01\x01\x12\"\n" +
@@ -2335,10 +2508,19 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	" \x01(\v2\x10.kelda.v1.LimitsR\x06limits\x129\n" +
 	"\n" +
 	"start_time\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12*\n" +
-	"\x0ecluster_digest\x18\f \x01(\tH\x02R\rclusterDigest\x88\x01\x01B\r\n" +
+	"\x0ecluster_digest\x18\f \x01(\tH\x02R\rclusterDigest\x88\x01\x01\x12(\n" +
+	"\x04tier\x18\r \x01(\v2\x14.kelda.v1.TierStatusR\x04tierB\r\n" +
 	"\v_cluster_idB\x14\n" +
 	"\x12_catalog_leader_idB\x11\n" +
-	"\x0f_cluster_digest\"\xc5\x01\n" +
+	"\x0f_cluster_digest\"\xd8\x01\n" +
+	"\n" +
+	"TierStatus\x12)\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x13.kelda.v1.TierStateR\x05state\x12\x1a\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\"\n" +
+	"\rcheck_time_ms\x18\x04 \x01(\x03R\vcheckTimeMs\x12\"\n" +
+	"\rupload_lag_ms\x18\x05 \x01(\x03R\vuploadLagMs\x12!\n" +
+	"\fupload_error\x18\x06 \x01(\tR\vuploadError\"\xc5\x01\n" +
 	"\rStorageStatus\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x01 \x01(\x03R\tusedBytes\x12\"\n" +
@@ -2490,7 +2672,16 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\x13DeleteQuotaResponse\"\x13\n" +
 	"\x11ListQuotasRequest\"A\n" +
 	"\x12ListQuotasResponse\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.kelda.v1.QuotaInfoR\x06quotas*\xc9\x02\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.kelda.v1.QuotaInfoR\x06quotas*\xd7\x01\n" +
+	"\tTierState\x12\x1a\n" +
+	"\x16TIER_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rTIER_STATE_OK\x10\x01\x12\x16\n" +
+	"\x12TIER_STATE_WAITING\x10\x02\x12\x16\n" +
+	"\x12TIER_STATE_FAILING\x10\x03\x12\x16\n" +
+	"\x12TIER_STATE_MISSING\x10\x04\x12\x1a\n" +
+	"\x16TIER_STATE_OTHER_STORE\x10\x05\x12\"\n" +
+	"\x1eTIER_STATE_SHARED_WITH_BACKUPS\x10\x06\x12\x13\n" +
+	"\x0fTIER_STATE_COPY\x10\a*\xc9\x02\n" +
 	"\x10AssignmentReason\x12!\n" +
 	"\x1dASSIGNMENT_REASON_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eASSIGNMENT_REASON_NODE_REMOVED\x10\x01\x12#\n" +
@@ -2530,105 +2721,109 @@ func file_kelda_v1_cluster_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_cluster_service_proto_rawDescData
 }
 
-var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_kelda_v1_cluster_service_proto_goTypes = []any{
-	(AssignmentReason)(0),              // 0: kelda.v1.AssignmentReason
-	(*GetStatusRequest)(nil),           // 1: kelda.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 2: kelda.v1.GetStatusResponse
-	(*StorageStatus)(nil),              // 3: kelda.v1.StorageStatus
-	(*ListNodesRequest)(nil),           // 4: kelda.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),          // 5: kelda.v1.ListNodesResponse
-	(*Node)(nil),                       // 6: kelda.v1.Node
-	(*GetAssignmentPlanRequest)(nil),   // 7: kelda.v1.GetAssignmentPlanRequest
-	(*GetAssignmentPlanResponse)(nil),  // 8: kelda.v1.GetAssignmentPlanResponse
-	(*AssignmentMove)(nil),             // 9: kelda.v1.AssignmentMove
-	(*RebalanceRequest)(nil),           // 10: kelda.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),          // 11: kelda.v1.RebalanceResponse
-	(*DrainNodeRequest)(nil),           // 12: kelda.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),          // 13: kelda.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),          // 14: kelda.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 15: kelda.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 16: kelda.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 17: kelda.v1.TransferLeadershipResponse
-	(*ListLostPartitionsRequest)(nil),  // 18: kelda.v1.ListLostPartitionsRequest
-	(*ListLostPartitionsResponse)(nil), // 19: kelda.v1.ListLostPartitionsResponse
-	(*LostPartition)(nil),              // 20: kelda.v1.LostPartition
-	(*RecoverPartitionRequest)(nil),    // 21: kelda.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil),   // 22: kelda.v1.RecoverPartitionResponse
-	(*WatchClusterRequest)(nil),        // 23: kelda.v1.WatchClusterRequest
-	(*WatchClusterResponse)(nil),       // 24: kelda.v1.WatchClusterResponse
-	(*ClusterUpdate)(nil),              // 25: kelda.v1.ClusterUpdate
-	(*PartitionAssignment)(nil),        // 26: kelda.v1.PartitionAssignment
-	(*RetentionHold)(nil),              // 27: kelda.v1.RetentionHold
-	(*ClusterHeartbeat)(nil),           // 28: kelda.v1.ClusterHeartbeat
-	(*SetQuotaRequest)(nil),            // 29: kelda.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),           // 30: kelda.v1.SetQuotaResponse
-	(*DeleteQuotaRequest)(nil),         // 31: kelda.v1.DeleteQuotaRequest
-	(*DeleteQuotaResponse)(nil),        // 32: kelda.v1.DeleteQuotaResponse
-	(*ListQuotasRequest)(nil),          // 33: kelda.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),         // 34: kelda.v1.ListQuotasResponse
-	(*Limits)(nil),                     // 35: kelda.v1.Limits
-	(*timestamppb.Timestamp)(nil),      // 36: google.protobuf.Timestamp
-	(*Topic)(nil),                      // 37: kelda.v1.Topic
-	(*Replica)(nil),                    // 38: kelda.v1.Replica
-	(*Quota)(nil),                      // 39: kelda.v1.Quota
-	(*QuotaKey)(nil),                   // 40: kelda.v1.QuotaKey
-	(*QuotaInfo)(nil),                  // 41: kelda.v1.QuotaInfo
+	(TierState)(0),                     // 0: kelda.v1.TierState
+	(AssignmentReason)(0),              // 1: kelda.v1.AssignmentReason
+	(*GetStatusRequest)(nil),           // 2: kelda.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 3: kelda.v1.GetStatusResponse
+	(*TierStatus)(nil),                 // 4: kelda.v1.TierStatus
+	(*StorageStatus)(nil),              // 5: kelda.v1.StorageStatus
+	(*ListNodesRequest)(nil),           // 6: kelda.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 7: kelda.v1.ListNodesResponse
+	(*Node)(nil),                       // 8: kelda.v1.Node
+	(*GetAssignmentPlanRequest)(nil),   // 9: kelda.v1.GetAssignmentPlanRequest
+	(*GetAssignmentPlanResponse)(nil),  // 10: kelda.v1.GetAssignmentPlanResponse
+	(*AssignmentMove)(nil),             // 11: kelda.v1.AssignmentMove
+	(*RebalanceRequest)(nil),           // 12: kelda.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),          // 13: kelda.v1.RebalanceResponse
+	(*DrainNodeRequest)(nil),           // 14: kelda.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),          // 15: kelda.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),          // 16: kelda.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 17: kelda.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 18: kelda.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 19: kelda.v1.TransferLeadershipResponse
+	(*ListLostPartitionsRequest)(nil),  // 20: kelda.v1.ListLostPartitionsRequest
+	(*ListLostPartitionsResponse)(nil), // 21: kelda.v1.ListLostPartitionsResponse
+	(*LostPartition)(nil),              // 22: kelda.v1.LostPartition
+	(*RecoverPartitionRequest)(nil),    // 23: kelda.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil),   // 24: kelda.v1.RecoverPartitionResponse
+	(*WatchClusterRequest)(nil),        // 25: kelda.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),       // 26: kelda.v1.WatchClusterResponse
+	(*ClusterUpdate)(nil),              // 27: kelda.v1.ClusterUpdate
+	(*PartitionAssignment)(nil),        // 28: kelda.v1.PartitionAssignment
+	(*RetentionHold)(nil),              // 29: kelda.v1.RetentionHold
+	(*ClusterHeartbeat)(nil),           // 30: kelda.v1.ClusterHeartbeat
+	(*SetQuotaRequest)(nil),            // 31: kelda.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 32: kelda.v1.SetQuotaResponse
+	(*DeleteQuotaRequest)(nil),         // 33: kelda.v1.DeleteQuotaRequest
+	(*DeleteQuotaResponse)(nil),        // 34: kelda.v1.DeleteQuotaResponse
+	(*ListQuotasRequest)(nil),          // 35: kelda.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),         // 36: kelda.v1.ListQuotasResponse
+	(*Limits)(nil),                     // 37: kelda.v1.Limits
+	(*timestamppb.Timestamp)(nil),      // 38: google.protobuf.Timestamp
+	(*Topic)(nil),                      // 39: kelda.v1.Topic
+	(*Replica)(nil),                    // 40: kelda.v1.Replica
+	(*Quota)(nil),                      // 41: kelda.v1.Quota
+	(*QuotaKey)(nil),                   // 42: kelda.v1.QuotaKey
+	(*QuotaInfo)(nil),                  // 43: kelda.v1.QuotaInfo
 }
 var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
-	6,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
-	3,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
-	35, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
-	36, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
-	6,  // 4: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
-	9,  // 5: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
-	0,  // 6: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
-	9,  // 7: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
-	6,  // 8: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
-	20, // 9: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
-	25, // 10: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
-	25, // 11: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
-	28, // 12: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
-	6,  // 13: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
-	37, // 14: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
-	26, // 15: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
-	38, // 16: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
-	27, // 17: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
-	39, // 18: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
-	40, // 19: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
-	41, // 20: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
-	1,  // 21: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
-	4,  // 22: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
-	7,  // 23: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
-	10, // 24: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
-	12, // 25: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
-	14, // 26: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
-	16, // 27: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
-	18, // 28: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
-	21, // 29: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
-	23, // 30: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
-	29, // 31: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
-	31, // 32: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
-	33, // 33: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
-	2,  // 34: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
-	5,  // 35: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
-	8,  // 36: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
-	11, // 37: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
-	13, // 38: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
-	15, // 39: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
-	17, // 40: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
-	19, // 41: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
-	22, // 42: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
-	24, // 43: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
-	30, // 44: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
-	32, // 45: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
-	34, // 46: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
-	34, // [34:47] is the sub-list for method output_type
-	21, // [21:34] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	8,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
+	5,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
+	37, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
+	38, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	4,  // 4: kelda.v1.GetStatusResponse.tier:type_name -> kelda.v1.TierStatus
+	0,  // 5: kelda.v1.TierStatus.state:type_name -> kelda.v1.TierState
+	8,  // 6: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
+	11, // 7: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
+	1,  // 8: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
+	11, // 9: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
+	8,  // 10: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
+	22, // 11: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
+	27, // 12: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
+	27, // 13: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
+	30, // 14: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
+	8,  // 15: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
+	39, // 16: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
+	28, // 17: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
+	40, // 18: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
+	29, // 19: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
+	41, // 20: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
+	42, // 21: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
+	43, // 22: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
+	2,  // 23: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
+	6,  // 24: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
+	9,  // 25: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
+	12, // 26: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
+	14, // 27: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
+	16, // 28: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
+	18, // 29: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
+	20, // 30: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
+	23, // 31: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
+	25, // 32: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
+	31, // 33: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
+	33, // 34: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
+	35, // 35: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
+	3,  // 36: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
+	7,  // 37: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
+	10, // 38: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
+	13, // 39: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
+	15, // 40: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
+	17, // 41: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
+	19, // 42: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
+	21, // 43: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
+	24, // 44: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
+	26, // 45: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
+	32, // 46: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
+	34, // 47: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
+	36, // 48: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
+	36, // [36:49] is the sub-list for method output_type
+	23, // [23:36] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_cluster_service_proto_init() }
@@ -2640,26 +2835,26 @@ func file_kelda_v1_cluster_service_proto_init() {
 	file_kelda_v1_quota_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_cluster_service_proto_msgTypes[1].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[2].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[5].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[8].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[15].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[17].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[3].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[16].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[18].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[20].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[23].OneofWrappers = []any{
+	file_kelda_v1_cluster_service_proto_msgTypes[21].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[24].OneofWrappers = []any{
 		(*WatchClusterResponse_State)(nil),
 		(*WatchClusterResponse_Change)(nil),
 		(*WatchClusterResponse_Heartbeat)(nil),
 	}
-	file_kelda_v1_cluster_service_proto_msgTypes[25].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_cluster_service_proto_rawDesc), len(file_kelda_v1_cluster_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   34,
+			NumEnums:      2,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

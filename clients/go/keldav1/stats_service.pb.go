@@ -168,14 +168,16 @@ func (x GroupStatsStall_StallReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GroupStatsStall_StallReason.Descriptor instead.
 func (GroupStatsStall_StallReason) EnumDescriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{15, 0}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // Asks for the counters of all nodes.
 type GetClusterStatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to return `history`.
-	WithHistory   bool `protobuf:"varint,1,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
+	WithHistory bool `protobuf:"varint,1,opt,name=with_history,json=withHistory,proto3" json:"with_history,omitempty"`
+	// Let each node test its --tier first, at most four times a second. The call may take 2 s longer.
+	CheckTier     bool `protobuf:"varint,2,opt,name=check_tier,json=checkTier,proto3" json:"check_tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +215,13 @@ func (*GetClusterStatsRequest) Descriptor() ([]byte, []int) {
 func (x *GetClusterStatsRequest) GetWithHistory() bool {
 	if x != nil {
 		return x.WithHistory
+	}
+	return false
+}
+
+func (x *GetClusterStatsRequest) GetCheckTier() bool {
+	if x != nil {
+		return x.CheckTier
 	}
 	return false
 }
@@ -496,8 +505,10 @@ type NodeStats struct {
 	// Fingerprints of the cluster keys that it has loaded, with the primary first. Empty: it has none, or it or the answering
 	// node runs release 0.3.
 	ClusterKeyFingerprints []string `protobuf:"bytes,10,rep,name=cluster_key_fingerprints,json=clusterKeyFingerprints,proto3" json:"cluster_key_fingerprints,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// As in GetStatusResponse.
+	Tier          *TierStatus `protobuf:"bytes,11,opt,name=tier,proto3" json:"tier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStats) Reset() {
@@ -596,6 +607,13 @@ func (x *NodeStats) GetStorage() *StorageStatus {
 func (x *NodeStats) GetClusterKeyFingerprints() []string {
 	if x != nil {
 		return x.ClusterKeyFingerprints
+	}
+	return nil
+}
+
+func (x *NodeStats) GetTier() *TierStatus {
+	if x != nil {
+		return x.Tier
 	}
 	return nil
 }
@@ -787,7 +805,9 @@ type TopicStats struct {
 	// The 20 of them that lag most, in that order.
 	Groups []*GroupLag `protobuf:"bytes,9,rep,name=groups,proto3" json:"groups,omitempty"`
 	// With with_history: the last minutes.
-	History       []*TopicSample `protobuf:"bytes,10,rep,name=history,proto3" json:"history,omitempty"`
+	History []*TopicSample `protobuf:"bytes,10,rep,name=history,proto3" json:"history,omitempty"`
+	// Only if it is or was tiered.
+	Tier          *TopicTier `protobuf:"bytes,11,opt,name=tier,proto3" json:"tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -892,6 +912,86 @@ func (x *TopicStats) GetHistory() []*TopicSample {
 	return nil
 }
 
+func (x *TopicStats) GetTier() *TopicTier {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+// The two tiers of a topic.
+type TopicTier struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sum of PartitionTier.local_bytes.
+	LocalBytes int64 `protobuf:"varint,1,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
+	// Sum of PartitionTier.uploaded_bytes.
+	UploadedBytes int64 `protobuf:"varint,2,opt,name=uploaded_bytes,json=uploadedBytes,proto3" json:"uploaded_bytes,omitempty"`
+	// Sum of PartitionTier.pending_bytes.
+	PendingBytes int64 `protobuf:"varint,3,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
+	// The longest PartitionTier.upload_lag_ms.
+	UploadLagMs   int64 `protobuf:"varint,4,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicTier) Reset() {
+	*x = TopicTier{}
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicTier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicTier) ProtoMessage() {}
+
+func (x *TopicTier) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicTier.ProtoReflect.Descriptor instead.
+func (*TopicTier) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TopicTier) GetLocalBytes() int64 {
+	if x != nil {
+		return x.LocalBytes
+	}
+	return 0
+}
+
+func (x *TopicTier) GetUploadedBytes() int64 {
+	if x != nil {
+		return x.UploadedBytes
+	}
+	return 0
+}
+
+func (x *TopicTier) GetPendingBytes() int64 {
+	if x != nil {
+		return x.PendingBytes
+	}
+	return 0
+}
+
+func (x *TopicTier) GetUploadLagMs() int64 {
+	if x != nil {
+		return x.UploadLagMs
+	}
+	return 0
+}
+
 // What a topic took in a few seconds.
 type TopicSample struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -909,7 +1009,7 @@ type TopicSample struct {
 
 func (x *TopicSample) Reset() {
 	*x = TopicSample{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1021,7 @@ func (x *TopicSample) String() string {
 func (*TopicSample) ProtoMessage() {}
 
 func (x *TopicSample) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1034,7 @@ func (x *TopicSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSample.ProtoReflect.Descriptor instead.
 func (*TopicSample) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TopicSample) GetTimeMs() int64 {
@@ -978,7 +1078,7 @@ type GroupLag struct {
 
 func (x *GroupLag) Reset() {
 	*x = GroupLag{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1090,7 @@ func (x *GroupLag) String() string {
 func (*GroupLag) ProtoMessage() {}
 
 func (x *GroupLag) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1103,7 @@ func (x *GroupLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
 func (*GroupLag) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GroupLag) GetGroup() string {
@@ -1033,7 +1133,7 @@ type GetGroupStatsRequest struct {
 
 func (x *GetGroupStatsRequest) Reset() {
 	*x = GetGroupStatsRequest{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1145,7 @@ func (x *GetGroupStatsRequest) String() string {
 func (*GetGroupStatsRequest) ProtoMessage() {}
 
 func (x *GetGroupStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1158,7 @@ func (x *GetGroupStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupStatsRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupStatsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetGroupStatsRequest) GetGroups() []string {
@@ -1088,7 +1188,7 @@ type GetGroupStatsResponse struct {
 
 func (x *GetGroupStatsResponse) Reset() {
 	*x = GetGroupStatsResponse{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1200,7 @@ func (x *GetGroupStatsResponse) String() string {
 func (*GetGroupStatsResponse) ProtoMessage() {}
 
 func (x *GetGroupStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1213,7 @@ func (x *GetGroupStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupStatsResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupStatsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetGroupStatsResponse) GetGroups() []*GroupStats {
@@ -1162,7 +1262,7 @@ type GroupStats struct {
 
 func (x *GroupStats) Reset() {
 	*x = GroupStats{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1274,7 @@ func (x *GroupStats) String() string {
 func (*GroupStats) ProtoMessage() {}
 
 func (x *GroupStats) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1287,7 @@ func (x *GroupStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStats.ProtoReflect.Descriptor instead.
 func (*GroupStats) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupStats) GetGroup() string {
@@ -1292,7 +1392,7 @@ type GroupSample struct {
 
 func (x *GroupSample) Reset() {
 	*x = GroupSample{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1404,7 @@ func (x *GroupSample) String() string {
 func (*GroupSample) ProtoMessage() {}
 
 func (x *GroupSample) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1417,7 @@ func (x *GroupSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSample.ProtoReflect.Descriptor instead.
 func (*GroupSample) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupSample) GetTimeMs() int64 {
@@ -1393,7 +1493,7 @@ type FailureCause struct {
 
 func (x *FailureCause) Reset() {
 	*x = FailureCause{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1505,7 @@ func (x *FailureCause) String() string {
 func (*FailureCause) ProtoMessage() {}
 
 func (x *FailureCause) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1518,7 @@ func (x *FailureCause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureCause.ProtoReflect.Descriptor instead.
 func (*FailureCause) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FailureCause) GetReason() FailureReason {
@@ -1464,7 +1564,7 @@ type GroupStatsStall struct {
 
 func (x *GroupStatsStall) Reset() {
 	*x = GroupStatsStall{}
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1576,7 @@ func (x *GroupStatsStall) String() string {
 func (*GroupStatsStall) ProtoMessage() {}
 
 func (x *GroupStatsStall) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_stats_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_stats_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1589,7 @@ func (x *GroupStatsStall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatsStall.ProtoReflect.Descriptor instead.
 func (*GroupStatsStall) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_stats_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupStatsStall) GetReason() GroupStatsStall_StallReason {
@@ -1517,9 +1617,11 @@ var File_kelda_v1_stats_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/stats_service.proto\x12\bkelda.v1\x1a\x1ekelda/v1/cluster_service.proto\";\n" +
+	"\x1ckelda/v1/stats_service.proto\x12\bkelda.v1\x1a\x1ekelda/v1/cluster_service.proto\"Z\n" +
 	"\x16GetClusterStatsRequest\x12!\n" +
-	"\fwith_history\x18\x01 \x01(\bR\vwithHistory\"\xa7\x04\n" +
+	"\fwith_history\x18\x01 \x01(\bR\vwithHistory\x12\x1d\n" +
+	"\n" +
+	"check_tier\x18\x02 \x01(\bR\tcheckTier\"\xa7\x04\n" +
 	"\x17GetClusterStatsResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.kelda.v1.NodeStatsR\x05nodes\x12(\n" +
 	"\x10missing_node_ids\x18\x02 \x03(\x04R\x0emissingNodeIds\x12\x1f\n" +
@@ -1548,7 +1650,7 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\x16produce_latency_counts\x18\a \x03(\x03R\x14produceLatencyCounts\x12$\n" +
 	"\vlag_records\x18\b \x01(\x03H\x00R\n" +
 	"lagRecords\x88\x01\x01B\x0e\n" +
-	"\f_lag_records\"\xb8\x03\n" +
+	"\f_lag_records\"\xe2\x03\n" +
 	"\tNodeStats\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rstart_time_ms\x18\x02 \x01(\x03R\vstartTimeMs\x12\x1b\n" +
@@ -1560,7 +1662,8 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\x0fproduce_latency\x18\b \x03(\v2\x17.kelda.v1.LatencyBucketR\x0eproduceLatency\x121\n" +
 	"\astorage\x18\t \x01(\v2\x17.kelda.v1.StorageStatusR\astorage\x128\n" +
 	"\x18cluster_key_fingerprints\x18\n" +
-	" \x03(\tR\x16clusterKeyFingerprints\"c\n" +
+	" \x03(\tR\x16clusterKeyFingerprints\x12(\n" +
+	"\x04tier\x18\v \x01(\v2\x14.kelda.v1.TierStatusR\x04tier\"c\n" +
 	"\rLatencyBucket\x12)\n" +
 	"\x0eupper_bound_us\x18\x01 \x01(\x03H\x00R\fupperBoundUs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05countB\x11\n" +
@@ -1570,7 +1673,7 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"r\n" +
 	"\x15GetTopicStatsResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.kelda.v1.TopicStatsR\x06topics\x12+\n" +
-	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xfe\x02\n" +
+	"\x11groups_incomplete\x18\x02 \x01(\bR\x10groupsIncomplete\"\xa7\x03\n" +
 	"\n" +
 	"TopicStats\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
@@ -1585,7 +1688,14 @@ const file_kelda_v1_stats_service_proto_rawDesc = "" +
 	"groupCount\x12*\n" +
 	"\x06groups\x18\t \x03(\v2\x12.kelda.v1.GroupLagR\x06groups\x12/\n" +
 	"\ahistory\x18\n" +
-	" \x03(\v2\x15.kelda.v1.TopicSampleR\ahistory\"\x99\x01\n" +
+	" \x03(\v2\x15.kelda.v1.TopicSampleR\ahistory\x12'\n" +
+	"\x04tier\x18\v \x01(\v2\x13.kelda.v1.TopicTierR\x04tier\"\x9c\x01\n" +
+	"\tTopicTier\x12\x1f\n" +
+	"\vlocal_bytes\x18\x01 \x01(\x03R\n" +
+	"localBytes\x12%\n" +
+	"\x0euploaded_bytes\x18\x02 \x01(\x03R\ruploadedBytes\x12#\n" +
+	"\rpending_bytes\x18\x03 \x01(\x03R\fpendingBytes\x12\"\n" +
+	"\rupload_lag_ms\x18\x04 \x01(\x03R\vuploadLagMs\"\x99\x01\n" +
 	"\vTopicSample\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x05R\n" +
@@ -1681,7 +1791,7 @@ func file_kelda_v1_stats_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_stats_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_kelda_v1_stats_service_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_kelda_v1_stats_service_proto_goTypes = []any{
 	(FailureReason)(0),               // 0: kelda.v1.FailureReason
 	(GroupStatsStall_StallReason)(0), // 1: kelda.v1.GroupStatsStall.StallReason
@@ -1693,44 +1803,48 @@ var file_kelda_v1_stats_service_proto_goTypes = []any{
 	(*GetTopicStatsRequest)(nil),     // 7: kelda.v1.GetTopicStatsRequest
 	(*GetTopicStatsResponse)(nil),    // 8: kelda.v1.GetTopicStatsResponse
 	(*TopicStats)(nil),               // 9: kelda.v1.TopicStats
-	(*TopicSample)(nil),              // 10: kelda.v1.TopicSample
-	(*GroupLag)(nil),                 // 11: kelda.v1.GroupLag
-	(*GetGroupStatsRequest)(nil),     // 12: kelda.v1.GetGroupStatsRequest
-	(*GetGroupStatsResponse)(nil),    // 13: kelda.v1.GetGroupStatsResponse
-	(*GroupStats)(nil),               // 14: kelda.v1.GroupStats
-	(*GroupSample)(nil),              // 15: kelda.v1.GroupSample
-	(*FailureCause)(nil),             // 16: kelda.v1.FailureCause
-	(*GroupStatsStall)(nil),          // 17: kelda.v1.GroupStatsStall
-	(*StorageStatus)(nil),            // 18: kelda.v1.StorageStatus
+	(*TopicTier)(nil),                // 10: kelda.v1.TopicTier
+	(*TopicSample)(nil),              // 11: kelda.v1.TopicSample
+	(*GroupLag)(nil),                 // 12: kelda.v1.GroupLag
+	(*GetGroupStatsRequest)(nil),     // 13: kelda.v1.GetGroupStatsRequest
+	(*GetGroupStatsResponse)(nil),    // 14: kelda.v1.GetGroupStatsResponse
+	(*GroupStats)(nil),               // 15: kelda.v1.GroupStats
+	(*GroupSample)(nil),              // 16: kelda.v1.GroupSample
+	(*FailureCause)(nil),             // 17: kelda.v1.FailureCause
+	(*GroupStatsStall)(nil),          // 18: kelda.v1.GroupStatsStall
+	(*StorageStatus)(nil),            // 19: kelda.v1.StorageStatus
+	(*TierStatus)(nil),               // 20: kelda.v1.TierStatus
 }
 var file_kelda_v1_stats_service_proto_depIdxs = []int32{
 	5,  // 0: kelda.v1.GetClusterStatsResponse.nodes:type_name -> kelda.v1.NodeStats
-	14, // 1: kelda.v1.GetClusterStatsResponse.stalled_groups:type_name -> kelda.v1.GroupStats
-	14, // 2: kelda.v1.GetClusterStatsResponse.failing_groups:type_name -> kelda.v1.GroupStats
+	15, // 1: kelda.v1.GetClusterStatsResponse.stalled_groups:type_name -> kelda.v1.GroupStats
+	15, // 2: kelda.v1.GetClusterStatsResponse.failing_groups:type_name -> kelda.v1.GroupStats
 	4,  // 3: kelda.v1.GetClusterStatsResponse.history:type_name -> kelda.v1.ClusterSample
 	6,  // 4: kelda.v1.NodeStats.produce_latency:type_name -> kelda.v1.LatencyBucket
-	18, // 5: kelda.v1.NodeStats.storage:type_name -> kelda.v1.StorageStatus
-	9,  // 6: kelda.v1.GetTopicStatsResponse.topics:type_name -> kelda.v1.TopicStats
-	11, // 7: kelda.v1.TopicStats.groups:type_name -> kelda.v1.GroupLag
-	10, // 8: kelda.v1.TopicStats.history:type_name -> kelda.v1.TopicSample
-	14, // 9: kelda.v1.GetGroupStatsResponse.groups:type_name -> kelda.v1.GroupStats
-	17, // 10: kelda.v1.GroupStats.stalls:type_name -> kelda.v1.GroupStatsStall
-	15, // 11: kelda.v1.GroupStats.last_minute:type_name -> kelda.v1.GroupSample
-	15, // 12: kelda.v1.GroupStats.history:type_name -> kelda.v1.GroupSample
-	16, // 13: kelda.v1.GroupStats.causes:type_name -> kelda.v1.FailureCause
-	0,  // 14: kelda.v1.FailureCause.reason:type_name -> kelda.v1.FailureReason
-	1,  // 15: kelda.v1.GroupStatsStall.reason:type_name -> kelda.v1.GroupStatsStall.StallReason
-	2,  // 16: kelda.v1.StatsService.GetClusterStats:input_type -> kelda.v1.GetClusterStatsRequest
-	7,  // 17: kelda.v1.StatsService.GetTopicStats:input_type -> kelda.v1.GetTopicStatsRequest
-	12, // 18: kelda.v1.StatsService.GetGroupStats:input_type -> kelda.v1.GetGroupStatsRequest
-	3,  // 19: kelda.v1.StatsService.GetClusterStats:output_type -> kelda.v1.GetClusterStatsResponse
-	8,  // 20: kelda.v1.StatsService.GetTopicStats:output_type -> kelda.v1.GetTopicStatsResponse
-	13, // 21: kelda.v1.StatsService.GetGroupStats:output_type -> kelda.v1.GetGroupStatsResponse
-	19, // [19:22] is the sub-list for method output_type
-	16, // [16:19] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	19, // 5: kelda.v1.NodeStats.storage:type_name -> kelda.v1.StorageStatus
+	20, // 6: kelda.v1.NodeStats.tier:type_name -> kelda.v1.TierStatus
+	9,  // 7: kelda.v1.GetTopicStatsResponse.topics:type_name -> kelda.v1.TopicStats
+	12, // 8: kelda.v1.TopicStats.groups:type_name -> kelda.v1.GroupLag
+	11, // 9: kelda.v1.TopicStats.history:type_name -> kelda.v1.TopicSample
+	10, // 10: kelda.v1.TopicStats.tier:type_name -> kelda.v1.TopicTier
+	15, // 11: kelda.v1.GetGroupStatsResponse.groups:type_name -> kelda.v1.GroupStats
+	18, // 12: kelda.v1.GroupStats.stalls:type_name -> kelda.v1.GroupStatsStall
+	16, // 13: kelda.v1.GroupStats.last_minute:type_name -> kelda.v1.GroupSample
+	16, // 14: kelda.v1.GroupStats.history:type_name -> kelda.v1.GroupSample
+	17, // 15: kelda.v1.GroupStats.causes:type_name -> kelda.v1.FailureCause
+	0,  // 16: kelda.v1.FailureCause.reason:type_name -> kelda.v1.FailureReason
+	1,  // 17: kelda.v1.GroupStatsStall.reason:type_name -> kelda.v1.GroupStatsStall.StallReason
+	2,  // 18: kelda.v1.StatsService.GetClusterStats:input_type -> kelda.v1.GetClusterStatsRequest
+	7,  // 19: kelda.v1.StatsService.GetTopicStats:input_type -> kelda.v1.GetTopicStatsRequest
+	13, // 20: kelda.v1.StatsService.GetGroupStats:input_type -> kelda.v1.GetGroupStatsRequest
+	3,  // 21: kelda.v1.StatsService.GetClusterStats:output_type -> kelda.v1.GetClusterStatsResponse
+	8,  // 22: kelda.v1.StatsService.GetTopicStats:output_type -> kelda.v1.GetTopicStatsResponse
+	14, // 23: kelda.v1.StatsService.GetGroupStats:output_type -> kelda.v1.GetGroupStatsResponse
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_stats_service_proto_init() }
@@ -1741,16 +1855,16 @@ func file_kelda_v1_stats_service_proto_init() {
 	file_kelda_v1_cluster_service_proto_init()
 	file_kelda_v1_stats_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_stats_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kelda_v1_stats_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_kelda_v1_stats_service_proto_msgTypes[12].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[10].OneofWrappers = []any{}
 	file_kelda_v1_stats_service_proto_msgTypes[13].OneofWrappers = []any{}
+	file_kelda_v1_stats_service_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_stats_service_proto_rawDesc), len(file_kelda_v1_stats_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -442,8 +442,20 @@ type TopicConfig struct {
 	// earlier when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
 	// Default 604,800,000 (7 days).
 	CompactWithinMs *int64 `protobuf:"varint,11,opt,name=compact_within_ms,json=compactWithinMs,proto3,oneof" json:"compact_within_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
+	// retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
+	//
+	// It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
+	// that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+	Tiered *bool `protobuf:"varint,12,opt,name=tiered,proto3,oneof" json:"tiered,omitempty"`
+	// With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or
+	// the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).
+	LocalRetentionMs *int64 `protobuf:"varint,13,opt,name=local_retention_ms,json=localRetentionMs,proto3,oneof" json:"local_retention_ms,omitempty"`
+	// With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
+	// Default -1: no limit.
+	LocalRetentionBytes *int64 `protobuf:"varint,14,opt,name=local_retention_bytes,json=localRetentionBytes,proto3,oneof" json:"local_retention_bytes,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TopicConfig) Reset() {
@@ -553,6 +565,27 @@ func (x *TopicConfig) GetCompactWithinMs() int64 {
 	return 0
 }
 
+func (x *TopicConfig) GetTiered() bool {
+	if x != nil && x.Tiered != nil {
+		return *x.Tiered
+	}
+	return false
+}
+
+func (x *TopicConfig) GetLocalRetentionMs() int64 {
+	if x != nil && x.LocalRetentionMs != nil {
+		return *x.LocalRetentionMs
+	}
+	return 0
+}
+
+func (x *TopicConfig) GetLocalRetentionBytes() int64 {
+	if x != nil && x.LocalRetentionBytes != nil {
+		return *x.LocalRetentionBytes
+	}
+	return 0
+}
+
 // A partition of a topic.
 type PartitionInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -566,8 +599,10 @@ type PartitionInfo struct {
 	LogStartOffset *int64 `protobuf:"varint,4,opt,name=log_start_offset,json=logStartOffset,proto3,oneof" json:"log_start_offset,omitempty"`
 	// Offset after the newest committed record. Absent as above.
 	EndOffset *int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
-	// Payload bytes of the log: batches as they were produced. Absent as above.
-	SizeBytes     *int64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3,oneof" json:"size_bytes,omitempty"`
+	// Payload bytes of the log: batches as they were produced, each counted once whichever tier has it. Absent as above.
+	SizeBytes *int64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3,oneof" json:"size_bytes,omitempty"`
+	// Only if the topic is or was tiered. Absent as above.
+	Tier          *PartitionTier `protobuf:"bytes,7,opt,name=tier,proto3" json:"tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -644,6 +679,104 @@ func (x *PartitionInfo) GetSizeBytes() int64 {
 	return 0
 }
 
+func (x *PartitionInfo) GetTier() *PartitionTier {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+// The two tiers of a partition, as its leader has them. Records may be in both.
+type PartitionTier struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The records from this offset on are on the disk. Earlier ones are read from the store.
+	LocalStartOffset int64 `protobuf:"varint,1,opt,name=local_start_offset,json=localStartOffset,proto3" json:"local_start_offset,omitempty"`
+	// The records before this offset are in the store, unless they are deleted.
+	UploadedEndOffset int64 `protobuf:"varint,2,opt,name=uploaded_end_offset,json=uploadedEndOffset,proto3" json:"uploaded_end_offset,omitempty"`
+	// Payload bytes on the disk.
+	LocalBytes int64 `protobuf:"varint,3,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
+	// Payload bytes in the store.
+	UploadedBytes int64 `protobuf:"varint,4,opt,name=uploaded_bytes,json=uploadedBytes,proto3" json:"uploaded_bytes,omitempty"`
+	// Payload bytes that are not uploaded yet. 0 while `tiered` is off.
+	PendingBytes int64 `protobuf:"varint,5,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
+	// How long an upload has been due. 0 while the pending records only wait to fill a segment.
+	UploadLagMs   int64 `protobuf:"varint,6,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionTier) Reset() {
+	*x = PartitionTier{}
+	mi := &file_kelda_v1_topic_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionTier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionTier) ProtoMessage() {}
+
+func (x *PartitionTier) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionTier.ProtoReflect.Descriptor instead.
+func (*PartitionTier) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PartitionTier) GetLocalStartOffset() int64 {
+	if x != nil {
+		return x.LocalStartOffset
+	}
+	return 0
+}
+
+func (x *PartitionTier) GetUploadedEndOffset() int64 {
+	if x != nil {
+		return x.UploadedEndOffset
+	}
+	return 0
+}
+
+func (x *PartitionTier) GetLocalBytes() int64 {
+	if x != nil {
+		return x.LocalBytes
+	}
+	return 0
+}
+
+func (x *PartitionTier) GetUploadedBytes() int64 {
+	if x != nil {
+		return x.UploadedBytes
+	}
+	return 0
+}
+
+func (x *PartitionTier) GetPendingBytes() int64 {
+	if x != nil {
+		return x.PendingBytes
+	}
+	return 0
+}
+
+func (x *PartitionTier) GetUploadLagMs() int64 {
+	if x != nil {
+		return x.UploadLagMs
+	}
+	return 0
+}
+
 // A replica of a partition, as its node and the partition's leader last described it.
 type Replica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -661,7 +794,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[4]
+	mi := &file_kelda_v1_topic_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +806,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[4]
+	mi := &file_kelda_v1_topic_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +819,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Replica) GetNodeId() uint64 {
@@ -736,7 +869,7 @@ type Schema struct {
 
 func (x *Schema) Reset() {
 	*x = Schema{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[5]
+	mi := &file_kelda_v1_topic_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +881,7 @@ func (x *Schema) String() string {
 func (*Schema) ProtoMessage() {}
 
 func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[5]
+	mi := &file_kelda_v1_topic_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +894,7 @@ func (x *Schema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schema.ProtoReflect.Descriptor instead.
 func (*Schema) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Schema) GetDescriptorSet() []byte {
@@ -799,7 +932,7 @@ type SchemaConfig struct {
 
 func (x *SchemaConfig) Reset() {
 	*x = SchemaConfig{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[6]
+	mi := &file_kelda_v1_topic_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +944,7 @@ func (x *SchemaConfig) String() string {
 func (*SchemaConfig) ProtoMessage() {}
 
 func (x *SchemaConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[6]
+	mi := &file_kelda_v1_topic_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +957,7 @@ func (x *SchemaConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaConfig.ProtoReflect.Descriptor instead.
 func (*SchemaConfig) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SchemaConfig) GetValidation() ValidationMode {
@@ -858,7 +991,7 @@ type SchemaSummary struct {
 
 func (x *SchemaSummary) Reset() {
 	*x = SchemaSummary{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[7]
+	mi := &file_kelda_v1_topic_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +1003,7 @@ func (x *SchemaSummary) String() string {
 func (*SchemaSummary) ProtoMessage() {}
 
 func (x *SchemaSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[7]
+	mi := &file_kelda_v1_topic_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +1016,7 @@ func (x *SchemaSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaSummary.ProtoReflect.Descriptor instead.
 func (*SchemaSummary) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SchemaSummary) GetVersion() int32 {
@@ -940,7 +1073,7 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x02 \x01(\x06R\trestoreId\x12&\n" +
 	"\x0fsource_topic_id\x18\x03 \x01(\x04R\rsourceTopicId\x12\"\n" +
-	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xe6\x05\n" +
+	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xab\a\n" +
 	"\vTopicConfig\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12-\n" +
@@ -954,7 +1087,10 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\x10compact_after_ms\x18\n" +
 	" \x01(\x03H\tR\x0ecompactAfterMs\x88\x01\x01\x12/\n" +
 	"\x11compact_within_ms\x18\v \x01(\x03H\n" +
-	"R\x0fcompactWithinMs\x88\x01\x01B\x0f\n" +
+	"R\x0fcompactWithinMs\x88\x01\x01\x12\x1b\n" +
+	"\x06tiered\x18\f \x01(\bH\vR\x06tiered\x88\x01\x01\x121\n" +
+	"\x12local_retention_ms\x18\r \x01(\x03H\fR\x10localRetentionMs\x88\x01\x01\x127\n" +
+	"\x15local_retention_bytes\x18\x0e \x01(\x03H\rR\x13localRetentionBytes\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x13\n" +
 	"\x11_record_bytes_maxB\x12\n" +
@@ -967,7 +1103,10 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"_key_indexB\x19\n" +
 	"\x17_tombstone_retention_msB\x13\n" +
 	"\x11_compact_after_msB\x14\n" +
-	"\x12_compact_within_ms\"\xb6\x02\n" +
+	"\x12_compact_within_msB\t\n" +
+	"\a_tieredB\x15\n" +
+	"\x13_local_retention_msB\x18\n" +
+	"\x16_local_retention_bytes\"\xe3\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12 \n" +
 	"\tleader_id\x18\x02 \x01(\x04H\x00R\bleaderId\x88\x01\x01\x12-\n" +
@@ -976,12 +1115,21 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"end_offset\x18\x05 \x01(\x03H\x02R\tendOffset\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"size_bytes\x18\x06 \x01(\x03H\x03R\tsizeBytes\x88\x01\x01B\f\n" +
+	"size_bytes\x18\x06 \x01(\x03H\x03R\tsizeBytes\x88\x01\x01\x12+\n" +
+	"\x04tier\x18\a \x01(\v2\x17.kelda.v1.PartitionTierR\x04tierB\f\n" +
 	"\n" +
 	"_leader_idB\x13\n" +
 	"\x11_log_start_offsetB\r\n" +
 	"\v_end_offsetB\r\n" +
-	"\v_size_bytes\"\xb9\x01\n" +
+	"\v_size_bytes\"\xfe\x01\n" +
+	"\rPartitionTier\x12,\n" +
+	"\x12local_start_offset\x18\x01 \x01(\x03R\x10localStartOffset\x12.\n" +
+	"\x13uploaded_end_offset\x18\x02 \x01(\x03R\x11uploadedEndOffset\x12\x1f\n" +
+	"\vlocal_bytes\x18\x03 \x01(\x03R\n" +
+	"localBytes\x12%\n" +
+	"\x0euploaded_bytes\x18\x04 \x01(\x03R\ruploadedBytes\x12#\n" +
+	"\rpending_bytes\x18\x05 \x01(\x03R\fpendingBytes\x12\"\n" +
+	"\rupload_lag_ms\x18\x06 \x01(\x03R\vuploadLagMs\"\xb9\x01\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.kelda.v1.ReplicaStateR\x05state\x12&\n" +
@@ -1038,7 +1186,7 @@ func file_kelda_v1_topic_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_topic_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_kelda_v1_topic_proto_goTypes = []any{
 	(RestoreState)(0),             // 0: kelda.v1.RestoreState
 	(ReplicaState)(0),             // 1: kelda.v1.ReplicaState
@@ -1047,28 +1195,30 @@ var file_kelda_v1_topic_proto_goTypes = []any{
 	(*TopicRestore)(nil),          // 4: kelda.v1.TopicRestore
 	(*TopicConfig)(nil),           // 5: kelda.v1.TopicConfig
 	(*PartitionInfo)(nil),         // 6: kelda.v1.PartitionInfo
-	(*Replica)(nil),               // 7: kelda.v1.Replica
-	(*Schema)(nil),                // 8: kelda.v1.Schema
-	(*SchemaConfig)(nil),          // 9: kelda.v1.SchemaConfig
-	(*SchemaSummary)(nil),         // 10: kelda.v1.SchemaSummary
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*PartitionTier)(nil),         // 7: kelda.v1.PartitionTier
+	(*Replica)(nil),               // 8: kelda.v1.Replica
+	(*Schema)(nil),                // 9: kelda.v1.Schema
+	(*SchemaConfig)(nil),          // 10: kelda.v1.SchemaConfig
+	(*SchemaSummary)(nil),         // 11: kelda.v1.SchemaSummary
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
 }
 var file_kelda_v1_topic_proto_depIdxs = []int32{
 	5,  // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
-	11, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
+	12, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
 	6,  // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
 	4,  // 3: kelda.v1.Topic.restore:type_name -> kelda.v1.TopicRestore
-	10, // 4: kelda.v1.Topic.schema:type_name -> kelda.v1.SchemaSummary
+	11, // 4: kelda.v1.Topic.schema:type_name -> kelda.v1.SchemaSummary
 	0,  // 5: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
-	7,  // 6: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
-	1,  // 7: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
-	2,  // 8: kelda.v1.SchemaConfig.validation:type_name -> kelda.v1.ValidationMode
-	2,  // 9: kelda.v1.SchemaSummary.validation:type_name -> kelda.v1.ValidationMode
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 6: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
+	7,  // 7: kelda.v1.PartitionInfo.tier:type_name -> kelda.v1.PartitionTier
+	1,  // 8: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
+	2,  // 9: kelda.v1.SchemaConfig.validation:type_name -> kelda.v1.ValidationMode
+	2,  // 10: kelda.v1.SchemaSummary.validation:type_name -> kelda.v1.ValidationMode
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_proto_init() }
@@ -1078,15 +1228,15 @@ func file_kelda_v1_topic_proto_init() {
 	}
 	file_kelda_v1_topic_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[3].OneofWrappers = []any{}
-	file_kelda_v1_topic_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kelda_v1_topic_proto_msgTypes[6].OneofWrappers = []any{}
+	file_kelda_v1_topic_proto_msgTypes[5].OneofWrappers = []any{}
+	file_kelda_v1_topic_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_topic_proto_rawDesc), len(file_kelda_v1_topic_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

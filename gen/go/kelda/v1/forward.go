@@ -216,6 +216,28 @@ type BackupService_ExportGroupServer = stubs.BackupService_ExportGroupServer
 
 var BackupService_ServiceDesc = stubs.BackupService_ServiceDesc
 
+type TierState = stubs.TierState
+
+const TierState_TIER_STATE_UNSPECIFIED = stubs.TierState_TIER_STATE_UNSPECIFIED
+
+const TierState_TIER_STATE_OK = stubs.TierState_TIER_STATE_OK
+
+const TierState_TIER_STATE_WAITING = stubs.TierState_TIER_STATE_WAITING
+
+const TierState_TIER_STATE_FAILING = stubs.TierState_TIER_STATE_FAILING
+
+const TierState_TIER_STATE_MISSING = stubs.TierState_TIER_STATE_MISSING
+
+const TierState_TIER_STATE_OTHER_STORE = stubs.TierState_TIER_STATE_OTHER_STORE
+
+const TierState_TIER_STATE_SHARED_WITH_BACKUPS = stubs.TierState_TIER_STATE_SHARED_WITH_BACKUPS
+
+const TierState_TIER_STATE_COPY = stubs.TierState_TIER_STATE_COPY
+
+var TierState_name = stubs.TierState_name
+
+var TierState_value = stubs.TierState_value
+
 type AssignmentReason = stubs.AssignmentReason
 
 const AssignmentReason_ASSIGNMENT_REASON_UNSPECIFIED = stubs.AssignmentReason_ASSIGNMENT_REASON_UNSPECIFIED
@@ -241,6 +263,8 @@ var AssignmentReason_value = stubs.AssignmentReason_value
 type GetStatusRequest = stubs.GetStatusRequest
 
 type GetStatusResponse = stubs.GetStatusResponse
+
+type TierStatus = stubs.TierStatus
 
 type StorageStatus = stubs.StorageStatus
 
@@ -689,6 +713,10 @@ const ErrorReason_ERROR_REASON_UNKNOWN_TRANSACTION = stubs.ErrorReason_ERROR_REA
 const ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE = stubs.ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE
 
 const ErrorReason_ERROR_REASON_DUPLICATE_JOB = stubs.ErrorReason_ERROR_REASON_DUPLICATE_JOB
+
+const ErrorReason_ERROR_REASON_TIER_UNAVAILABLE = stubs.ErrorReason_ERROR_REASON_TIER_UNAVAILABLE
+
+const ErrorReason_ERROR_REASON_TIER_DISABLED = stubs.ErrorReason_ERROR_REASON_TIER_DISABLED
 
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
@@ -1436,6 +1464,8 @@ type GetTopicStatsResponse = stubs.GetTopicStatsResponse
 
 type TopicStats = stubs.TopicStats
 
+type TopicTier = stubs.TopicTier
+
 type TopicSample = stubs.TopicSample
 
 type GroupLag = stubs.GroupLag
@@ -1703,6 +1733,8 @@ type TopicRestore = stubs.TopicRestore
 type TopicConfig = stubs.TopicConfig
 
 type PartitionInfo = stubs.PartitionInfo
+
+type PartitionTier = stubs.PartitionTier
 
 type Replica = stubs.Replica
 

@@ -82,6 +82,8 @@ __all__ = [
     "SessionNotOwnedError",
     "SlowReaderError",
     "StaleEpochError",
+    "TierDisabledError",
+    "TierUnavailableError",
     "TlsRequiredError",
     "TooFewNodesLeftError",
     "TooManyAuthFailuresError",
@@ -1549,6 +1551,37 @@ class DuplicateJobError(KeldaError):
 
     reason = "DUPLICATE_JOB"
     code = StatusCode.ALREADY_EXISTS
+    retryable = False
+
+
+class TierUnavailableError(KeldaError):
+    """TIER_UNAVAILABLE.
+
+    The records are in the store of tiered topics, and the partition's leader cannot read from it now.
+    They are not lost.
+
+    Advice: retry; kelda doctor shows an operator the cause.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "TIER_UNAVAILABLE"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class TierDisabledError(KeldaError):
+    """TIER_DISABLED.
+
+    A topic cannot become tiered, because a node has no --tier.
+
+    Advice: start every node with the same --tier.
+
+    Metadata: `node_ids`.
+    """
+
+    reason = "TIER_DISABLED"
+    code = StatusCode.FAILED_PRECONDITION
     retryable = False
 
 

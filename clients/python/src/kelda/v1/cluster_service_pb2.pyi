@@ -23,6 +23,50 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _TierState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _TierStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TierState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    TIER_STATE_UNSPECIFIED: _TierState.ValueType  # 0
+    """Not known to this client."""
+    TIER_STATE_OK: _TierState.ValueType  # 1
+    """It can write, read, list and delete there."""
+    TIER_STATE_WAITING: _TierState.ValueType  # 2
+    """Its first check has not ended, or not all nodes are upgraded."""
+    TIER_STATE_FAILING: _TierState.ValueType  # 3
+    """A request has failed."""
+    TIER_STATE_MISSING: _TierState.ValueType  # 4
+    """It has no --tier, although a topic is or was tiered."""
+    TIER_STATE_OTHER_STORE: _TierState.ValueType  # 5
+    """Its --tier is not the store of the cluster."""
+    TIER_STATE_SHARED_WITH_BACKUPS: _TierState.ValueType  # 6
+    """The location has backups, so the node does not use it."""
+    TIER_STATE_COPY: _TierState.ValueType  # 7
+    """The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing."""
+
+class TierState(_TierState, metaclass=_TierStateEnumTypeWrapper):
+    """Whether a node can use the store of tiered topics."""
+
+TIER_STATE_UNSPECIFIED: TierState.ValueType  # 0
+"""Not known to this client."""
+TIER_STATE_OK: TierState.ValueType  # 1
+"""It can write, read, list and delete there."""
+TIER_STATE_WAITING: TierState.ValueType  # 2
+"""Its first check has not ended, or not all nodes are upgraded."""
+TIER_STATE_FAILING: TierState.ValueType  # 3
+"""A request has failed."""
+TIER_STATE_MISSING: TierState.ValueType  # 4
+"""It has no --tier, although a topic is or was tiered."""
+TIER_STATE_OTHER_STORE: TierState.ValueType  # 5
+"""Its --tier is not the store of the cluster."""
+TIER_STATE_SHARED_WITH_BACKUPS: TierState.ValueType  # 6
+"""The location has backups, so the node does not use it."""
+TIER_STATE_COPY: TierState.ValueType  # 7
+"""The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing."""
+Global___TierState: _TypeAlias = TierState  # noqa: Y015
+
 class _AssignmentReason:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -102,6 +146,7 @@ class GetStatusResponse(_message.Message):
     LIMITS_FIELD_NUMBER: _builtins.int
     START_TIME_FIELD_NUMBER: _builtins.int
     CLUSTER_DIGEST_FIELD_NUMBER: _builtins.int
+    TIER_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster, chosen when it was created. Absent if the node has a --cluster-port and no --gossip-key-file: then
     nodes recognise each other by this id, and keep it secret.
@@ -138,6 +183,10 @@ class GetStatusResponse(_message.Message):
     def start_time(self) -> _timestamp_pb2.Timestamp:
         """When the answering node was started."""
 
+    @_builtins.property
+    def tier(self) -> Global___TierStatus:
+        """Absent: the node has no --tier and needs none, or the caller may not describe the cluster."""
+
     def __init__(
         self,
         *,
@@ -153,10 +202,11 @@ class GetStatusResponse(_message.Message):
         limits: _limits_pb2.Limits | None = ...,
         start_time: _timestamp_pb2.Timestamp | None = ...,
         cluster_digest: _builtins.str | None = ...,
+        tier: Global___TierStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "limits", b"limits", "node", b"node", "start_time", b"start_time", "storage", b"storage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "limits", b"limits", "node", b"node", "start_time", b"start_time", "storage", b"storage", "tier", b"tier"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "leaderless_partition_count", b"leaderless_partition_count", "limits", b"limits", "node", b"node", "node_count", b"node_count", "partition_count", b"partition_count", "ready", b"ready", "start_time", b"start_time", "storage", b"storage", "topic_count", b"topic_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id", "_cluster_digest", b"_cluster_digest", "_cluster_id", b"_cluster_id", "catalog_leader_id", b"catalog_leader_id", "cluster_digest", b"cluster_digest", "cluster_id", b"cluster_id", "leaderless_partition_count", b"leaderless_partition_count", "limits", b"limits", "node", b"node", "node_count", b"node_count", "partition_count", b"partition_count", "ready", b"ready", "start_time", b"start_time", "storage", b"storage", "tier", b"tier", "topic_count", b"topic_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__catalog_leader_id: _TypeAlias = _typing.Literal["catalog_leader_id"]  # noqa: Y015
     _WhichOneofArgType__catalog_leader_id: _TypeAlias = _typing.Literal["_catalog_leader_id", b"_catalog_leader_id"]  # noqa: Y015
@@ -172,6 +222,48 @@ class GetStatusResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__cluster_id) -> _WhichOneofReturnType__cluster_id | None: ...
 
 Global___GetStatusResponse: _TypeAlias = GetStatusResponse  # noqa: Y015
+
+@_typing.final
+class TierStatus(_message.Message):
+    """A node's view of the store of tiered topics. An idle node sends no requests there, so it may be old."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    LOCATION_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    CHECK_TIME_MS_FIELD_NUMBER: _builtins.int
+    UPLOAD_LAG_MS_FIELD_NUMBER: _builtins.int
+    UPLOAD_ERROR_FIELD_NUMBER: _builtins.int
+    state: Global___TierState.ValueType
+    """Result of the last check."""
+    location: _builtins.str
+    """Its --tier."""
+    problem: _builtins.str
+    """The fault and its remedy, for people. Empty with TIER_STATE_OK."""
+    check_time_ms: _builtins.int
+    """Time of the last check, in milliseconds since the Unix epoch. 0: there was none."""
+    upload_lag_ms: _builtins.int
+    """The longest PartitionTier.upload_lag_ms of the partitions that it leads."""
+    upload_error: _builtins.str
+    """Why a replica of this node cannot upload its records, or free their space. Empty: none has failed."""
+    def __init__(
+        self,
+        *,
+        state: Global___TierState.ValueType = ...,
+        location: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        check_time_ms: _builtins.int = ...,
+        upload_lag_ms: _builtins.int = ...,
+        upload_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_time_ms", b"check_time_ms", "location", b"location", "problem", b"problem", "state", b"state", "upload_error", b"upload_error", "upload_lag_ms", b"upload_lag_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TierStatus: _TypeAlias = TierStatus  # noqa: Y015
 
 @_typing.final
 class StorageStatus(_message.Message):

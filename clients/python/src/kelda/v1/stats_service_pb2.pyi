@@ -67,16 +67,20 @@ class GetClusterStatsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     WITH_HISTORY_FIELD_NUMBER: _builtins.int
+    CHECK_TIER_FIELD_NUMBER: _builtins.int
     with_history: _builtins.bool
     """Whether to return `history`."""
+    check_tier: _builtins.bool
+    """Let each node test its --tier first, at most four times a second. The call may take 2 s longer."""
     def __init__(
         self,
         *,
         with_history: _builtins.bool = ...,
+        check_tier: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_history", b"with_history"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_tier", b"check_tier", "with_history", b"with_history"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -230,6 +234,7 @@ class NodeStats(_message.Message):
     PRODUCE_LATENCY_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
     CLUSTER_KEY_FINGERPRINTS_FIELD_NUMBER: _builtins.int
+    TIER_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Node."""
     start_time_ms: _builtins.int
@@ -258,6 +263,10 @@ class NodeStats(_message.Message):
         node runs release 0.3.
         """
 
+    @_builtins.property
+    def tier(self) -> _cluster_service_pb2.TierStatus:
+        """As in GetStatusResponse."""
+
     def __init__(
         self,
         *,
@@ -271,10 +280,11 @@ class NodeStats(_message.Message):
         produce_latency: _abc.Iterable[Global___LatencyBucket] | None = ...,
         storage: _cluster_service_pb2.StorageStatus | None = ...,
         cluster_key_fingerprints: _abc.Iterable[_builtins.str] | None = ...,
+        tier: _cluster_service_pb2.TierStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage", "tier", b"tier"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_key_fingerprints", b"cluster_key_fingerprints", "consumed_bytes", b"consumed_bytes", "consumed_records", b"consumed_records", "node_id", b"node_id", "produce_latency", b"produce_latency", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "start_time_ms", b"start_time_ms", "storage", b"storage", "uptime_ms", b"uptime_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_key_fingerprints", b"cluster_key_fingerprints", "consumed_bytes", b"consumed_bytes", "consumed_records", b"consumed_records", "node_id", b"node_id", "produce_latency", b"produce_latency", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "start_time_ms", b"start_time_ms", "storage", b"storage", "tier", b"tier", "uptime_ms", b"uptime_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -380,6 +390,7 @@ class TopicStats(_message.Message):
     GROUP_COUNT_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
+    TIER_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name."""
     topic_id: _builtins.int
@@ -404,6 +415,10 @@ class TopicStats(_message.Message):
     def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicSample]:
         """With with_history: the last minutes."""
 
+    @_builtins.property
+    def tier(self) -> Global___TopicTier:
+        """Only if it is or was tiered."""
+
     def __init__(
         self,
         *,
@@ -417,14 +432,49 @@ class TopicStats(_message.Message):
         group_count: _builtins.int = ...,
         groups: _abc.Iterable[Global___GroupLag] | None = ...,
         history: _abc.Iterable[Global___TopicSample] | None = ...,
+        tier: Global___TopicTier | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tier", b"tier"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_count", b"group_count", "groups", b"groups", "history", b"history", "missing_partition_count", b"missing_partition_count", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "records", b"records", "size_bytes", b"size_bytes", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_count", b"group_count", "groups", b"groups", "history", b"history", "missing_partition_count", b"missing_partition_count", "produced_bytes", b"produced_bytes", "produced_records", b"produced_records", "records", b"records", "size_bytes", b"size_bytes", "tier", b"tier", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TopicStats: _TypeAlias = TopicStats  # noqa: Y015
+
+@_typing.final
+class TopicTier(_message.Message):
+    """The two tiers of a topic."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LOCAL_BYTES_FIELD_NUMBER: _builtins.int
+    UPLOADED_BYTES_FIELD_NUMBER: _builtins.int
+    PENDING_BYTES_FIELD_NUMBER: _builtins.int
+    UPLOAD_LAG_MS_FIELD_NUMBER: _builtins.int
+    local_bytes: _builtins.int
+    """Sum of PartitionTier.local_bytes."""
+    uploaded_bytes: _builtins.int
+    """Sum of PartitionTier.uploaded_bytes."""
+    pending_bytes: _builtins.int
+    """Sum of PartitionTier.pending_bytes."""
+    upload_lag_ms: _builtins.int
+    """The longest PartitionTier.upload_lag_ms."""
+    def __init__(
+        self,
+        *,
+        local_bytes: _builtins.int = ...,
+        uploaded_bytes: _builtins.int = ...,
+        pending_bytes: _builtins.int = ...,
+        upload_lag_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_bytes", b"local_bytes", "pending_bytes", b"pending_bytes", "upload_lag_ms", b"upload_lag_ms", "uploaded_bytes", b"uploaded_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicTier: _TypeAlias = TopicTier  # noqa: Y015
 
 @_typing.final
 class TopicSample(_message.Message):

@@ -236,6 +236,9 @@ class TopicConfig(_message.Message):
     TOMBSTONE_RETENTION_MS_FIELD_NUMBER: _builtins.int
     COMPACT_AFTER_MS_FIELD_NUMBER: _builtins.int
     COMPACT_WITHIN_MS_FIELD_NUMBER: _builtins.int
+    TIERED_FIELD_NUMBER: _builtins.int
+    LOCAL_RETENTION_MS_FIELD_NUMBER: _builtins.int
+    LOCAL_RETENTION_BYTES_FIELD_NUMBER: _builtins.int
     retention_ms: _builtins.int
     """Records older than this may be deleted. Default 604,800,000 (7 days); -1: never. With `compact` or key_index the default
     is -1, and an update that turns both off keeps that value.
@@ -282,6 +285,21 @@ class TopicConfig(_message.Message):
     earlier when the partition has doubled. Tombstones wait so much longer for a consumer group in mode LOG. At least 1.
     Default 604,800,000 (7 days).
     """
+    tiered: _builtins.bool
+    """Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
+    retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
+
+    It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
+    that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+    """
+    local_retention_ms: _builtins.int
+    """With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or
+    the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).
+    """
+    local_retention_bytes: _builtins.int
+    """With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
+    Default -1: no limit.
+    """
     def __init__(
         self,
         *,
@@ -296,10 +314,13 @@ class TopicConfig(_message.Message):
         tombstone_retention_ms: _builtins.int | None = ...,
         compact_after_ms: _builtins.int | None = ...,
         compact_within_ms: _builtins.int | None = ...,
+        tiered: _builtins.bool | None = ...,
+        local_retention_ms: _builtins.int | None = ...,
+        local_retention_bytes: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_local_retention_bytes", b"_local_retention_bytes", "_local_retention_ms", b"_local_retention_ms", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tiered", b"_tiered", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "local_retention_bytes", b"local_retention_bytes", "local_retention_ms", b"local_retention_ms", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tiered", b"tiered", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_compact", b"_compact", "_compact_after_ms", b"_compact_after_ms", "_compact_within_ms", b"_compact_within_ms", "_idempotency_window_ms", b"_idempotency_window_ms", "_keep_until_settled", b"_keep_until_settled", "_key_index", b"_key_index", "_local_retention_bytes", b"_local_retention_bytes", "_local_retention_ms", b"_local_retention_ms", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "_tiered", b"_tiered", "_tombstone_retention_ms", b"_tombstone_retention_ms", "batch_bytes_max", b"batch_bytes_max", "compact", b"compact", "compact_after_ms", b"compact_after_ms", "compact_within_ms", b"compact_within_ms", "idempotency_window_ms", b"idempotency_window_ms", "keep_until_settled", b"keep_until_settled", "key_index", b"key_index", "local_retention_bytes", b"local_retention_bytes", "local_retention_ms", b"local_retention_ms", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "tiered", b"tiered", "tombstone_retention_ms", b"tombstone_retention_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__batch_bytes_max: _TypeAlias = _typing.Literal["batch_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__batch_bytes_max: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max"]  # noqa: Y015
@@ -315,12 +336,18 @@ class TopicConfig(_message.Message):
     _WhichOneofArgType__keep_until_settled: _TypeAlias = _typing.Literal["_keep_until_settled", b"_keep_until_settled"]  # noqa: Y015
     _WhichOneofReturnType__key_index: _TypeAlias = _typing.Literal["key_index"]  # noqa: Y015
     _WhichOneofArgType__key_index: _TypeAlias = _typing.Literal["_key_index", b"_key_index"]  # noqa: Y015
+    _WhichOneofReturnType__local_retention_bytes: _TypeAlias = _typing.Literal["local_retention_bytes"]  # noqa: Y015
+    _WhichOneofArgType__local_retention_bytes: _TypeAlias = _typing.Literal["_local_retention_bytes", b"_local_retention_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__local_retention_ms: _TypeAlias = _typing.Literal["local_retention_ms"]  # noqa: Y015
+    _WhichOneofArgType__local_retention_ms: _TypeAlias = _typing.Literal["_local_retention_ms", b"_local_retention_ms"]  # noqa: Y015
     _WhichOneofReturnType__record_bytes_max: _TypeAlias = _typing.Literal["record_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__record_bytes_max: _TypeAlias = _typing.Literal["_record_bytes_max", b"_record_bytes_max"]  # noqa: Y015
     _WhichOneofReturnType__retention_bytes: _TypeAlias = _typing.Literal["retention_bytes"]  # noqa: Y015
     _WhichOneofArgType__retention_bytes: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes"]  # noqa: Y015
     _WhichOneofReturnType__retention_ms: _TypeAlias = _typing.Literal["retention_ms"]  # noqa: Y015
     _WhichOneofArgType__retention_ms: _TypeAlias = _typing.Literal["_retention_ms", b"_retention_ms"]  # noqa: Y015
+    _WhichOneofReturnType__tiered: _TypeAlias = _typing.Literal["tiered"]  # noqa: Y015
+    _WhichOneofArgType__tiered: _TypeAlias = _typing.Literal["_tiered", b"_tiered"]  # noqa: Y015
     _WhichOneofReturnType__tombstone_retention_ms: _TypeAlias = _typing.Literal["tombstone_retention_ms"]  # noqa: Y015
     _WhichOneofArgType__tombstone_retention_ms: _TypeAlias = _typing.Literal["_tombstone_retention_ms", b"_tombstone_retention_ms"]  # noqa: Y015
     @_typing.overload
@@ -338,11 +365,17 @@ class TopicConfig(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__key_index) -> _WhichOneofReturnType__key_index | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__local_retention_bytes) -> _WhichOneofReturnType__local_retention_bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__local_retention_ms) -> _WhichOneofReturnType__local_retention_ms | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__record_bytes_max) -> _WhichOneofReturnType__record_bytes_max | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retention_bytes) -> _WhichOneofReturnType__retention_bytes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retention_ms) -> _WhichOneofReturnType__retention_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tiered) -> _WhichOneofReturnType__tiered | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__tombstone_retention_ms) -> _WhichOneofReturnType__tombstone_retention_ms | None: ...
 
@@ -360,6 +393,7 @@ class PartitionInfo(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    TIER_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     leader_id: _builtins.int
@@ -369,10 +403,14 @@ class PartitionInfo(_message.Message):
     end_offset: _builtins.int
     """Offset after the newest committed record. Absent as above."""
     size_bytes: _builtins.int
-    """Payload bytes of the log: batches as they were produced. Absent as above."""
+    """Payload bytes of the log: batches as they were produced, each counted once whichever tier has it. Absent as above."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___Replica]:
         """Its replicas."""
+
+    @_builtins.property
+    def tier(self) -> Global___PartitionTier:
+        """Only if the topic is or was tiered. Absent as above."""
 
     def __init__(
         self,
@@ -383,10 +421,11 @@ class PartitionInfo(_message.Message):
         log_start_offset: _builtins.int | None = ...,
         end_offset: _builtins.int | None = ...,
         size_bytes: _builtins.int | None = ...,
+        tier: Global___PartitionTier | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_leader_id", b"_leader_id", "_log_start_offset", b"_log_start_offset", "_size_bytes", b"_size_bytes", "end_offset", b"end_offset", "leader_id", b"leader_id", "log_start_offset", b"log_start_offset", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_leader_id", b"_leader_id", "_log_start_offset", b"_log_start_offset", "_size_bytes", b"_size_bytes", "end_offset", b"end_offset", "leader_id", b"leader_id", "log_start_offset", b"log_start_offset", "size_bytes", b"size_bytes", "tier", b"tier"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_leader_id", b"_leader_id", "_log_start_offset", b"_log_start_offset", "_size_bytes", b"_size_bytes", "end_offset", b"end_offset", "leader_id", b"leader_id", "log_start_offset", b"log_start_offset", "partition", b"partition", "replicas", b"replicas", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_leader_id", b"_leader_id", "_log_start_offset", b"_log_start_offset", "_size_bytes", b"_size_bytes", "end_offset", b"end_offset", "leader_id", b"leader_id", "log_start_offset", b"log_start_offset", "partition", b"partition", "replicas", b"replicas", "size_bytes", b"size_bytes", "tier", b"tier"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
@@ -406,6 +445,48 @@ class PartitionInfo(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__size_bytes) -> _WhichOneofReturnType__size_bytes | None: ...
 
 Global___PartitionInfo: _TypeAlias = PartitionInfo  # noqa: Y015
+
+@_typing.final
+class PartitionTier(_message.Message):
+    """The two tiers of a partition, as its leader has them. Records may be in both."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LOCAL_START_OFFSET_FIELD_NUMBER: _builtins.int
+    UPLOADED_END_OFFSET_FIELD_NUMBER: _builtins.int
+    LOCAL_BYTES_FIELD_NUMBER: _builtins.int
+    UPLOADED_BYTES_FIELD_NUMBER: _builtins.int
+    PENDING_BYTES_FIELD_NUMBER: _builtins.int
+    UPLOAD_LAG_MS_FIELD_NUMBER: _builtins.int
+    local_start_offset: _builtins.int
+    """The records from this offset on are on the disk. Earlier ones are read from the store."""
+    uploaded_end_offset: _builtins.int
+    """The records before this offset are in the store, unless they are deleted."""
+    local_bytes: _builtins.int
+    """Payload bytes on the disk."""
+    uploaded_bytes: _builtins.int
+    """Payload bytes in the store."""
+    pending_bytes: _builtins.int
+    """Payload bytes that are not uploaded yet. 0 while `tiered` is off."""
+    upload_lag_ms: _builtins.int
+    """How long an upload has been due. 0 while the pending records only wait to fill a segment."""
+    def __init__(
+        self,
+        *,
+        local_start_offset: _builtins.int = ...,
+        uploaded_end_offset: _builtins.int = ...,
+        local_bytes: _builtins.int = ...,
+        uploaded_bytes: _builtins.int = ...,
+        pending_bytes: _builtins.int = ...,
+        upload_lag_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_bytes", b"local_bytes", "local_start_offset", b"local_start_offset", "pending_bytes", b"pending_bytes", "upload_lag_ms", b"upload_lag_ms", "uploaded_bytes", b"uploaded_bytes", "uploaded_end_offset", b"uploaded_end_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PartitionTier: _TypeAlias = PartitionTier  # noqa: Y015
 
 @_typing.final
 class Replica(_message.Message):

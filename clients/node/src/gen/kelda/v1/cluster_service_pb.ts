@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/cluster_service.proto.
  */
 export const file_kelda_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3QisAMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIbCg5jbHVzdGVyX2RpZ2VzdBgMIAEoCUgCiAEBQg0KC19jbHVzdGVyX2lkQhQKEl9jYXRhbG9nX2xlYWRlcl9pZEIRCg9fY2x1c3Rlcl9kaWdlc3QiigEKDVN0b3JhZ2VTdGF0dXMSEgoKdXNlZF9ieXRlcxgBIAEoAxIXCgpmcmVlX2J5dGVzGAIgASgDSACIAQESEwoLZmxvb3JfYnl0ZXMYAyABKAMSEAoId3JpdGFibGUYBCABKAgSFgoOcmV1c2FibGVfYnl0ZXMYBSABKANCDQoLX2ZyZWVfYnl0ZXMiEgoQTGlzdE5vZGVzUmVxdWVzdCIyChFMaXN0Tm9kZXNSZXNwb25zZRIdCgVub2RlcxgBIAMoCzIOLmtlbGRhLnYxLk5vZGUi1wIKBE5vZGUSCgoCaWQYASABKAQSDAoEbmFtZRgCIAEoCRIPCgdhZGRyZXNzGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSEQoEcmFjaxgFIAEoCUgAiAEBEhkKDHBlZXJfYWRkcmVzcxgGIAEoCUgBiAEBEhAKCGRyYWluaW5nGAcgASgIEg0KBWFsaXZlGAggASgIEhUKDXJlcGxpY2FfY291bnQYCSABKAUSFAoMbGVhZGVyX2NvdW50GAogASgFEhIKCmxhY2tzX3Jvb20YCyABKAgSDQoFcmVhZHkYDCABKAgSFQoNY2F0YWxvZ192b3RlchgNIAEoCBIVCg1sZWFkc19jYXRhbG9nGA4gASgIEhoKDWthZmthX2FkZHJlc3MYDyABKAlIAogBAUIHCgVfcmFja0IPCg1fcGVlcl9hZGRyZXNzQhAKDl9rYWZrYV9hZGRyZXNzIi0KGEdldEFzc2lnbm1lbnRQbGFuUmVxdWVzdBIRCgltb3Zlc19tYXgYASABKAUiZAoZR2V0QXNzaWdubWVudFBsYW5SZXNwb25zZRInCgVtb3ZlcxgBIAMoCzIYLmtlbGRhLnYxLkFzc2lnbm1lbnRNb3ZlEh4KFm1vdmluZ19wYXJ0aXRpb25fY291bnQYAiABKAUi/gEKDkFzc2lnbm1lbnRNb3ZlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIXCg9vbGRfcmVwbGljYV9pZHMYAyADKAQSFwoPbmV3X3JlcGxpY2FfaWRzGAQgAygEEhoKDW9sZF9sZWFkZXJfaWQYBSABKARIAIgBARIaCg1uZXdfbGVhZGVyX2lkGAYgASgESAGIAQESKgoGcmVhc29uGAcgASgOMhoua2VsZGEudjEuQXNzaWdubWVudFJlYXNvbhIQCgh0b3BpY19pZBgIIAEoBEIQCg5fb2xkX2xlYWRlcl9pZEIQCg5fbmV3X2xlYWRlcl9pZCISChBSZWJhbGFuY2VSZXF1ZXN0IlwKEVJlYmFsYW5jZVJlc3BvbnNlEicKBW1vdmVzGAEgAygLMhgua2VsZGEudjEuQXNzaWdubWVudE1vdmUSHgoWbW92aW5nX3BhcnRpdGlvbl9jb3VudBgCIAEoBSIxChBEcmFpbk5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSDAoEdW5kbxgCIAEoCCIxChFEcmFpbk5vZGVSZXNwb25zZRIcCgRub2RlGAEgASgLMg4ua2VsZGEudjEuTm9kZSIzChFSZW1vdmVOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEg0KBWZvcmNlGAIgASgIIjwKElJlbW92ZU5vZGVSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgIEhUKDXJlcGxpY2FfY291bnQYAiABKAUicgoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDwoHbm9kZV9pZBgDIAEoBBIVCgh0b3BpY19pZBgEIAEoBEgAiAEBQgsKCV90b3BpY19pZCIcChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZSJzChlMaXN0TG9zdFBhcnRpdGlvbnNSZXF1ZXN0EhIKBXRvcGljGAEgASgJSACIAQESFgoJcGFydGl0aW9uGAIgASgFSAGIAQESEgoKcGFnZV90b2tlbhgDIAEoCUIICgZfdG9waWNCDAoKX3BhcnRpdGlvbiJiChpMaXN0TG9zdFBhcnRpdGlvbnNSZXNwb25zZRIrCgpwYXJ0aXRpb25zGAEgAygLMhcua2VsZGEudjEuTG9zdFBhcnRpdGlvbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiiAIKDUxvc3RQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJcGFydGl0aW9uGAMgASgFEhUKDWxvc3Rfbm9kZV9pZHMYBCADKAQSGAoLc3Vydml2b3JfaWQYBSABKARIAIgBARIcCg9rZXB0X2VuZF9vZmZzZXQYBiABKANIAYgBARIgChNrZXB0X2FwcGVuZF90aW1lX21zGAcgASgDSAKIAQESFgoOcmVjb3ZlcnlfY291bnQYCCABKA1CDgoMX3N1cnZpdm9yX2lkQhIKEF9rZXB0X2VuZF9vZmZzZXRCFgoUX2tlcHRfYXBwZW5kX3RpbWVfbXMijwEKF1JlY292ZXJQYXJ0aXRpb25SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIYCgtzdXJ2aXZvcl9pZBgEIAEoBEgAiAEBEhYKDnJlY292ZXJ5X2NvdW50GAUgASgNQg4KDF9zdXJ2aXZvcl9pZCIaChhSZWNvdmVyUGFydGl0aW9uUmVzcG9uc2UiSQoTV2F0Y2hDbHVzdGVyUmVxdWVzdBIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYASABKAUSEwoLb25seV91bndlbGwYAiABKAgipQEKFFdhdGNoQ2x1c3RlclJlc3BvbnNlEigKBXN0YXRlGAEgASgLMhcua2VsZGEudjEuQ2x1c3RlclVwZGF0ZUgAEikKBmNoYW5nZRgCIAEoCzIXLmtlbGRhLnYxLkNsdXN0ZXJVcGRhdGVIABIvCgloZWFydGJlYXQYAyABKAsyGi5rZWxkYS52MS5DbHVzdGVySGVhcnRiZWF0SABCBwoFZXZlbnQiwgEKDUNsdXN0ZXJVcGRhdGUSHQoFbm9kZXMYASADKAsyDi5rZWxkYS52MS5Ob2RlEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAQSHwoGdG9waWNzGAMgAygLMg8ua2VsZGEudjEuVG9waWMSFgoOcmVtb3ZlZF90b3BpY3MYBCADKAkSMQoKcGFydGl0aW9ucxgFIAMoCzIdLmtlbGRhLnYxLlBhcnRpdGlvbkFzc2lnbm1lbnQSDAoEbW9yZRgGIAEoCCKBAgoTUGFydGl0aW9uQXNzaWdubWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoJbGVhZGVyX2lkGAMgASgESACIAQESEwoLcmVwbGljYV9pZHMYBCADKAQSDwoHc2V0dGxlZBgFIAEoCBIhCgZ1bndlbGwYBiADKAsyES5rZWxkYS52MS5SZXBsaWNhEhAKCHRvcGljX2lkGAcgASgEEhYKDmxlYWRlcl91bmtub3duGAggASgIEi8KDnJldGVudGlvbl9ob2xkGAkgASgLMhcua2VsZGEudjEuUmV0ZW50aW9uSG9sZEIMCgpfbGVhZGVyX2lkIi8KDVJldGVudGlvbkhvbGQSDQoFZ3JvdXAYASABKAkSDwoHd2FpdGluZxgCIAEoCCIrChBDbHVzdGVySGVhcnRiZWF0EhcKD2NhdGFsb2dfdmVyc2lvbhgBIAEoBCIxCg9TZXRRdW90YVJlcXVlc3QSHgoFcXVvdGEYASABKAsyDy5rZWxkYS52MS5RdW90YSISChBTZXRRdW90YVJlc3BvbnNlIjUKEkRlbGV0ZVF1b3RhUmVxdWVzdBIfCgNrZXkYASABKAsyEi5rZWxkYS52MS5RdW90YUtleSIVChNEZWxldGVRdW90YVJlc3BvbnNlIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjkKEkxpc3RRdW90YXNSZXNwb25zZRIjCgZxdW90YXMYASADKAsyEy5rZWxkYS52MS5RdW90YUluZm8qyQIKEEFzc2lnbm1lbnRSZWFzb24SIQodQVNTSUdOTUVOVF9SRUFTT05fVU5TUEVDSUZJRUQQABIiCh5BU1NJR05NRU5UX1JFQVNPTl9OT0RFX1JFTU9WRUQQARIjCh9BU1NJR05NRU5UX1JFQVNPTl9OT0RFX0RSQUlOSU5HEAISKAokQVNTSUdOTUVOVF9SRUFTT05fUkVQTElDQVRJT05fRkFDVE9SEAMSIwofQVNTSUdOTUVOVF9SRUFTT05fUkFDS19SRVBFQVRFRBAEEikKJUFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FTX1VOQkFMQU5DRUQQBRIlCiFBU1NJR05NRU5UX1JFQVNPTl9MT0FEX1VOQkFMQU5DRUQQBhIoCiRBU1NJR05NRU5UX1JFQVNPTl9MRUFERVJTX1VOQkFMQU5DRUQQBzKVCAoOQ2x1c3RlclNlcnZpY2USRAoJR2V0U3RhdHVzEhoua2VsZGEudjEuR2V0U3RhdHVzUmVxdWVzdBobLmtlbGRhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkQKCUxpc3ROb2RlcxIaLmtlbGRhLnYxLkxpc3ROb2Rlc1JlcXVlc3QaGy5rZWxkYS52MS5MaXN0Tm9kZXNSZXNwb25zZRJcChFHZXRBc3NpZ25tZW50UGxhbhIiLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVxdWVzdBojLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USRAoJUmViYWxhbmNlEhoua2VsZGEudjEuUmViYWxhbmNlUmVxdWVzdBobLmtlbGRhLnYxLlJlYmFsYW5jZVJlc3BvbnNlEkQKCURyYWluTm9kZRIaLmtlbGRhLnYxLkRyYWluTm9kZVJlcXVlc3QaGy5rZWxkYS52MS5EcmFpbk5vZGVSZXNwb25zZRJHCgpSZW1vdmVOb2RlEhsua2VsZGEudjEuUmVtb3ZlTm9kZVJlcXVlc3QaHC5rZWxkYS52MS5SZW1vdmVOb2RlUmVzcG9uc2USXwoSVHJhbnNmZXJMZWFkZXJzaGlwEiMua2VsZGEudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBokLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEl8KEkxpc3RMb3N0UGFydGl0aW9ucxIjLmtlbGRhLnYxLkxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QaJC5rZWxkYS52MS5MaXN0TG9zdFBhcnRpdGlvbnNSZXNwb25zZRJZChBSZWNvdmVyUGFydGl0aW9uEiEua2VsZGEudjEuUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QaIi5rZWxkYS52MS5SZWNvdmVyUGFydGl0aW9uUmVzcG9uc2USTwoMV2F0Y2hDbHVzdGVyEh0ua2VsZGEudjEuV2F0Y2hDbHVzdGVyUmVxdWVzdBoeLmtlbGRhLnYxLldhdGNoQ2x1c3RlclJlc3BvbnNlMAESQQoIU2V0UXVvdGESGS5rZWxkYS52MS5TZXRRdW90YVJlcXVlc3QaGi5rZWxkYS52MS5TZXRRdW90YVJlc3BvbnNlEkoKC0RlbGV0ZVF1b3RhEhwua2VsZGEudjEuRGVsZXRlUXVvdGFSZXF1ZXN0Gh0ua2VsZGEudjEuRGVsZXRlUXVvdGFSZXNwb25zZRJHCgpMaXN0UXVvdGFzEhsua2VsZGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHC5rZWxkYS52MS5MaXN0UXVvdGFzUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
+  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3Qi1AMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIbCg5jbHVzdGVyX2RpZ2VzdBgMIAEoCUgCiAEBEiIKBHRpZXIYDSABKAsyFC5rZWxkYS52MS5UaWVyU3RhdHVzQg0KC19jbHVzdGVyX2lkQhQKEl9jYXRhbG9nX2xlYWRlcl9pZEIRCg9fY2x1c3Rlcl9kaWdlc3QilwEKClRpZXJTdGF0dXMSIgoFc3RhdGUYASABKA4yEy5rZWxkYS52MS5UaWVyU3RhdGUSEAoIbG9jYXRpb24YAiABKAkSDwoHcHJvYmxlbRgDIAEoCRIVCg1jaGVja190aW1lX21zGAQgASgDEhUKDXVwbG9hZF9sYWdfbXMYBSABKAMSFAoMdXBsb2FkX2Vycm9yGAYgASgJIooBCg1TdG9yYWdlU3RhdHVzEhIKCnVzZWRfYnl0ZXMYASABKAMSFwoKZnJlZV9ieXRlcxgCIAEoA0gAiAEBEhMKC2Zsb29yX2J5dGVzGAMgASgDEhAKCHdyaXRhYmxlGAQgASgIEhYKDnJldXNhYmxlX2J5dGVzGAUgASgDQg0KC19mcmVlX2J5dGVzIhIKEExpc3ROb2Rlc1JlcXVlc3QiMgoRTGlzdE5vZGVzUmVzcG9uc2USHQoFbm9kZXMYASADKAsyDi5rZWxkYS52MS5Ob2RlItcCCgROb2RlEgoKAmlkGAEgASgEEgwKBG5hbWUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKBHJhY2sYBSABKAlIAIgBARIZCgxwZWVyX2FkZHJlc3MYBiABKAlIAYgBARIQCghkcmFpbmluZxgHIAEoCBINCgVhbGl2ZRgIIAEoCBIVCg1yZXBsaWNhX2NvdW50GAkgASgFEhQKDGxlYWRlcl9jb3VudBgKIAEoBRISCgpsYWNrc19yb29tGAsgASgIEg0KBXJlYWR5GAwgASgIEhUKDWNhdGFsb2dfdm90ZXIYDSABKAgSFQoNbGVhZHNfY2F0YWxvZxgOIAEoCBIaCg1rYWZrYV9hZGRyZXNzGA8gASgJSAKIAQFCBwoFX3JhY2tCDwoNX3BlZXJfYWRkcmVzc0IQCg5fa2Fma2FfYWRkcmVzcyItChhHZXRBc3NpZ25tZW50UGxhblJlcXVlc3QSEQoJbW92ZXNfbWF4GAEgASgFImQKGUdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USJwoFbW92ZXMYASADKAsyGC5rZWxkYS52MS5Bc3NpZ25tZW50TW92ZRIeChZtb3ZpbmdfcGFydGl0aW9uX2NvdW50GAIgASgFIv4BCg5Bc3NpZ25tZW50TW92ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFwoPb2xkX3JlcGxpY2FfaWRzGAMgAygEEhcKD25ld19yZXBsaWNhX2lkcxgEIAMoBBIaCg1vbGRfbGVhZGVyX2lkGAUgASgESACIAQESGgoNbmV3X2xlYWRlcl9pZBgGIAEoBEgBiAEBEioKBnJlYXNvbhgHIAEoDjIaLmtlbGRhLnYxLkFzc2lnbm1lbnRSZWFzb24SEAoIdG9waWNfaWQYCCABKARCEAoOX29sZF9sZWFkZXJfaWRCEAoOX25ld19sZWFkZXJfaWQiEgoQUmViYWxhbmNlUmVxdWVzdCJcChFSZWJhbGFuY2VSZXNwb25zZRInCgVtb3ZlcxgBIAMoCzIYLmtlbGRhLnYxLkFzc2lnbm1lbnRNb3ZlEh4KFm1vdmluZ19wYXJ0aXRpb25fY291bnQYAiABKAUiMQoQRHJhaW5Ob2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEgwKBHVuZG8YAiABKAgiMQoRRHJhaW5Ob2RlUmVzcG9uc2USHAoEbm9kZRgBIAEoCzIOLmtlbGRhLnYxLk5vZGUiMwoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBINCgVmb3JjZRgCIAEoCCI8ChJSZW1vdmVOb2RlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCBIVCg1yZXBsaWNhX2NvdW50GAIgASgFInIKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg8KB25vZGVfaWQYAyABKAQSFQoIdG9waWNfaWQYBCABKARIAIgBAUILCglfdG9waWNfaWQiHAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UicwoZTGlzdExvc3RQYXJ0aXRpb25zUmVxdWVzdBISCgV0b3BpYxgBIAEoCUgAiAEBEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEhIKCnBhZ2VfdG9rZW4YAyABKAlCCAoGX3RvcGljQgwKCl9wYXJ0aXRpb24iYgoaTGlzdExvc3RQYXJ0aXRpb25zUmVzcG9uc2USKwoKcGFydGl0aW9ucxgBIAMoCzIXLmtlbGRhLnYxLkxvc3RQYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIogCCg1Mb3N0UGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIVCg1sb3N0X25vZGVfaWRzGAQgAygEEhgKC3N1cnZpdm9yX2lkGAUgASgESACIAQESHAoPa2VwdF9lbmRfb2Zmc2V0GAYgASgDSAGIAQESIAoTa2VwdF9hcHBlbmRfdGltZV9tcxgHIAEoA0gCiAEBEhYKDnJlY292ZXJ5X2NvdW50GAggASgNQg4KDF9zdXJ2aXZvcl9pZEISChBfa2VwdF9lbmRfb2Zmc2V0QhYKFF9rZXB0X2FwcGVuZF90aW1lX21zIo8BChdSZWNvdmVyUGFydGl0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSGAoLc3Vydml2b3JfaWQYBCABKARIAIgBARIWCg5yZWNvdmVyeV9jb3VudBgFIAEoDUIOCgxfc3Vydml2b3JfaWQiGgoYUmVjb3ZlclBhcnRpdGlvblJlc3BvbnNlIkkKE1dhdGNoQ2x1c3RlclJlcXVlc3QSHQoVaGVhcnRiZWF0X2ludGVydmFsX21zGAEgASgFEhMKC29ubHlfdW53ZWxsGAIgASgIIqUBChRXYXRjaENsdXN0ZXJSZXNwb25zZRIoCgVzdGF0ZRgBIAEoCzIXLmtlbGRhLnYxLkNsdXN0ZXJVcGRhdGVIABIpCgZjaGFuZ2UYAiABKAsyFy5rZWxkYS52MS5DbHVzdGVyVXBkYXRlSAASLwoJaGVhcnRiZWF0GAMgASgLMhoua2VsZGEudjEuQ2x1c3RlckhlYXJ0YmVhdEgAQgcKBWV2ZW50IsIBCg1DbHVzdGVyVXBkYXRlEh0KBW5vZGVzGAEgAygLMg4ua2VsZGEudjEuTm9kZRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygEEh8KBnRvcGljcxgDIAMoCzIPLmtlbGRhLnYxLlRvcGljEhYKDnJlbW92ZWRfdG9waWNzGAQgAygJEjEKCnBhcnRpdGlvbnMYBSADKAsyHS5rZWxkYS52MS5QYXJ0aXRpb25Bc3NpZ25tZW50EgwKBG1vcmUYBiABKAgigQIKE1BhcnRpdGlvbkFzc2lnbm1lbnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhYKCWxlYWRlcl9pZBgDIAEoBEgAiAEBEhMKC3JlcGxpY2FfaWRzGAQgAygEEg8KB3NldHRsZWQYBSABKAgSIQoGdW53ZWxsGAYgAygLMhEua2VsZGEudjEuUmVwbGljYRIQCgh0b3BpY19pZBgHIAEoBBIWCg5sZWFkZXJfdW5rbm93bhgIIAEoCBIvCg5yZXRlbnRpb25faG9sZBgJIAEoCzIXLmtlbGRhLnYxLlJldGVudGlvbkhvbGRCDAoKX2xlYWRlcl9pZCIvCg1SZXRlbnRpb25Ib2xkEg0KBWdyb3VwGAEgASgJEg8KB3dhaXRpbmcYAiABKAgiKwoQQ2x1c3RlckhlYXJ0YmVhdBIXCg9jYXRhbG9nX3ZlcnNpb24YASABKAQiMQoPU2V0UXVvdGFSZXF1ZXN0Eh4KBXF1b3RhGAEgASgLMg8ua2VsZGEudjEuUXVvdGEiEgoQU2V0UXVvdGFSZXNwb25zZSI1ChJEZWxldGVRdW90YVJlcXVlc3QSHwoDa2V5GAEgASgLMhIua2VsZGEudjEuUXVvdGFLZXkiFQoTRGVsZXRlUXVvdGFSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI5ChJMaXN0UXVvdGFzUmVzcG9uc2USIwoGcXVvdGFzGAEgAygLMhMua2VsZGEudjEuUXVvdGFJbmZvKtcBCglUaWVyU3RhdGUSGgoWVElFUl9TVEFURV9VTlNQRUNJRklFRBAAEhEKDVRJRVJfU1RBVEVfT0sQARIWChJUSUVSX1NUQVRFX1dBSVRJTkcQAhIWChJUSUVSX1NUQVRFX0ZBSUxJTkcQAxIWChJUSUVSX1NUQVRFX01JU1NJTkcQBBIaChZUSUVSX1NUQVRFX09USEVSX1NUT1JFEAUSIgoeVElFUl9TVEFURV9TSEFSRURfV0lUSF9CQUNLVVBTEAYSEwoPVElFUl9TVEFURV9DT1BZEAcqyQIKEEFzc2lnbm1lbnRSZWFzb24SIQodQVNTSUdOTUVOVF9SRUFTT05fVU5TUEVDSUZJRUQQABIiCh5BU1NJR05NRU5UX1JFQVNPTl9OT0RFX1JFTU9WRUQQARIjCh9BU1NJR05NRU5UX1JFQVNPTl9OT0RFX0RSQUlOSU5HEAISKAokQVNTSUdOTUVOVF9SRUFTT05fUkVQTElDQVRJT05fRkFDVE9SEAMSIwofQVNTSUdOTUVOVF9SRUFTT05fUkFDS19SRVBFQVRFRBAEEikKJUFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FTX1VOQkFMQU5DRUQQBRIlCiFBU1NJR05NRU5UX1JFQVNPTl9MT0FEX1VOQkFMQU5DRUQQBhIoCiRBU1NJR05NRU5UX1JFQVNPTl9MRUFERVJTX1VOQkFMQU5DRUQQBzKVCAoOQ2x1c3RlclNlcnZpY2USRAoJR2V0U3RhdHVzEhoua2VsZGEudjEuR2V0U3RhdHVzUmVxdWVzdBobLmtlbGRhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkQKCUxpc3ROb2RlcxIaLmtlbGRhLnYxLkxpc3ROb2Rlc1JlcXVlc3QaGy5rZWxkYS52MS5MaXN0Tm9kZXNSZXNwb25zZRJcChFHZXRBc3NpZ25tZW50UGxhbhIiLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVxdWVzdBojLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USRAoJUmViYWxhbmNlEhoua2VsZGEudjEuUmViYWxhbmNlUmVxdWVzdBobLmtlbGRhLnYxLlJlYmFsYW5jZVJlc3BvbnNlEkQKCURyYWluTm9kZRIaLmtlbGRhLnYxLkRyYWluTm9kZVJlcXVlc3QaGy5rZWxkYS52MS5EcmFpbk5vZGVSZXNwb25zZRJHCgpSZW1vdmVOb2RlEhsua2VsZGEudjEuUmVtb3ZlTm9kZVJlcXVlc3QaHC5rZWxkYS52MS5SZW1vdmVOb2RlUmVzcG9uc2USXwoSVHJhbnNmZXJMZWFkZXJzaGlwEiMua2VsZGEudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBokLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEl8KEkxpc3RMb3N0UGFydGl0aW9ucxIjLmtlbGRhLnYxLkxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QaJC5rZWxkYS52MS5MaXN0TG9zdFBhcnRpdGlvbnNSZXNwb25zZRJZChBSZWNvdmVyUGFydGl0aW9uEiEua2VsZGEudjEuUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QaIi5rZWxkYS52MS5SZWNvdmVyUGFydGl0aW9uUmVzcG9uc2USTwoMV2F0Y2hDbHVzdGVyEh0ua2VsZGEudjEuV2F0Y2hDbHVzdGVyUmVxdWVzdBoeLmtlbGRhLnYxLldhdGNoQ2x1c3RlclJlc3BvbnNlMAESQQoIU2V0UXVvdGESGS5rZWxkYS52MS5TZXRRdW90YVJlcXVlc3QaGi5rZWxkYS52MS5TZXRRdW90YVJlc3BvbnNlEkoKC0RlbGV0ZVF1b3RhEhwua2VsZGEudjEuRGVsZXRlUXVvdGFSZXF1ZXN0Gh0ua2VsZGEudjEuRGVsZXRlUXVvdGFSZXNwb25zZRJHCgpMaXN0UXVvdGFzEhsua2VsZGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHC5rZWxkYS52MS5MaXN0UXVvdGFzUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
 
 /**
  * Asks for the status.
@@ -126,6 +126,13 @@ export type GetStatusResponse = Message<"kelda.v1.GetStatusResponse"> & {
    * @generated from field: optional string cluster_digest = 12;
    */
   clusterDigest?: string | undefined;
+
+  /**
+   * Absent: the node has no --tier and needs none, or the caller may not describe the cluster.
+   *
+   * @generated from field: kelda.v1.TierStatus tier = 13;
+   */
+  tier?: TierStatus | undefined;
 };
 
 /**
@@ -134,6 +141,62 @@ export type GetStatusResponse = Message<"kelda.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_cluster_service, 1);
+
+/**
+ * A node's view of the store of tiered topics. An idle node sends no requests there, so it may be old.
+ *
+ * @generated from message kelda.v1.TierStatus
+ */
+export type TierStatus = Message<"kelda.v1.TierStatus"> & {
+  /**
+   * Result of the last check.
+   *
+   * @generated from field: kelda.v1.TierState state = 1;
+   */
+  state: TierState;
+
+  /**
+   * Its --tier.
+   *
+   * @generated from field: string location = 2;
+   */
+  location: string;
+
+  /**
+   * The fault and its remedy, for people. Empty with TIER_STATE_OK.
+   *
+   * @generated from field: string problem = 3;
+   */
+  problem: string;
+
+  /**
+   * Time of the last check, in milliseconds since the Unix epoch. 0: there was none.
+   *
+   * @generated from field: int64 check_time_ms = 4;
+   */
+  checkTimeMs: bigint;
+
+  /**
+   * The longest PartitionTier.upload_lag_ms of the partitions that it leads.
+   *
+   * @generated from field: int64 upload_lag_ms = 5;
+   */
+  uploadLagMs: bigint;
+
+  /**
+   * Why a replica of this node cannot upload its records, or free their space. Empty: none has failed.
+   *
+   * @generated from field: string upload_error = 6;
+   */
+  uploadError: string;
+};
+
+/**
+ * Describes the message kelda.v1.TierStatus.
+ * Use `create(TierStatusSchema)` to create a new message.
+ */
+export const TierStatusSchema: GenMessage<TierStatus> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 2);
 
 /**
  * Storage of a node.
@@ -183,7 +246,7 @@ export type StorageStatus = Message<"kelda.v1.StorageStatus"> & {
  * Use `create(StorageStatusSchema)` to create a new message.
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 2);
+  messageDesc(file_kelda_v1_cluster_service, 3);
 
 /**
  * Asks for the nodes.
@@ -198,7 +261,7 @@ export type ListNodesRequest = Message<"kelda.v1.ListNodesRequest"> & {
  * Use `create(ListNodesRequestSchema)` to create a new message.
  */
 export const ListNodesRequestSchema: GenMessage<ListNodesRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 3);
+  messageDesc(file_kelda_v1_cluster_service, 4);
 
 /**
  * The nodes.
@@ -219,7 +282,7 @@ export type ListNodesResponse = Message<"kelda.v1.ListNodesResponse"> & {
  * Use `create(ListNodesResponseSchema)` to create a new message.
  */
 export const ListNodesResponseSchema: GenMessage<ListNodesResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 4);
+  messageDesc(file_kelda_v1_cluster_service, 5);
 
 /**
  * A node of the cluster.
@@ -341,7 +404,7 @@ export type Node = Message<"kelda.v1.Node"> & {
  * Use `create(NodeSchema)` to create a new message.
  */
 export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 5);
+  messageDesc(file_kelda_v1_cluster_service, 6);
 
 /**
  * Asks for the plan.
@@ -362,7 +425,7 @@ export type GetAssignmentPlanRequest = Message<"kelda.v1.GetAssignmentPlanReques
  * Use `create(GetAssignmentPlanRequestSchema)` to create a new message.
  */
 export const GetAssignmentPlanRequestSchema: GenMessage<GetAssignmentPlanRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 6);
+  messageDesc(file_kelda_v1_cluster_service, 7);
 
 /**
  * The plan.
@@ -390,7 +453,7 @@ export type GetAssignmentPlanResponse = Message<"kelda.v1.GetAssignmentPlanRespo
  * Use `create(GetAssignmentPlanResponseSchema)` to create a new message.
  */
 export const GetAssignmentPlanResponseSchema: GenMessage<GetAssignmentPlanResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 7);
+  messageDesc(file_kelda_v1_cluster_service, 8);
 
 /**
  * A move of one replica or of leadership.
@@ -460,7 +523,7 @@ export type AssignmentMove = Message<"kelda.v1.AssignmentMove"> & {
  * Use `create(AssignmentMoveSchema)` to create a new message.
  */
 export const AssignmentMoveSchema: GenMessage<AssignmentMove> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 8);
+  messageDesc(file_kelda_v1_cluster_service, 9);
 
 /**
  * Asks for the plan to be carried out.
@@ -475,7 +538,7 @@ export type RebalanceRequest = Message<"kelda.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 9);
+  messageDesc(file_kelda_v1_cluster_service, 10);
 
 /**
  * The moves that were begun.
@@ -503,7 +566,7 @@ export type RebalanceResponse = Message<"kelda.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 10);
+  messageDesc(file_kelda_v1_cluster_service, 11);
 
 /**
  * Asks for a node to be drained.
@@ -531,7 +594,7 @@ export type DrainNodeRequest = Message<"kelda.v1.DrainNodeRequest"> & {
  * Use `create(DrainNodeRequestSchema)` to create a new message.
  */
 export const DrainNodeRequestSchema: GenMessage<DrainNodeRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 11);
+  messageDesc(file_kelda_v1_cluster_service, 12);
 
 /**
  * The node is being drained, or no longer.
@@ -552,7 +615,7 @@ export type DrainNodeResponse = Message<"kelda.v1.DrainNodeResponse"> & {
  * Use `create(DrainNodeResponseSchema)` to create a new message.
  */
 export const DrainNodeResponseSchema: GenMessage<DrainNodeResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 12);
+  messageDesc(file_kelda_v1_cluster_service, 13);
 
 /**
  * Asks for a node to be removed.
@@ -580,7 +643,7 @@ export type RemoveNodeRequest = Message<"kelda.v1.RemoveNodeRequest"> & {
  * Use `create(RemoveNodeRequestSchema)` to create a new message.
  */
 export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 13);
+  messageDesc(file_kelda_v1_cluster_service, 14);
 
 /**
  * The node is removed, or being removed.
@@ -608,7 +671,7 @@ export type RemoveNodeResponse = Message<"kelda.v1.RemoveNodeResponse"> & {
  * Use `create(RemoveNodeResponseSchema)` to create a new message.
  */
 export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 14);
+  messageDesc(file_kelda_v1_cluster_service, 15);
 
 /**
  * Asks for another leader.
@@ -650,7 +713,7 @@ export type TransferLeadershipRequest = Message<"kelda.v1.TransferLeadershipRequ
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 15);
+  messageDesc(file_kelda_v1_cluster_service, 16);
 
 /**
  * The node leads.
@@ -665,7 +728,7 @@ export type TransferLeadershipResponse = Message<"kelda.v1.TransferLeadershipRes
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 16);
+  messageDesc(file_kelda_v1_cluster_service, 17);
 
 /**
  * Asks for the partitions that have lost their majority.
@@ -700,7 +763,7 @@ export type ListLostPartitionsRequest = Message<"kelda.v1.ListLostPartitionsRequ
  * Use `create(ListLostPartitionsRequestSchema)` to create a new message.
  */
 export const ListLostPartitionsRequestSchema: GenMessage<ListLostPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 17);
+  messageDesc(file_kelda_v1_cluster_service, 18);
 
 /**
  * A page of partitions, in the order of their creation.
@@ -728,7 +791,7 @@ export type ListLostPartitionsResponse = Message<"kelda.v1.ListLostPartitionsRes
  * Use `create(ListLostPartitionsResponseSchema)` to create a new message.
  */
 export const ListLostPartitionsResponseSchema: GenMessage<ListLostPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 18);
+  messageDesc(file_kelda_v1_cluster_service, 19);
 
 /**
  * A partition that has lost its majority, and what is left of it.
@@ -798,7 +861,7 @@ export type LostPartition = Message<"kelda.v1.LostPartition"> & {
  * Use `create(LostPartitionSchema)` to create a new message.
  */
 export const LostPartitionSchema: GenMessage<LostPartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 19);
+  messageDesc(file_kelda_v1_cluster_service, 20);
 
 /**
  * Accepts the loss that a LostPartition describes. Each field MUST be as it is there.
@@ -847,7 +910,7 @@ export type RecoverPartitionRequest = Message<"kelda.v1.RecoverPartitionRequest"
  * Use `create(RecoverPartitionRequestSchema)` to create a new message.
  */
 export const RecoverPartitionRequestSchema: GenMessage<RecoverPartitionRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 20);
+  messageDesc(file_kelda_v1_cluster_service, 21);
 
 /**
  * The partition goes on.
@@ -862,7 +925,7 @@ export type RecoverPartitionResponse = Message<"kelda.v1.RecoverPartitionRespons
  * Use `create(RecoverPartitionResponseSchema)` to create a new message.
  */
 export const RecoverPartitionResponseSchema: GenMessage<RecoverPartitionResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 21);
+  messageDesc(file_kelda_v1_cluster_service, 22);
 
 /**
  * Asks for changes.
@@ -891,7 +954,7 @@ export type WatchClusterRequest = Message<"kelda.v1.WatchClusterRequest"> & {
  * Use `create(WatchClusterRequestSchema)` to create a new message.
  */
 export const WatchClusterRequestSchema: GenMessage<WatchClusterRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 22);
+  messageDesc(file_kelda_v1_cluster_service, 23);
 
 /**
  * The cluster, or a change of it.
@@ -936,7 +999,7 @@ export type WatchClusterResponse = Message<"kelda.v1.WatchClusterResponse"> & {
  * Use `create(WatchClusterResponseSchema)` to create a new message.
  */
 export const WatchClusterResponseSchema: GenMessage<WatchClusterResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 23);
+  messageDesc(file_kelda_v1_cluster_service, 24);
 
 /**
  * Nodes, topics and leaders.
@@ -993,7 +1056,7 @@ export type ClusterUpdate = Message<"kelda.v1.ClusterUpdate"> & {
  * Use `create(ClusterUpdateSchema)` to create a new message.
  */
 export const ClusterUpdateSchema: GenMessage<ClusterUpdate> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 24);
+  messageDesc(file_kelda_v1_cluster_service, 25);
 
 /**
  * Where a partition is.
@@ -1071,7 +1134,7 @@ export type PartitionAssignment = Message<"kelda.v1.PartitionAssignment"> & {
  * Use `create(PartitionAssignmentSchema)` to create a new message.
  */
 export const PartitionAssignmentSchema: GenMessage<PartitionAssignment> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 25);
+  messageDesc(file_kelda_v1_cluster_service, 26);
 
 /**
  * A consumer group for which retention waits.
@@ -1100,7 +1163,7 @@ export type RetentionHold = Message<"kelda.v1.RetentionHold"> & {
  * Use `create(RetentionHoldSchema)` to create a new message.
  */
 export const RetentionHoldSchema: GenMessage<RetentionHold> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 26);
+  messageDesc(file_kelda_v1_cluster_service, 27);
 
 /**
  * Nothing has changed.
@@ -1121,7 +1184,7 @@ export type ClusterHeartbeat = Message<"kelda.v1.ClusterHeartbeat"> & {
  * Use `create(ClusterHeartbeatSchema)` to create a new message.
  */
 export const ClusterHeartbeatSchema: GenMessage<ClusterHeartbeat> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 27);
+  messageDesc(file_kelda_v1_cluster_service, 28);
 
 /**
  * Sets a quota.
@@ -1142,7 +1205,7 @@ export type SetQuotaRequest = Message<"kelda.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 28);
+  messageDesc(file_kelda_v1_cluster_service, 29);
 
 /**
  * The quota is set.
@@ -1157,7 +1220,7 @@ export type SetQuotaResponse = Message<"kelda.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 29);
+  messageDesc(file_kelda_v1_cluster_service, 30);
 
 /**
  * Deletes a quota.
@@ -1178,7 +1241,7 @@ export type DeleteQuotaRequest = Message<"kelda.v1.DeleteQuotaRequest"> & {
  * Use `create(DeleteQuotaRequestSchema)` to create a new message.
  */
 export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 30);
+  messageDesc(file_kelda_v1_cluster_service, 31);
 
 /**
  * The quota is gone.
@@ -1193,7 +1256,7 @@ export type DeleteQuotaResponse = Message<"kelda.v1.DeleteQuotaResponse"> & {
  * Use `create(DeleteQuotaResponseSchema)` to create a new message.
  */
 export const DeleteQuotaResponseSchema: GenMessage<DeleteQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 31);
+  messageDesc(file_kelda_v1_cluster_service, 32);
 
 /**
  * Asks for the quotas.
@@ -1208,7 +1271,7 @@ export type ListQuotasRequest = Message<"kelda.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 32);
+  messageDesc(file_kelda_v1_cluster_service, 33);
 
 /**
  * The quotas.
@@ -1229,7 +1292,76 @@ export type ListQuotasResponse = Message<"kelda.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 33);
+  messageDesc(file_kelda_v1_cluster_service, 34);
+
+/**
+ * Whether a node can use the store of tiered topics.
+ *
+ * @generated from enum kelda.v1.TierState
+ */
+export enum TierState {
+  /**
+   * Not known to this client.
+   *
+   * @generated from enum value: TIER_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It can write, read, list and delete there.
+   *
+   * @generated from enum value: TIER_STATE_OK = 1;
+   */
+  OK = 1,
+
+  /**
+   * Its first check has not ended, or not all nodes are upgraded.
+   *
+   * @generated from enum value: TIER_STATE_WAITING = 2;
+   */
+  WAITING = 2,
+
+  /**
+   * A request has failed.
+   *
+   * @generated from enum value: TIER_STATE_FAILING = 3;
+   */
+  FAILING = 3,
+
+  /**
+   * It has no --tier, although a topic is or was tiered.
+   *
+   * @generated from enum value: TIER_STATE_MISSING = 4;
+   */
+  MISSING = 4,
+
+  /**
+   * Its --tier is not the store of the cluster.
+   *
+   * @generated from enum value: TIER_STATE_OTHER_STORE = 5;
+   */
+  OTHER_STORE = 5,
+
+  /**
+   * The location has backups, so the node does not use it.
+   *
+   * @generated from enum value: TIER_STATE_SHARED_WITH_BACKUPS = 6;
+   */
+  SHARED_WITH_BACKUPS = 6,
+
+  /**
+   * The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing.
+   *
+   * @generated from enum value: TIER_STATE_COPY = 7;
+   */
+  COPY = 7,
+}
+
+/**
+ * Describes the enum kelda.v1.TierState.
+ */
+export const TierStateSchema: GenEnum<TierState> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_cluster_service, 0);
 
 /**
  * Why something is moved.
@@ -1298,7 +1430,7 @@ export enum AssignmentReason {
  * Describes the enum kelda.v1.AssignmentReason.
  */
 export const AssignmentReasonSchema: GenEnum<AssignmentReason> = /*@__PURE__*/
-  enumDesc(file_kelda_v1_cluster_service, 0);
+  enumDesc(file_kelda_v1_cluster_service, 1);
 
 /**
  * Describes the cluster, and changes where partitions are. Any node takes any call.

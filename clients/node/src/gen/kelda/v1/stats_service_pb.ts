@@ -4,7 +4,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { StorageStatus } from "./cluster_service_pb.js";
+import type { StorageStatus, TierStatus } from "./cluster_service_pb.js";
 import { file_kelda_v1_cluster_service } from "./cluster_service_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/stats_service.proto.
  */
 export const file_kelda_v1_stats_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSIuChZHZXRDbHVzdGVyU3RhdHNSZXF1ZXN0EhQKDHdpdGhfaGlzdG9yeRgBIAEoCCKDAwoXR2V0Q2x1c3RlclN0YXRzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5rZWxkYS52MS5Ob2RlU3RhdHMSGAoQbWlzc2luZ19ub2RlX2lkcxgCIAMoBBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSEwoLZ3JvdXBfY291bnQYBSABKAUSEwoLbGFnX3JlY29yZHMYBiABKAMSFAoMZGVhZF9sZXR0ZXJzGAcgASgDEhkKEWdyb3Vwc19pbmNvbXBsZXRlGAggASgIEhsKE3N0YWxsZWRfZ3JvdXBfY291bnQYCSABKAUSLAoOc3RhbGxlZF9ncm91cHMYCiADKAsyFC5rZWxkYS52MS5Hcm91cFN0YXRzEiwKDmZhaWxpbmdfZ3JvdXBzGAsgAygLMhQua2VsZGEudjEuR3JvdXBTdGF0cxIoCgdoaXN0b3J5GAwgAygLMhcua2VsZGEudjEuQ2x1c3RlclNhbXBsZSLjAQoNQ2x1c3RlclNhbXBsZRIPCgd0aW1lX21zGAEgASgDEhMKC2R1cmF0aW9uX21zGAIgASgFEhgKEHByb2R1Y2VkX3JlY29yZHMYAyABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBCABKAMSGAoQY29uc3VtZWRfcmVjb3JkcxgFIAEoAxIWCg5jb25zdW1lZF9ieXRlcxgGIAEoAxIeChZwcm9kdWNlX2xhdGVuY3lfY291bnRzGAcgAygDEhgKC2xhZ19yZWNvcmRzGAggASgDSACIAQFCDgoMX2xhZ19yZWNvcmRzIqgCCglOb2RlU3RhdHMSDwoHbm9kZV9pZBgBIAEoBBIVCg1zdGFydF90aW1lX21zGAIgASgDEhEKCXVwdGltZV9tcxgDIAEoAxIYChBwcm9kdWNlZF9yZWNvcmRzGAQgASgDEhYKDnByb2R1Y2VkX2J5dGVzGAUgASgDEhgKEGNvbnN1bWVkX3JlY29yZHMYBiABKAMSFgoOY29uc3VtZWRfYnl0ZXMYByABKAMSMAoPcHJvZHVjZV9sYXRlbmN5GAggAygLMhcua2VsZGEudjEuTGF0ZW5jeUJ1Y2tldBIoCgdzdG9yYWdlGAkgASgLMhcua2VsZGEudjEuU3RvcmFnZVN0YXR1cxIgChhjbHVzdGVyX2tleV9maW5nZXJwcmludHMYCiADKAkiTgoNTGF0ZW5jeUJ1Y2tldBIbCg51cHBlcl9ib3VuZF91cxgBIAEoA0gAiAEBEg0KBWNvdW50GAIgASgDQhEKD191cHBlcl9ib3VuZF91cyI8ChRHZXRUb3BpY1N0YXRzUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSFAoMd2l0aF9oaXN0b3J5GAIgASgIIlgKFUdldFRvcGljU3RhdHNSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5rZWxkYS52MS5Ub3BpY1N0YXRzEhkKEWdyb3Vwc19pbmNvbXBsZXRlGAIgASgIIoYCCgpUb3BpY1N0YXRzEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEh8KF21pc3NpbmdfcGFydGl0aW9uX2NvdW50GAMgASgFEg8KB3JlY29yZHMYBCABKAMSEgoKc2l6ZV9ieXRlcxgFIAEoAxIYChBwcm9kdWNlZF9yZWNvcmRzGAYgASgDEhYKDnByb2R1Y2VkX2J5dGVzGAcgASgDEhMKC2dyb3VwX2NvdW50GAggASgFEiIKBmdyb3VwcxgJIAMoCzISLmtlbGRhLnYxLkdyb3VwTGFnEiYKB2hpc3RvcnkYCiADKAsyFS5rZWxkYS52MS5Ub3BpY1NhbXBsZSJlCgtUb3BpY1NhbXBsZRIPCgd0aW1lX21zGAEgASgDEhMKC2R1cmF0aW9uX21zGAIgASgFEhgKEHByb2R1Y2VkX3JlY29yZHMYAyABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBCABKAMiQwoIR3JvdXBMYWcSDQoFZ3JvdXAYASABKAkSGAoLbGFnX3JlY29yZHMYAiABKANIAIgBAUIOCgxfbGFnX3JlY29yZHMiPAoUR2V0R3JvdXBTdGF0c1JlcXVlc3QSDgoGZ3JvdXBzGAEgAygJEhQKDHdpdGhfaGlzdG9yeRgCIAEoCCJYChVHZXRHcm91cFN0YXRzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQua2VsZGEudjEuR3JvdXBTdGF0cxIZChFncm91cHNfaW5jb21wbGV0ZRgCIAEoCCLrAgoKR3JvdXBTdGF0cxINCgVncm91cBgBIAEoCRIYCgtsYWdfcmVjb3JkcxgCIAEoA0gAiAEBEhkKDGRlYWRfbGV0dGVycxgDIAEoA0gBiAEBEhQKDG1lbWJlcl9jb3VudBgEIAEoBRIOCgZwYXVzZWQYBSABKAgSKQoGc3RhbGxzGAYgAygLMhkua2VsZGEudjEuR3JvdXBTdGF0c1N0YWxsEioKC2xhc3RfbWludXRlGAcgASgLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSDwoHZmFpbGluZxgIIAEoCBImCgdoaXN0b3J5GAkgAygLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSJgoGY2F1c2VzGAogAygLMhYua2VsZGEudjEuRmFpbHVyZUNhdXNlEhoKEmhhc19oaWRkZW5fZGV0YWlscxgLIAEoCEIOCgxfbGFnX3JlY29yZHNCDwoNX2RlYWRfbGV0dGVycyK5AQoLR3JvdXBTYW1wbGUSDwoHdGltZV9tcxgBIAEoAxITCgtkdXJhdGlvbl9tcxgCIAEoBRINCgVhY2tlZBgDIAEoAxIOCgZmYWlsZWQYBCABKAMSFAoMcmVkZWxpdmVyaWVzGAUgASgDEhQKDGRlYWRfbGV0dGVycxgGIAEoAxIPCgdjb21taXRzGAcgASgDEhgKC2xhZ19yZWNvcmRzGAggASgDSACIAQFCDgoMX2xhZ19yZWNvcmRzImwKDEZhaWx1cmVDYXVzZRInCgZyZWFzb24YASABKA4yFy5rZWxkYS52MS5GYWlsdXJlUmVhc29uEg4KBmRldGFpbBgCIAEoCRINCgVjb3VudBgDIAEoAxIUCgxsYXN0X3RpbWVfbXMYBCABKAMiiAMKD0dyb3VwU3RhdHNTdGFsbBI1CgZyZWFzb24YASABKA4yJS5rZWxkYS52MS5Hcm91cFN0YXRzU3RhbGwuU3RhbGxSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRINCgV0b3BpYxgDIAEoCSKdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCSrpAQoNRmFpbHVyZVJlYXNvbhIeChpGQUlMVVJFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhkKFUZBSUxVUkVfUkVBU09OX05BQ0tFRBABEiAKHEZBSUxVUkVfUkVBU09OX0xFQVNFX0VYUElSRUQQAhIeChpGQUlMVVJFX1JFQVNPTl9NRU1CRVJfTE9TVBADEhsKF0ZBSUxVUkVfUkVBU09OX1JFSkVDVEVEEAQSHAoYRkFJTFVSRV9SRUFTT05fUkVURU5USU9OEAUSIAocRkFJTFVSRV9SRUFTT05fRklMVEVSX0ZBSUxFRBAGMpkCCgxTdGF0c1NlcnZpY2USWwoPR2V0Q2x1c3RlclN0YXRzEiAua2VsZGEudjEuR2V0Q2x1c3RlclN0YXRzUmVxdWVzdBohLmtlbGRhLnYxLkdldENsdXN0ZXJTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0VG9waWNTdGF0cxIeLmtlbGRhLnYxLkdldFRvcGljU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0VG9waWNTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0R3JvdXBTdGF0cxIeLmtlbGRhLnYxLkdldEdyb3VwU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0R3JvdXBTdGF0c1Jlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_cluster_service]);
+  fileDesc("ChxrZWxkYS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSJCChZHZXRDbHVzdGVyU3RhdHNSZXF1ZXN0EhQKDHdpdGhfaGlzdG9yeRgBIAEoCBISCgpjaGVja190aWVyGAIgASgIIoMDChdHZXRDbHVzdGVyU3RhdHNSZXNwb25zZRIiCgVub2RlcxgBIAMoCzITLmtlbGRhLnYxLk5vZGVTdGF0cxIYChBtaXNzaW5nX25vZGVfaWRzGAIgAygEEhMKC3RvcGljX2NvdW50GAMgASgFEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoBRITCgtncm91cF9jb3VudBgFIAEoBRITCgtsYWdfcmVjb3JkcxgGIAEoAxIUCgxkZWFkX2xldHRlcnMYByABKAMSGQoRZ3JvdXBzX2luY29tcGxldGUYCCABKAgSGwoTc3RhbGxlZF9ncm91cF9jb3VudBgJIAEoBRIsCg5zdGFsbGVkX2dyb3VwcxgKIAMoCzIULmtlbGRhLnYxLkdyb3VwU3RhdHMSLAoOZmFpbGluZ19ncm91cHMYCyADKAsyFC5rZWxkYS52MS5Hcm91cFN0YXRzEigKB2hpc3RvcnkYDCADKAsyFy5rZWxkYS52MS5DbHVzdGVyU2FtcGxlIuMBCg1DbHVzdGVyU2FtcGxlEg8KB3RpbWVfbXMYASABKAMSEwoLZHVyYXRpb25fbXMYAiABKAUSGAoQcHJvZHVjZWRfcmVjb3JkcxgDIAEoAxIWCg5wcm9kdWNlZF9ieXRlcxgEIAEoAxIYChBjb25zdW1lZF9yZWNvcmRzGAUgASgDEhYKDmNvbnN1bWVkX2J5dGVzGAYgASgDEh4KFnByb2R1Y2VfbGF0ZW5jeV9jb3VudHMYByADKAMSGAoLbGFnX3JlY29yZHMYCCABKANIAIgBAUIOCgxfbGFnX3JlY29yZHMizAIKCU5vZGVTdGF0cxIPCgdub2RlX2lkGAEgASgEEhUKDXN0YXJ0X3RpbWVfbXMYAiABKAMSEQoJdXB0aW1lX21zGAMgASgDEhgKEHByb2R1Y2VkX3JlY29yZHMYBCABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBSABKAMSGAoQY29uc3VtZWRfcmVjb3JkcxgGIAEoAxIWCg5jb25zdW1lZF9ieXRlcxgHIAEoAxIwCg9wcm9kdWNlX2xhdGVuY3kYCCADKAsyFy5rZWxkYS52MS5MYXRlbmN5QnVja2V0EigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKGGNsdXN0ZXJfa2V5X2ZpbmdlcnByaW50cxgKIAMoCRIiCgR0aWVyGAsgASgLMhQua2VsZGEudjEuVGllclN0YXR1cyJOCg1MYXRlbmN5QnVja2V0EhsKDnVwcGVyX2JvdW5kX3VzGAEgASgDSACIAQESDQoFY291bnQYAiABKANCEQoPX3VwcGVyX2JvdW5kX3VzIjwKFEdldFRvcGljU3RhdHNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIUCgx3aXRoX2hpc3RvcnkYAiABKAgiWAoVR2V0VG9waWNTdGF0c1Jlc3BvbnNlEiQKBnRvcGljcxgBIAMoCzIULmtlbGRhLnYxLlRvcGljU3RhdHMSGQoRZ3JvdXBzX2luY29tcGxldGUYAiABKAgiqQIKClRvcGljU3RhdHMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHwoXbWlzc2luZ19wYXJ0aXRpb25fY291bnQYAyABKAUSDwoHcmVjb3JkcxgEIAEoAxISCgpzaXplX2J5dGVzGAUgASgDEhgKEHByb2R1Y2VkX3JlY29yZHMYBiABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYByABKAMSEwoLZ3JvdXBfY291bnQYCCABKAUSIgoGZ3JvdXBzGAkgAygLMhIua2VsZGEudjEuR3JvdXBMYWcSJgoHaGlzdG9yeRgKIAMoCzIVLmtlbGRhLnYxLlRvcGljU2FtcGxlEiEKBHRpZXIYCyABKAsyEy5rZWxkYS52MS5Ub3BpY1RpZXIiZgoJVG9waWNUaWVyEhMKC2xvY2FsX2J5dGVzGAEgASgDEhYKDnVwbG9hZGVkX2J5dGVzGAIgASgDEhUKDXBlbmRpbmdfYnl0ZXMYAyABKAMSFQoNdXBsb2FkX2xhZ19tcxgEIAEoAyJlCgtUb3BpY1NhbXBsZRIPCgd0aW1lX21zGAEgASgDEhMKC2R1cmF0aW9uX21zGAIgASgFEhgKEHByb2R1Y2VkX3JlY29yZHMYAyABKAMSFgoOcHJvZHVjZWRfYnl0ZXMYBCABKAMiQwoIR3JvdXBMYWcSDQoFZ3JvdXAYASABKAkSGAoLbGFnX3JlY29yZHMYAiABKANIAIgBAUIOCgxfbGFnX3JlY29yZHMiPAoUR2V0R3JvdXBTdGF0c1JlcXVlc3QSDgoGZ3JvdXBzGAEgAygJEhQKDHdpdGhfaGlzdG9yeRgCIAEoCCJYChVHZXRHcm91cFN0YXRzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQua2VsZGEudjEuR3JvdXBTdGF0cxIZChFncm91cHNfaW5jb21wbGV0ZRgCIAEoCCLrAgoKR3JvdXBTdGF0cxINCgVncm91cBgBIAEoCRIYCgtsYWdfcmVjb3JkcxgCIAEoA0gAiAEBEhkKDGRlYWRfbGV0dGVycxgDIAEoA0gBiAEBEhQKDG1lbWJlcl9jb3VudBgEIAEoBRIOCgZwYXVzZWQYBSABKAgSKQoGc3RhbGxzGAYgAygLMhkua2VsZGEudjEuR3JvdXBTdGF0c1N0YWxsEioKC2xhc3RfbWludXRlGAcgASgLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSDwoHZmFpbGluZxgIIAEoCBImCgdoaXN0b3J5GAkgAygLMhUua2VsZGEudjEuR3JvdXBTYW1wbGUSJgoGY2F1c2VzGAogAygLMhYua2VsZGEudjEuRmFpbHVyZUNhdXNlEhoKEmhhc19oaWRkZW5fZGV0YWlscxgLIAEoCEIOCgxfbGFnX3JlY29yZHNCDwoNX2RlYWRfbGV0dGVycyK5AQoLR3JvdXBTYW1wbGUSDwoHdGltZV9tcxgBIAEoAxITCgtkdXJhdGlvbl9tcxgCIAEoBRINCgVhY2tlZBgDIAEoAxIOCgZmYWlsZWQYBCABKAMSFAoMcmVkZWxpdmVyaWVzGAUgASgDEhQKDGRlYWRfbGV0dGVycxgGIAEoAxIPCgdjb21taXRzGAcgASgDEhgKC2xhZ19yZWNvcmRzGAggASgDSACIAQFCDgoMX2xhZ19yZWNvcmRzImwKDEZhaWx1cmVDYXVzZRInCgZyZWFzb24YASABKA4yFy5rZWxkYS52MS5GYWlsdXJlUmVhc29uEg4KBmRldGFpbBgCIAEoCRINCgVjb3VudBgDIAEoAxIUCgxsYXN0X3RpbWVfbXMYBCABKAMiiAMKD0dyb3VwU3RhdHNTdGFsbBI1CgZyZWFzb24YASABKA4yJS5rZWxkYS52MS5Hcm91cFN0YXRzU3RhbGwuU3RhbGxSZWFzb24SDwoHbWVzc2FnZRgCIAEoCRINCgV0b3BpYxgDIAEoCSKdAgoLU3RhbGxSZWFzb24SHAoYU1RBTExfUkVBU09OX1VOU1BFQ0lGSUVEEAASFwoTU1RBTExfUkVBU09OX0ZJTFRFUhABEhgKFFNUQUxMX1JFQVNPTl9EQU1BR0VEEAISHQoZU1RBTExfUkVBU09OX0RFQURfTEVUVEVSUxADEhgKFFNUQUxMX1JFQVNPTl9CUkVBS0VSEAQSHAoYU1RBTExfUkVBU09OX1VOQVZBSUxBQkxFEAUSFgoSU1RBTExfUkVBU09OX0xJTUlUEAYSFwoTU1RBTExfUkVBU09OX01FTUJFUhAHEhgKFFNUQUxMX1JFQVNPTl9DUkFTSEVTEAgSGwoXU1RBTExfUkVBU09OX1BFUk1JU1NJT04QCSrpAQoNRmFpbHVyZVJlYXNvbhIeChpGQUlMVVJFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhkKFUZBSUxVUkVfUkVBU09OX05BQ0tFRBABEiAKHEZBSUxVUkVfUkVBU09OX0xFQVNFX0VYUElSRUQQAhIeChpGQUlMVVJFX1JFQVNPTl9NRU1CRVJfTE9TVBADEhsKF0ZBSUxVUkVfUkVBU09OX1JFSkVDVEVEEAQSHAoYRkFJTFVSRV9SRUFTT05fUkVURU5USU9OEAUSIAocRkFJTFVSRV9SRUFTT05fRklMVEVSX0ZBSUxFRBAGMpkCCgxTdGF0c1NlcnZpY2USWwoPR2V0Q2x1c3RlclN0YXRzEiAua2VsZGEudjEuR2V0Q2x1c3RlclN0YXRzUmVxdWVzdBohLmtlbGRhLnYxLkdldENsdXN0ZXJTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0VG9waWNTdGF0cxIeLmtlbGRhLnYxLkdldFRvcGljU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0VG9waWNTdGF0c1Jlc3BvbnNlIgOQAgESVQoNR2V0R3JvdXBTdGF0cxIeLmtlbGRhLnYxLkdldEdyb3VwU3RhdHNSZXF1ZXN0Gh8ua2VsZGEudjEuR2V0R3JvdXBTdGF0c1Jlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_cluster_service]);
 
 /**
  * Asks for the counters of all nodes.
@@ -26,6 +26,13 @@ export type GetClusterStatsRequest = Message<"kelda.v1.GetClusterStatsRequest"> 
    * @generated from field: bool with_history = 1;
    */
   withHistory: boolean;
+
+  /**
+   * Let each node test its --tier first, at most four times a second. The call may take 2 s longer.
+   *
+   * @generated from field: bool check_tier = 2;
+   */
+  checkTier: boolean;
 };
 
 /**
@@ -280,6 +287,13 @@ export type NodeStats = Message<"kelda.v1.NodeStats"> & {
    * @generated from field: repeated string cluster_key_fingerprints = 10;
    */
   clusterKeyFingerprints: string[];
+
+  /**
+   * As in GetStatusResponse.
+   *
+   * @generated from field: kelda.v1.TierStatus tier = 11;
+   */
+  tier?: TierStatus | undefined;
 };
 
 /**
@@ -448,6 +462,13 @@ export type TopicStats = Message<"kelda.v1.TopicStats"> & {
    * @generated from field: repeated kelda.v1.TopicSample history = 10;
    */
   history: TopicSample[];
+
+  /**
+   * Only if it is or was tiered.
+   *
+   * @generated from field: kelda.v1.TopicTier tier = 11;
+   */
+  tier?: TopicTier | undefined;
 };
 
 /**
@@ -456,6 +477,48 @@ export type TopicStats = Message<"kelda.v1.TopicStats"> & {
  */
 export const TopicStatsSchema: GenMessage<TopicStats> = /*@__PURE__*/
   messageDesc(file_kelda_v1_stats_service, 7);
+
+/**
+ * The two tiers of a topic.
+ *
+ * @generated from message kelda.v1.TopicTier
+ */
+export type TopicTier = Message<"kelda.v1.TopicTier"> & {
+  /**
+   * Sum of PartitionTier.local_bytes.
+   *
+   * @generated from field: int64 local_bytes = 1;
+   */
+  localBytes: bigint;
+
+  /**
+   * Sum of PartitionTier.uploaded_bytes.
+   *
+   * @generated from field: int64 uploaded_bytes = 2;
+   */
+  uploadedBytes: bigint;
+
+  /**
+   * Sum of PartitionTier.pending_bytes.
+   *
+   * @generated from field: int64 pending_bytes = 3;
+   */
+  pendingBytes: bigint;
+
+  /**
+   * The longest PartitionTier.upload_lag_ms.
+   *
+   * @generated from field: int64 upload_lag_ms = 4;
+   */
+  uploadLagMs: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.TopicTier.
+ * Use `create(TopicTierSchema)` to create a new message.
+ */
+export const TopicTierSchema: GenMessage<TopicTier> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_stats_service, 8);
 
 /**
  * What a topic took in a few seconds.
@@ -497,7 +560,7 @@ export type TopicSample = Message<"kelda.v1.TopicSample"> & {
  * Use `create(TopicSampleSchema)` to create a new message.
  */
 export const TopicSampleSchema: GenMessage<TopicSample> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 8);
+  messageDesc(file_kelda_v1_stats_service, 9);
 
 /**
  * The lag of a consumer group in one topic.
@@ -525,7 +588,7 @@ export type GroupLag = Message<"kelda.v1.GroupLag"> & {
  * Use `create(GroupLagSchema)` to create a new message.
  */
 export const GroupLagSchema: GenMessage<GroupLag> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 9);
+  messageDesc(file_kelda_v1_stats_service, 10);
 
 /**
  * Asks about consumer groups.
@@ -553,7 +616,7 @@ export type GetGroupStatsRequest = Message<"kelda.v1.GetGroupStatsRequest"> & {
  * Use `create(GetGroupStatsRequestSchema)` to create a new message.
  */
 export const GetGroupStatsRequestSchema: GenMessage<GetGroupStatsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 10);
+  messageDesc(file_kelda_v1_stats_service, 11);
 
 /**
  * Figures of consumer groups.
@@ -581,7 +644,7 @@ export type GetGroupStatsResponse = Message<"kelda.v1.GetGroupStatsResponse"> & 
  * Use `create(GetGroupStatsResponseSchema)` to create a new message.
  */
 export const GetGroupStatsResponseSchema: GenMessage<GetGroupStatsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 11);
+  messageDesc(file_kelda_v1_stats_service, 12);
 
 /**
  * Totals of a consumer group over all its topics. Counts of records and their causes are absent unless the caller may describe all of these.
@@ -673,7 +736,7 @@ export type GroupStats = Message<"kelda.v1.GroupStats"> & {
  * Use `create(GroupStatsSchema)` to create a new message.
  */
 export const GroupStatsSchema: GenMessage<GroupStats> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 12);
+  messageDesc(file_kelda_v1_stats_service, 13);
 
 /**
  * What a consumer group did in some time.
@@ -743,7 +806,7 @@ export type GroupSample = Message<"kelda.v1.GroupSample"> & {
  * Use `create(GroupSampleSchema)` to create a new message.
  */
 export const GroupSampleSchema: GenMessage<GroupSample> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 13);
+  messageDesc(file_kelda_v1_stats_service, 14);
 
 /**
  * Failures that are alike.
@@ -785,7 +848,7 @@ export type FailureCause = Message<"kelda.v1.FailureCause"> & {
  * Use `create(FailureCauseSchema)` to create a new message.
  */
 export const FailureCauseSchema: GenMessage<FailureCause> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 14);
+  messageDesc(file_kelda_v1_stats_service, 15);
 
 /**
  * The fields of a GroupStall, so that this file builds without those of GroupService.
@@ -820,7 +883,7 @@ export type GroupStatsStall = Message<"kelda.v1.GroupStatsStall"> & {
  * Use `create(GroupStatsStallSchema)` to create a new message.
  */
 export const GroupStatsStallSchema: GenMessage<GroupStatsStall> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_stats_service, 15);
+  messageDesc(file_kelda_v1_stats_service, 16);
 
 /**
  * The values of kelda.v1.StallReason.
@@ -903,7 +966,7 @@ export enum GroupStatsStall_StallReason {
  * Describes the enum kelda.v1.GroupStatsStall.StallReason.
  */
 export const GroupStatsStall_StallReasonSchema: GenEnum<GroupStatsStall_StallReason> = /*@__PURE__*/
-  enumDesc(file_kelda_v1_stats_service, 15, 0);
+  enumDesc(file_kelda_v1_stats_service, 16, 0);
 
 /**
  * Why a delivery failed, or a record was given up.

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/topic.proto.
  */
 export const file_kelda_v1_topic: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEiwgIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhMKC3N0YWxlX25vZGVzGAogAygJInkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIrkECgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQESIgoVaWRlbXBvdGVuY3lfd2luZG93X21zGAYgASgFSAWIAQESFAoHY29tcGFjdBgHIAEoCEgGiAEBEhYKCWtleV9pbmRleBgIIAEoCEgHiAEBEiMKFnRvbWJzdG9uZV9yZXRlbnRpb25fbXMYCSABKANICIgBARIdChBjb21wYWN0X2FmdGVyX21zGAogASgDSAmIAQESHgoRY29tcGFjdF93aXRoaW5fbXMYCyABKANICogBAUIPCg1fcmV0ZW50aW9uX21zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEwoRX3JlY29yZF9ieXRlc19tYXhCEgoQX2JhdGNoX2J5dGVzX21heEIVChNfa2VlcF91bnRpbF9zZXR0bGVkQhgKFl9pZGVtcG90ZW5jeV93aW5kb3dfbXNCCgoIX2NvbXBhY3RCDAoKX2tleV9pbmRleEIZChdfdG9tYnN0b25lX3JldGVudGlvbl9tc0ITChFfY29tcGFjdF9hZnRlcl9tc0IUChJfY29tcGFjdF93aXRoaW5fbXMi8QEKDVBhcnRpdGlvbkluZm8SEQoJcGFydGl0aW9uGAEgASgFEhYKCWxlYWRlcl9pZBgCIAEoBEgAiAEBEiMKCHJlcGxpY2FzGAMgAygLMhEua2VsZGEudjEuUmVwbGljYRIdChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDSAGIAQESFwoKZW5kX29mZnNldBgFIAEoA0gCiAEBEhcKCnNpemVfYnl0ZXMYBiABKANIA4gBAUIMCgpfbGVhZGVyX2lkQhMKEV9sb2dfc3RhcnRfb2Zmc2V0Qg0KC19lbmRfb2Zmc2V0Qg0KC19zaXplX2J5dGVzIpMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAQSJQoFc3RhdGUYAiABKA4yFi5rZWxkYS52MS5SZXBsaWNhU3RhdGUSGQoMYmVoaW5kX2J5dGVzGAMgASgDSACIAQESFgoJYmVoaW5kX21zGAQgASgDSAGIAQFCDwoNX2JlaGluZF9ieXRlc0IMCgpfYmVoaW5kX21zIlYKBlNjaGVtYRIWCg5kZXNjcmlwdG9yX3NldBgBIAEoDBIUCgxtZXNzYWdlX25hbWUYAiABKAkSHgoWYWxsb3dfdW5lbmZvcmNlZF9ydWxlcxgDIAEoCCJ4CgxTY2hlbWFDb25maWcSLAoKdmFsaWRhdGlvbhgBIAEoDjIYLmtlbGRhLnYxLlZhbGlkYXRpb25Nb2RlEiEKFGFsbG93X3Vua25vd25fZmllbGRzGAIgASgISACIAQFCFwoVX2FsbG93X3Vua25vd25fZmllbGRzIoIBCg1TY2hlbWFTdW1tYXJ5Eg8KB3ZlcnNpb24YASABKAUSFAoMbWVzc2FnZV9uYW1lGAIgASgJEiwKCnZhbGlkYXRpb24YAyABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIcChRhbGxvd191bmtub3duX2ZpZWxkcxgEIAEoCCp+CgxSZXN0b3JlU3RhdGUSHQoZUkVTVE9SRV9TVEFURV9VTlNQRUNJRklFRBAAEhsKF1JFU1RPUkVfU1RBVEVfUkVTVE9SSU5HEAESFgoSUkVTVE9SRV9TVEFURV9IRUxEEAISGgoWUkVTVE9SRV9TVEFURV9SRUxFQVNFRBADKrEBCgxSZXBsaWNhU3RhdGUSHQoZUkVQTElDQV9TVEFURV9VTlNQRUNJRklFRBAAEhkKFVJFUExJQ0FfU1RBVEVfSU5fU1lOQxABEhgKFFJFUExJQ0FfU1RBVEVfQkVISU5EEAISGAoUUkVQTElDQV9TVEFURV9DTE9TRUQQAxIZChVSRVBMSUNBX1NUQVRFX0RBTUFHRUQQBBIYChRSRVBMSUNBX1NUQVRFX1NJTEVOVBAFKmkKDlZhbGlkYXRpb25Nb2RlEh8KG1ZBTElEQVRJT05fTU9ERV9VTlNQRUNJRklFRBAAEhsKF1ZBTElEQVRJT05fTU9ERV9FTkZPUkNFEAESGQoVVkFMSURBVElPTl9NT0RFX0NPVU5UEAJCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
+  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEiwgIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZRInCgZzY2hlbWEYCSABKAsyFy5rZWxkYS52MS5TY2hlbWFTdW1tYXJ5EhMKC3N0YWxlX25vZGVzGAogAygJInkKDFRvcGljUmVzdG9yZRIlCgVzdGF0ZRgBIAEoDjIWLmtlbGRhLnYxLlJlc3RvcmVTdGF0ZRISCgpyZXN0b3JlX2lkGAIgASgGEhcKD3NvdXJjZV90b3BpY19pZBgDIAEoBBIVCg1zdGFydF90aW1lX21zGAQgASgDIs8FCgtUb3BpY0NvbmZpZxIZCgxyZXRlbnRpb25fbXMYASABKANIAIgBARIcCg9yZXRlbnRpb25fYnl0ZXMYAiABKANIAYgBARIdChByZWNvcmRfYnl0ZXNfbWF4GAMgASgFSAKIAQESHAoPYmF0Y2hfYnl0ZXNfbWF4GAQgASgFSAOIAQESHwoSa2VlcF91bnRpbF9zZXR0bGVkGAUgASgISASIAQESIgoVaWRlbXBvdGVuY3lfd2luZG93X21zGAYgASgFSAWIAQESFAoHY29tcGFjdBgHIAEoCEgGiAEBEhYKCWtleV9pbmRleBgIIAEoCEgHiAEBEiMKFnRvbWJzdG9uZV9yZXRlbnRpb25fbXMYCSABKANICIgBARIdChBjb21wYWN0X2FmdGVyX21zGAogASgDSAmIAQESHgoRY29tcGFjdF93aXRoaW5fbXMYCyABKANICogBARITCgZ0aWVyZWQYDCABKAhIC4gBARIfChJsb2NhbF9yZXRlbnRpb25fbXMYDSABKANIDIgBARIiChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYDiABKANIDYgBAUIPCg1fcmV0ZW50aW9uX21zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEwoRX3JlY29yZF9ieXRlc19tYXhCEgoQX2JhdGNoX2J5dGVzX21heEIVChNfa2VlcF91bnRpbF9zZXR0bGVkQhgKFl9pZGVtcG90ZW5jeV93aW5kb3dfbXNCCgoIX2NvbXBhY3RCDAoKX2tleV9pbmRleEIZChdfdG9tYnN0b25lX3JldGVudGlvbl9tc0ITChFfY29tcGFjdF9hZnRlcl9tc0IUChJfY29tcGFjdF93aXRoaW5fbXNCCQoHX3RpZXJlZEIVChNfbG9jYWxfcmV0ZW50aW9uX21zQhgKFl9sb2NhbF9yZXRlbnRpb25fYnl0ZXMimAIKDVBhcnRpdGlvbkluZm8SEQoJcGFydGl0aW9uGAEgASgFEhYKCWxlYWRlcl9pZBgCIAEoBEgAiAEBEiMKCHJlcGxpY2FzGAMgAygLMhEua2VsZGEudjEuUmVwbGljYRIdChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDSAGIAQESFwoKZW5kX29mZnNldBgFIAEoA0gCiAEBEhcKCnNpemVfYnl0ZXMYBiABKANIA4gBARIlCgR0aWVyGAcgASgLMhcua2VsZGEudjEuUGFydGl0aW9uVGllckIMCgpfbGVhZGVyX2lkQhMKEV9sb2dfc3RhcnRfb2Zmc2V0Qg0KC19lbmRfb2Zmc2V0Qg0KC19zaXplX2J5dGVzIqMBCg1QYXJ0aXRpb25UaWVyEhoKEmxvY2FsX3N0YXJ0X29mZnNldBgBIAEoAxIbChN1cGxvYWRlZF9lbmRfb2Zmc2V0GAIgASgDEhMKC2xvY2FsX2J5dGVzGAMgASgDEhYKDnVwbG9hZGVkX2J5dGVzGAQgASgDEhUKDXBlbmRpbmdfYnl0ZXMYBSABKAMSFQoNdXBsb2FkX2xhZ19tcxgGIAEoAyKTAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgEEiUKBXN0YXRlGAIgASgOMhYua2VsZGEudjEuUmVwbGljYVN0YXRlEhkKDGJlaGluZF9ieXRlcxgDIAEoA0gAiAEBEhYKCWJlaGluZF9tcxgEIAEoA0gBiAEBQg8KDV9iZWhpbmRfYnl0ZXNCDAoKX2JlaGluZF9tcyJWCgZTY2hlbWESFgoOZGVzY3JpcHRvcl9zZXQYASABKAwSFAoMbWVzc2FnZV9uYW1lGAIgASgJEh4KFmFsbG93X3VuZW5mb3JjZWRfcnVsZXMYAyABKAgieAoMU2NoZW1hQ29uZmlnEiwKCnZhbGlkYXRpb24YASABKA4yGC5rZWxkYS52MS5WYWxpZGF0aW9uTW9kZRIhChRhbGxvd191bmtub3duX2ZpZWxkcxgCIAEoCEgAiAEBQhcKFV9hbGxvd191bmtub3duX2ZpZWxkcyKCAQoNU2NoZW1hU3VtbWFyeRIPCgd2ZXJzaW9uGAEgASgFEhQKDG1lc3NhZ2VfbmFtZRgCIAEoCRIsCgp2YWxpZGF0aW9uGAMgASgOMhgua2VsZGEudjEuVmFsaWRhdGlvbk1vZGUSHAoUYWxsb3dfdW5rbm93bl9maWVsZHMYBCABKAgqfgoMUmVzdG9yZVN0YXRlEh0KGVJFU1RPUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIbChdSRVNUT1JFX1NUQVRFX1JFU1RPUklORxABEhYKElJFU1RPUkVfU1RBVEVfSEVMRBACEhoKFlJFU1RPUkVfU1RBVEVfUkVMRUFTRUQQAyqxAQoMUmVwbGljYVN0YXRlEh0KGVJFUExJQ0FfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVSRVBMSUNBX1NUQVRFX0lOX1NZTkMQARIYChRSRVBMSUNBX1NUQVRFX0JFSElORBACEhgKFFJFUExJQ0FfU1RBVEVfQ0xPU0VEEAMSGQoVUkVQTElDQV9TVEFURV9EQU1BR0VEEAQSGAoUUkVQTElDQV9TVEFURV9TSUxFTlQQBSppCg5WYWxpZGF0aW9uTW9kZRIfChtWQUxJREFUSU9OX01PREVfVU5TUEVDSUZJRUQQABIbChdWQUxJREFUSU9OX01PREVfRU5GT1JDRRABEhkKFVZBTElEQVRJT05fTU9ERV9DT1VOVBACQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
 
 /**
  * A topic.
@@ -242,6 +242,33 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
    * @generated from field: optional int64 compact_within_ms = 11;
    */
   compactWithinMs?: bigint | undefined;
+
+  /**
+   * Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
+   * retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
+   *
+   * It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
+   * that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+   *
+   * @generated from field: optional bool tiered = 12;
+   */
+  tiered?: boolean | undefined;
+
+  /**
+   * With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or
+   * the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).
+   *
+   * @generated from field: optional int64 local_retention_ms = 13;
+   */
+  localRetentionMs?: bigint | undefined;
+
+  /**
+   * With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
+   * Default -1: no limit.
+   *
+   * @generated from field: optional int64 local_retention_bytes = 14;
+   */
+  localRetentionBytes?: bigint | undefined;
 };
 
 /**
@@ -293,11 +320,18 @@ export type PartitionInfo = Message<"kelda.v1.PartitionInfo"> & {
   endOffset?: bigint | undefined;
 
   /**
-   * Payload bytes of the log: batches as they were produced. Absent as above.
+   * Payload bytes of the log: batches as they were produced, each counted once whichever tier has it. Absent as above.
    *
    * @generated from field: optional int64 size_bytes = 6;
    */
   sizeBytes?: bigint | undefined;
+
+  /**
+   * Only if the topic is or was tiered. Absent as above.
+   *
+   * @generated from field: kelda.v1.PartitionTier tier = 7;
+   */
+  tier?: PartitionTier | undefined;
 };
 
 /**
@@ -306,6 +340,62 @@ export type PartitionInfo = Message<"kelda.v1.PartitionInfo"> & {
  */
 export const PartitionInfoSchema: GenMessage<PartitionInfo> = /*@__PURE__*/
   messageDesc(file_kelda_v1_topic, 3);
+
+/**
+ * The two tiers of a partition, as its leader has them. Records may be in both.
+ *
+ * @generated from message kelda.v1.PartitionTier
+ */
+export type PartitionTier = Message<"kelda.v1.PartitionTier"> & {
+  /**
+   * The records from this offset on are on the disk. Earlier ones are read from the store.
+   *
+   * @generated from field: int64 local_start_offset = 1;
+   */
+  localStartOffset: bigint;
+
+  /**
+   * The records before this offset are in the store, unless they are deleted.
+   *
+   * @generated from field: int64 uploaded_end_offset = 2;
+   */
+  uploadedEndOffset: bigint;
+
+  /**
+   * Payload bytes on the disk.
+   *
+   * @generated from field: int64 local_bytes = 3;
+   */
+  localBytes: bigint;
+
+  /**
+   * Payload bytes in the store.
+   *
+   * @generated from field: int64 uploaded_bytes = 4;
+   */
+  uploadedBytes: bigint;
+
+  /**
+   * Payload bytes that are not uploaded yet. 0 while `tiered` is off.
+   *
+   * @generated from field: int64 pending_bytes = 5;
+   */
+  pendingBytes: bigint;
+
+  /**
+   * How long an upload has been due. 0 while the pending records only wait to fill a segment.
+   *
+   * @generated from field: int64 upload_lag_ms = 6;
+   */
+  uploadLagMs: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.PartitionTier.
+ * Use `create(PartitionTierSchema)` to create a new message.
+ */
+export const PartitionTierSchema: GenMessage<PartitionTier> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic, 4);
 
 /**
  * A replica of a partition, as its node and the partition's leader last described it.
@@ -347,7 +437,7 @@ export type Replica = Message<"kelda.v1.Replica"> & {
  * Use `create(ReplicaSchema)` to create a new message.
  */
 export const ReplicaSchema: GenMessage<Replica> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 4);
+  messageDesc(file_kelda_v1_topic, 5);
 
 /**
  * The protobuf type of a topic's values. Values are plain messages of this type, without an envelope.
@@ -386,7 +476,7 @@ export type Schema = Message<"kelda.v1.Schema"> & {
  * Use `create(SchemaSchema)` to create a new message.
  */
 export const SchemaSchema: GenMessage<Schema> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 5);
+  messageDesc(file_kelda_v1_topic, 6);
 
 /**
  * How the broker checks produced values. Keys, headers and records without a value (tombstones) are never checked.
@@ -415,7 +505,7 @@ export type SchemaConfig = Message<"kelda.v1.SchemaConfig"> & {
  * Use `create(SchemaConfigSchema)` to create a new message.
  */
 export const SchemaConfigSchema: GenMessage<SchemaConfig> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 6);
+  messageDesc(file_kelda_v1_topic, 7);
 
 /**
  * The schema that is in force for a topic.
@@ -457,7 +547,7 @@ export type SchemaSummary = Message<"kelda.v1.SchemaSummary"> & {
  * Use `create(SchemaSummarySchema)` to create a new message.
  */
 export const SchemaSummarySchema: GenMessage<SchemaSummary> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 7);
+  messageDesc(file_kelda_v1_topic, 8);
 
 /**
  * State of a restored topic. It only moves forward.
