@@ -8,13 +8,13 @@ use kelda_proto::v1::{
 use support::{
     TestNode, assert_refused, kafka,
     reader::{Reader, follow, start, to_end},
-    wait::eventually,
+    wait::{eventually, soon},
 };
 use tonic::Code;
 
 use crate::fixtures::{
     Bucket, Fault, Operation, TOPIC, VALUE_BYTES, alter, assert_reads, assert_values, cold, create,
-    fetch, produce, tiered, trim,
+    fetch, kelda, produce, tiered, trim,
 };
 
 const COLD_END: i64 = 320;
@@ -132,6 +132,27 @@ async fn a_fetch_of_kafka_gets_its_live_partition_while_the_cold_one_waits() {
         offsets.extend(records.iter().map(|it| it.0));
     }
     assert_eq!(offsets, Vec::from_iter(0..END));
+}
+
+#[tokio::test]
+async fn a_member_in_the_mode_log_reads_both_tiers_in_order() {
+    let (_bucket, node) = history().await;
+    let max = format!("--max={END}");
+    let arguments = [
+        "consume",
+        TOPIC,
+        "--group=audit",
+        "--from=earliest",
+        "--format=%o,",
+        &max,
+    ];
+    let output = soon("the member ends", kelda(node.node.address(), &arguments)).await;
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let offsets = printed
+        .split_terminator(',')
+        .map(|it| it.parse::<i64>().unwrap());
+    assert_eq!(Vec::from_iter(offsets), Vec::from_iter(0..END));
 }
 
 #[tokio::test]

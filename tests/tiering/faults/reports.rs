@@ -160,7 +160,7 @@ async fn reads_are_right_while_descriptions_are_paged_and_trimmed() {
             let offset = start.get() + turn * stride % (end.get() - start.get());
             match soon("a fetch ends", fetch(channel, 0, offset)).await {
                 Ok(fetched) => {
-                    assert!(assert_values(fetched.records, offset, VALUE_BYTES) > offset)
+                    assert!(assert_values(fetched.records, offset, VALUE_BYTES) > offset);
                 }
                 Err(status) => {
                     assert_eq!(status.code(), Code::OutOfRange, "{status:?}");

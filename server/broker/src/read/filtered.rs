@@ -195,7 +195,7 @@ impl PartitionReader {
                         break (Matches::none_before(next), permit);
                     }
                     drop(permit);
-                    self.load(next).await;
+                    let _ = timeout(SEARCH_TIME_MIN, self.load(next)).await;
                     continue;
                 }
                 Err(error) if call.skip_damaged => {

@@ -13,8 +13,8 @@ use super::{PartitionReader, Reader, local::LocalReader};
 use crate::{Error, ReadBatch, timing::POLL_INTERVAL};
 
 impl PartitionReader {
-    /// Waits for about a second at most, after a read at this offset has failed with [`Error::is_loading`]. The next read
-    /// tells the outcome. Safe to cancel.
+    /// Waits until the load ends or the store counts as down, after a read at this offset has failed with
+    /// [`Error::is_loading`]. The next read tells the outcome. Safe to cancel.
     pub async fn load(&self, at: Offset) {
         self.reader
             .load(&self.topic.name, self.id(), at.into())
@@ -31,12 +31,10 @@ impl Reader {
         at: i64,
     ) -> BoxFuture<'a, ()> {
         let loading = async move {
-            if self
-                .ask_log(topic, id, Question::LoadOffset(at))
-                .await
-                .is_err()
-            {
-                sleep(POLL_INTERVAL).await;
+            while let Err(error) = self.ask_log(topic, id, Question::LoadOffset(at)).await {
+                if !error.is_loading() {
+                    return sleep(POLL_INTERVAL).await;
+                }
             }
         };
         loading.boxed()
@@ -72,7 +70,8 @@ impl LocalReader {
                 Err(error) if error.is_loading() => {}
                 done => return done,
             }
-            self.log.load_cold(from).boxed().await;
+            // The next read tells the outcome.
+            let _ = self.log.load_cold(from).boxed().await;
         }
     }
 }

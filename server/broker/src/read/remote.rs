@@ -272,7 +272,7 @@ impl Reader {
             Some(Question::SizeOffset(from)) => {
                 response.size_bytes = reader.bytes_from(offset(*from)).boxed().await?;
             }
-            Some(Question::LoadOffset(at)) => log.load_cold(offset(*at)).boxed().await,
+            Some(Question::LoadOffset(at)) => log.load_cold(offset(*at)).boxed().await?,
             Some(Question::Scan(scan)) => {
                 let id = PartitionId::new(request.topic_id, request.partition);
                 response.scanned = Some(self.scan_here(&reader, id, scan).boxed().await?);

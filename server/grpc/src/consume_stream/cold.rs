@@ -27,7 +27,10 @@ impl Stream {
                 sleep(RETRY).await;
             }
             reader.load(position).await;
-            Woken::More(index, Ok(reader.bounds()))
+            match has_failed {
+                true => Woken::More(index, Ok(reader.bounds())),
+                false => Woken::Loaded(index),
+            }
         };
         self.waiting.push(waiting.boxed());
         Ok(())

@@ -60,6 +60,8 @@ type Waiting = BoxFuture<'static, Woken>;
 enum Woken {
     /// There is more in a partition, or it cannot be read any more.
     More(usize, Result<Bounds, Error>),
+    /// A partition has waited for the store. It keeps its turn: during a slow round, the cache would drop its records again.
+    Loaded(usize),
     /// The topic has more partitions.
     Added(Result<Vec<PartitionReader>, Error>),
 }
@@ -368,10 +370,11 @@ impl Stream {
             Woken::More(index, more) => {
                 more?;
                 self.ready.push_back(index);
-                Ok(())
             }
-            Woken::Added(readers) => self.take_added(readers?).await,
+            Woken::Loaded(index) => self.ready.push_front(index),
+            Woken::Added(readers) => self.take_added(readers?).await?,
         }
+        Ok(())
     }
 
     /// Reads from a partition, sends what is there, and queues the partition again.

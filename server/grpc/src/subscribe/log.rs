@@ -56,6 +56,8 @@ enum Woken {
     Skipped(Range<i64>),
     /// The coordinator has heard that the filter fails.
     Parked,
+    /// It has waited for the store, and keeps its turn: during a slow round, the cache would drop its records again.
+    Loaded(PartitionReader),
 }
 
 pub(super) struct LogFeed {
@@ -315,6 +317,7 @@ impl LogFeed {
             Some(woken) = self.waiting.next() => match woken {
                 Ok((key, Woken::Opened(reader))) => (key, reader.map(|reader| self.opened(key, reader))),
                 Ok((key, Woken::Skipped(damaged))) => return self.skip(key, damaged, true, outbox),
+                Ok((key, Woken::Loaded(reader))) => return self.ready.push_front((key, reader)),
                 Ok((key, Woken::Parked)) => return self.parked(key),
                 Err(_) => return,
             },
@@ -328,7 +331,7 @@ impl LogFeed {
             {
                 let loading = async move {
                     reader.load(at).await;
-                    (key, Woken::Opened(Ok(reader)))
+                    (key, Woken::Loaded(reader))
                 };
                 return self.wait_for(key, loading.boxed());
             }

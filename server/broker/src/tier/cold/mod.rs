@@ -87,19 +87,31 @@ impl Log {
         if !self.may_lead() {
             return Err(not_leader());
         }
-        let read = self
-            .run_at(from)
-            .and_then(|run| run.read(from, to, bytes_max));
+        let read = self.run_at(from).and_then(|(key, run)| {
+            let batches = run.read(from, to, bytes_max)?;
+            let next = batches.last().map_or(from, ReadBatch::end_offset);
+            if !self.raft_group.view().is_cold(next) {
+                Lookup::new(self)?.caches.runs.reach_end(key);
+            }
+            Ok(batches)
+        });
         match read {
             Ok(batches) => Ok(batches),
             Err(miss) => Err(self.cold_error(miss, from).await),
         }
     }
 
-    /// Waits until a read at this offset has an outcome, but at most for a second. Safe to cancel.
-    pub(crate) async fn load_cold(&self, at: Offset) {
-        if self.raft_group.view().is_cold(at) {
-            let _ = timeout(WAIT, when_loaded(|| self.run_at(at))).await;
+    /// Waits until a read at this offset has an outcome. Safe to cancel.
+    ///
+    /// # Errors
+    /// [`Error::is_loading`] after a second, so that a call of another node stays short.
+    pub(crate) async fn load_cold(&self, at: Offset) -> Result<(), Error> {
+        if !self.raft_group.view().is_cold(at) {
+            return Ok(());
+        }
+        match timeout(WAIT, when_loaded(|| self.run_at(at))).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(Error::Overloaded { limit: LOADING }),
         }
     }
 
@@ -123,9 +135,10 @@ impl Log {
         }
     }
 
-    fn run_at(&self, at: Offset) -> Result<Arc<Run>, Miss> {
+    fn run_at(&self, at: Offset) -> Result<(Key, Arc<Run>), Miss> {
         let lookup = Lookup::new(self)?;
         let (mut key, run) = lookup.run(&lookup.segment(at)?, at);
+        let run = run.map(|run| (key, run));
         let found = run.is_ok().then_some(key);
         let ahead = Lookup {
             is_ahead: true,

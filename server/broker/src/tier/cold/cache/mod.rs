@@ -23,7 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 /// A caller waits so long for a load, and then asks again.
 pub(super) const WAIT: Duration = Duration::from_secs(1);
-const LOADS_AT_ONCE: usize = 32;
+/// The limit of running loads moves between these. On a slow link, many loads would share it until all time out.
+const LOADS_MIN: usize = 2;
+const LOADS_MAX: usize = 32;
 /// Loads that wait for their turn.
 const QUEUED_MAX: usize = 1024;
 /// Each entry counts as at least this fraction of the budget, which bounds their number.
@@ -33,6 +35,8 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// An entry that nobody has asked for in this time gives way to others.
 const IDLE: Duration = Duration::from_secs(2);
+/// The same for a value whose reader will not pass it, since its next records are in the log.
+const IDLE_AT_END: Duration = Duration::from_millis(200);
 /// An unused value is dropped after this time.
 const KEEP: Duration = Duration::from_secs(30);
 /// The same once a reader has passed it. Damage is remembered as long.
@@ -106,6 +110,7 @@ struct State<V> {
     bytes: usize,
     queued: usize,
     loading: usize,
+    loading_max: usize,
     /// Since when the running loads have been without a success.
     silent_since: Instant,
     has_sweeper: bool,
@@ -119,6 +124,8 @@ struct Entry<V> {
     used: Instant,
     /// Its last reader has gone on to the next value.
     is_passed: bool,
+    /// Its last reader has got the last cold records.
+    is_at_end: bool,
     /// How many values are loaded ahead of its reader.
     ahead: usize,
 }
@@ -140,7 +147,8 @@ impl<V: Value> Entry<V> {
     }
 
     fn is_in_use(&self, now: Instant) -> bool {
-        !self.is_passed && now - self.used < IDLE
+        let idle = if self.is_at_end { IDLE_AT_END } else { IDLE };
+        !self.is_passed && now - self.used < idle
     }
 }
 
@@ -169,6 +177,7 @@ impl<V: Value> Cache<V> {
                 bytes: 0,
                 queued: 0,
                 loading: 0,
+                loading_max: LOADS_MAX,
                 silent_since: Instant::now(),
                 has_sweeper: false,
             }),
@@ -188,7 +197,7 @@ impl<V: Value> Cache<V> {
         match state.entries.get_mut(&want.key) {
             Some(entry) if entry.has_expired(now) => state.evict(want.key),
             Some(entry) => {
-                (entry.used, entry.is_passed) = (now, false);
+                (entry.used, entry.is_passed, entry.is_at_end) = (now, false, false);
                 if is_silent && entry.is_loading() && now - entry.since >= WAIT {
                     return Err(Miss::Outage);
                 }
@@ -209,6 +218,7 @@ impl<V: Value> Cache<V> {
             since: now,
             used: now,
             is_passed: false,
+            is_at_end: false,
             ahead: 0,
         };
         state.entries.insert(want.key, entry);
@@ -252,10 +262,19 @@ impl<V: Value> Cache<V> {
         ahead
     }
 
+    /// Lets a value give way soon. Not at once, since its reader may have taken only some of the records that it got.
+    pub(super) fn reach_end(&self, key: Key) {
+        let mut state = self.state.locked();
+        if let Some(entry) = state.entries.get_mut(&key) {
+            entry.is_at_end = entry.value.is_ok();
+        }
+    }
+
     async fn fill(self: Arc<Self>, key: Key, load: Load<V>, done: CancellationToken) {
         if self.wait_for_room(key).await {
+            let started = Instant::now();
             let value = timeout(LOAD_TIMEOUT, load).await;
-            self.finish(key, value.unwrap_or(Err(Miss::Outage)));
+            self.finish(key, value.unwrap_or(Err(Miss::Outage)), started.elapsed());
         }
         done.cancel();
     }
@@ -281,7 +300,7 @@ impl<V: Value> Cache<V> {
             state.queued -= 1;
             return Some(false);
         };
-        if state.loading >= LOADS_AT_ONCE {
+        if state.loading >= state.loading_max {
             return None;
         }
         while state.bytes > 0 && state.bytes + bytes > self.bytes_max {
@@ -300,10 +319,14 @@ impl<V: Value> Cache<V> {
         Some(true)
     }
 
-    fn finish(&self, key: Key, value: Result<V, Miss>) {
+    fn finish(&self, key: Key, value: Result<V, Miss>, took: Duration) {
         let (mut guard, now) = (self.state.locked(), Instant::now());
         let state = &mut *guard;
         state.loading -= 1;
+        state.loading_max = match took < SILENCE_MAX {
+            true => (state.loading_max + 1).min(LOADS_MAX),
+            false => (state.loading_max - 1).max(LOADS_MIN),
+        };
         if value.is_ok() {
             state.silent_since = now;
         }
@@ -345,119 +368,4 @@ impl<V: Value> Cache<V> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::{
-        future::{pending, ready},
-        sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    };
-
-    use futures::{FutureExt as _, future::join_all};
-    use tokio::task::yield_now;
-
-    use super::*;
-
-    impl Value for u64 {}
-
-    /// It has room for four values.
-    fn cache() -> Arc<Cache<u64>> {
-        Cache::new(Handle::current(), 4, KEEP)
-    }
-
-    fn want(partition: i32, end: u64) -> Want {
-        let partition = PartitionId::new(1, partition);
-        Want {
-            key: Key {
-                partition,
-                end,
-                checksum: 7,
-            },
-            bytes: 1,
-            is_ahead: false,
-        }
-    }
-
-    async fn read(cache: &Arc<Cache<u64>>, want: Want, loads: &AtomicUsize) -> u64 {
-        loop {
-            let found = cache.get(want, || {
-                loads.fetch_add(1, Relaxed);
-                ready(Ok(want.key.end)).boxed()
-            });
-            match found {
-                Err(Miss::Loading(done)) => done.cancelled().await,
-                found => return found.unwrap(),
-            }
-        }
-    }
-
-    fn age(cache: &Cache<u64>, by: Duration) {
-        let mut state = cache.state.locked();
-        state.silent_since -= by;
-        for entry in state.entries.values_mut() {
-            entry.since -= by;
-            entry.used -= by;
-        }
-    }
-
-    #[tokio::test]
-    async fn a_hundred_readers_take_turns_within_the_budget_and_load_each_value_once() {
-        let (cache, loads) = (&cache(), &AtomicUsize::new(0));
-        let readers = (0..100).map(|partition| async move {
-            for end in 1..=3 {
-                let want = want(partition, end);
-                for _ in 0..5 {
-                    assert_eq!(read(cache, want, loads).await, end);
-                    assert!(cache.state.locked().bytes <= 4);
-                    yield_now().await;
-                }
-                cache.pass(want.key.partition, end, None);
-            }
-        });
-        join_all(readers).await;
-        assert_eq!(loads.load(Relaxed), 300);
-    }
-
-    #[tokio::test]
-    async fn a_load_outlasts_its_caller_and_an_idle_cache_empties() {
-        let (cache, loads) = (cache(), AtomicUsize::new(0));
-        assert_eq!(read(&cache, want(0, 1), &loads).now_or_never(), None);
-        assert_eq!(read(&cache, want(0, 1), &loads).await, 1);
-        assert_eq!(loads.load(Relaxed), 1);
-        assert!(cache.drop_expired());
-        age(&cache, KEEP);
-        assert!(!cache.drop_expired());
-        assert_eq!(cache.state.locked().bytes, 0);
-    }
-
-    #[tokio::test]
-    async fn a_frozen_store_is_an_outage_and_loads_without_callers_leave_the_queue() {
-        let cache = cache();
-        let get = |end| cache.get(want(0, end), || pending().boxed());
-        let started = (0..2000).filter(|end| matches!(get(*end), Err(Miss::Loading(_))));
-        assert_eq!(started.count(), QUEUED_MAX);
-        while cache.state.locked().loading < 4 {
-            yield_now().await;
-        }
-        age(&cache, SILENCE_MAX);
-        assert!(matches!(get(0), Err(Miss::Outage)));
-        while cache.state.locked().queued > 0 {
-            yield_now().await;
-        }
-        assert!(cache.state.locked().entries.len() <= 4);
-    }
-
-    #[tokio::test]
-    async fn only_a_reader_that_passes_a_value_reads_ahead_and_only_in_half_of_the_budget() {
-        let (cache, first) = (cache(), want(0, 10));
-        read(&cache, first, &AtomicUsize::new(0)).await;
-        assert_eq!(cache.pass(first.key.partition, 5, Some(first.key)), 0);
-        assert_eq!(cache.pass(first.key.partition, 10, None), AHEAD_MAX / 2);
-        let is_refused = [20, 30, 40].map(|end| {
-            let ahead = Want {
-                is_ahead: true,
-                ..want(0, end)
-            };
-            matches!(cache.get(ahead, || pending().boxed()), Err(Miss::Busy))
-        });
-        assert_eq!(is_refused, [false, false, true]);
-    }
-}
+mod tests;
