@@ -9,7 +9,7 @@ use crate::partition::{Effects, Partition, idempotency::Row};
 impl Partition {
     pub(in crate::partition) fn apply_tier(&mut self, command: &TierCommand) -> Effects {
         let mut effects = Effects::default();
-        if self.base().or(self.pass()).is_some() {
+        if self.base().is_some() {
             return effects;
         }
         match &command.action {
@@ -52,6 +52,10 @@ impl Partition {
             && from < end
             && end <= self.next_offset().0;
         if continues {
+            // A pass stays open when its topic stops being compacted. The log still has all its records.
+            if let Some(compaction) = &mut self.state.compaction {
+                compaction.pass = None;
+            }
             let state = self.state.tier.get_or_insert_default();
             state.uploaded_end_offset = end;
             state.uploaded_end_bytes = end_bytes

@@ -2,7 +2,8 @@
 
 use kelda_proto::internal::v1::{
     BatchHeader, PartitionCommand, PartitionState, StageGuard, TierCommand, TransactionId,
-    partition_command::StartPass, tier_command::Action,
+    partition_command::{Carry, StartPass},
+    tier_command::Action,
 };
 
 use super::*;
@@ -102,8 +103,8 @@ fn a_sweep_spares_unlisted_objects_of_other_generations() {
 }
 
 #[test]
-fn tiering_and_compaction_exclude_each_other() {
-    for count in [0, 1] {
+fn the_first_segment_or_the_first_base_excludes_the_other() {
+    for (count, carried, is_added) in [(0, 50, false), (0, 20, true), (1, 50, true)] {
         let mut partition = uploaded(count);
         let start = StartPass {
             number: 1,
@@ -112,7 +113,14 @@ fn tiering_and_compaction_exclude_each_other() {
         };
         partition.start_pass(LogIndex(1), &start);
         assert_eq!(partition.pass().is_some(), count == 0);
-        assert_eq!(add(&mut partition, 10 * count, 30), count == 1);
+        let carry = Carry {
+            pass: 1,
+            end_offset: carried,
+            ..Carry::default()
+        };
+        partition.carry(LogIndex(2), &carry, &[1]);
+        assert_eq!(add(&mut partition, 10 * count, 30), is_added);
+        assert_eq!(partition.base().or(partition.pass()).is_none(), is_added);
     }
 }
 
