@@ -17,6 +17,7 @@ use prost::Message as _;
 use crate::{
     Command, OpenError, RaftEntry,
     encode::{self, AppliedState, Invalid},
+    machines::RetentionPoint,
     wire::{self, Known},
 };
 
@@ -54,9 +55,20 @@ pub(super) async fn take(
         .transpose()?
         .unwrap_or_default();
     let end = encode::whole::<PartitionState>(&applied.machine, "partition state")?.next_offset;
-    let commands = entries.into_iter().filter_map(command);
-    let (indexes, commands): (Vec<_>, Vec<_>) =
-        commands.filter(|(_, it)| !copies_beyond(it, end)).unzip();
+    let commands = Vec::from_iter(entries.into_iter().filter_map(command));
+    let point = state
+        .snapshot
+        .as_ref()
+        .map(RetentionPoint::decode)
+        .transpose()?;
+    let released = commands
+        .iter()
+        .filter_map(|(_, it)| local_start(it))
+        .fold(point.map_or(0, |it| it.end.0), u64::max);
+    let (indexes, commands): (Vec<_>, Vec<_>) = commands
+        .into_iter()
+        .filter(|(_, it)| !is_dropped(it, end, released))
+        .unzip();
     Ok(commands
         .into_iter()
         .map(|it| repoint(it, &indexes, to))
@@ -78,13 +90,28 @@ fn repoint(mut command: Command, indexes: &[u64], to: LogIndex) -> Command {
     command
 }
 
-/// Such a pass or segment would keep the moved records at their old offsets too. Without it, its carries or pages are ignored.
-fn copies_beyond(command: &Command, end: i64) -> bool {
+fn local_start(command: &Command) -> Option<u64> {
+    if let Tier(tier) = PartitionCommand::decode(&*command.header).ok()?.command?
+        && let Some(Action::LocalStartOffset(offset)) = tier.action
+    {
+        return Some(offset);
+    }
+    None
+}
+
+/// A pass or segment beyond `end` would keep the moved records at their old offsets too. Without a pass, its carries are ignored.
+///
+/// A later leader may have deleted an object whose command was never committed. So the survivor uploads its pages again, and its
+/// records from `released` on.
+fn is_dropped(command: &Command, end: i64, released: u64) -> bool {
     let decoded = PartitionCommand::decode(&*command.header).map(|it| it.command);
     match decoded {
         Ok(Some(StartPass(start))) => start.end_offset > end,
         Ok(Some(Tier(tier))) => match tier.action {
-            Some(Action::AddSegment(it)) => it.end_offset > end.cast_unsigned(),
+            Some(Action::AddSegment(it)) => {
+                it.end_offset > end.cast_unsigned() || it.start_offset >= released
+            }
+            Some(Action::AddPage(_)) => true,
             Some(Action::SkipLost(it)) => it.end_offset > end.cast_unsigned(),
             _ => false,
         },
@@ -137,7 +164,8 @@ mod tests {
     use kelda_proto::{
         batch::crc32c,
         internal::v1::{
-            BatchHeader, PartitionRecovery, StageGuard, TransactionId, partition_command,
+            BatchHeader, PartitionRecovery, StageGuard, TierCommand, TierObject, TransactionId,
+            partition_command,
         },
     };
     use kelda_storage::{Config, EntryId, Hooks, Part, Storage};
@@ -169,6 +197,29 @@ mod tests {
             tombstones_before: 0,
         }));
         Command::partition(&PartitionCommand { command }, Vec::new())
+    }
+
+    #[test]
+    fn a_survivor_takes_over_only_the_objects_that_it_cannot_upload_again() {
+        let object = TierObject {
+            start_offset: 3,
+            end_offset: 7,
+            ..TierObject::default()
+        };
+        let actions = [
+            Action::AddSegment(object),
+            Action::AddPage(object),
+            Action::LocalStartOffset(4),
+        ];
+        let [segment, page, start] = actions.map(|it| {
+            let command = Some(Tier(TierCommand { action: Some(it) }));
+            Command::partition(&PartitionCommand { command }, Vec::new())
+        });
+        assert_eq!(local_start(&start), Some(4));
+        assert!(!is_dropped(&segment, 7, 4));
+        assert!(is_dropped(&segment, 7, 3));
+        assert!(is_dropped(&segment, 6, 4));
+        assert!(is_dropped(&page, 7, 7));
     }
 
     /// Recovers a log of unapplied commands, with so many crashes after the truncation.
