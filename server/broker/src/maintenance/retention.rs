@@ -157,6 +157,8 @@ async fn check_all(
         }
     }
     if !pages.is_empty() {
+        // The next check uses them, even if all Raft groups sleep.
+        outlook.settled = false;
         jobs.spawn(cold::load_pages(pages));
     }
     if !keyed.is_empty() {

@@ -7,12 +7,12 @@ use kelda_proto::{
     internal::v1::TierObject,
     v1::{RecordBatch, StoredBatch},
 };
-use kelda_storage::{BatchRead, Damage};
+use kelda_storage::{self as storage, BatchRead, Damage, Search};
 use kelda_tier::object;
-use kelda_types::{Offset, OffsetRow};
+use kelda_types::{LogIndex, Offset, OffsetRow, lock::Locked as _};
 
 use super::objects::Failure;
-use crate::{log::Log, read::local::batch_headers};
+use crate::{Error, log::Log, read::local::batch_headers};
 
 /// Bytes of one read, so that other reads get their turn.
 const READ_BYTES: usize = 1 << 20;
@@ -43,6 +43,9 @@ impl Cut {
             let reads = match read_batches(log, next..offsets.end, left.min(READ_BYTES)).await {
                 // The batches before the damage are whole.
                 Err(Failure::Log(_)) if cut.is_some() => break,
+                Err(failure @ Failure::Log(Error::DamagedRecords { .. })) => {
+                    return Box::pin(Self::give_up(log, next)).await.ok_or(failure);
+                }
                 reads => reads?,
             };
             for entry in reads.chunk_by(|a, b| a.row.index == b.row.index) {
@@ -55,7 +58,9 @@ impl Cut {
                     if cut.as_ref().is_some_and(differs) {
                         break 'reading;
                     }
-                    let cut = cut.get_or_insert_with(|| Self::starting_with(read));
+                    let cut = cut.get_or_insert_with(|| {
+                        Self::starting_with(read.row, read.part.bytes.len())
+                    });
                     (cut.last, next) = (read.row, read.row.end_offset());
                     if !header.lost {
                         cut.push(read, header.compression);
@@ -73,14 +78,35 @@ impl Cut {
         cut.ok_or(Failure::Overtaken)
     }
 
-    fn starting_with(read: &BatchRead) -> Self {
+    /// Counts a batch of the only replica as lost, as a move does, if its own bytes fail their checksum. It waits until the disk
+    /// needs the space. Other damage may pass, or leave records that a salvage can save.
+    async fn give_up(log: &Log, at: Offset) -> Option<Self> {
+        let (raft_group, is_pressed) = (&log.raft_group, log.uploads.locked().is_pressed);
+        if !is_pressed || !raft_group.group().members().learners.is_empty() {
+            return None;
+        }
+        let read = raft_group.read_batches(at, Offset(at.0 + 1), 0).await;
+        let Err(storage::Error::Corrupt { index, .. }) = read else {
+            return None;
+        };
+        let store = raft_group.store();
+        let heads = store
+            .read_heads(index, LogIndex(index.0 + 1), 1)
+            .await
+            .ok()?;
+        let row = store.find(Search::Contains(at)).await.ok()??;
+        if heads.is_empty() || row.base_offset > at {
+            return None;
+        }
+        tracing::error!(topic = log.topic, partition = log.number.0, from_offset = %row.base_offset, to_offset = %row.end_offset(), "uploads skip damaged records, since the disk needs space");
+        Some(Self::starting_with(row, 0))
+    }
+
+    fn starting_with(row: OffsetRow, bytes: usize) -> Self {
         Self {
-            start: read.row.base_offset,
-            start_bytes: read
-                .row
-                .end_bytes
-                .saturating_sub(read.part.bytes.len() as u64),
-            last: read.row,
+            start: row.base_offset,
+            start_bytes: row.end_bytes.saturating_sub(bytes as u64),
+            last: row,
             batches: Vec::new(),
             bytes: 0,
             own_timestamp_ms: None,
@@ -120,7 +146,7 @@ impl Cut {
     }
 }
 
-/// At least the batch that has the first offset. Damage is never skipped: another replica, or a later read, may have the records.
+/// At least the batch that has the first offset. Only a sole replica reports damaged records; one of several is replaced.
 async fn read_batches(
     log: &Log,
     offsets: Range<Offset>,
@@ -128,11 +154,13 @@ async fn read_batches(
 ) -> Result<Vec<BatchRead>, Failure> {
     let from = offsets.start;
     let has_start = |it: &BatchRead| (it.row.base_offset..it.row.end_offset()).contains(&from);
-    let damage = match log
-        .raft_group
-        .read_batches(from, offsets.end, bytes_max)
-        .await
-    {
+    let raft_group = &log.raft_group;
+    let mut read = raft_group.read_batches(from, offsets.end, bytes_max).await;
+    if read.as_ref().is_err_and(storage::Error::is_corrupt) {
+        // The damage may be in a later batch.
+        read = raft_group.read_batches(from, Offset(from.0 + 1), 0).await;
+    }
+    let damage = match read {
         Ok(reads) if reads.first().is_some_and(has_start) => return Ok(reads),
         _ if from < log.raft_group.view().keep_from.offset || log.gone().is_some() => {
             return Err(Failure::Overtaken);

@@ -92,7 +92,7 @@ impl Inputs {
 
     /// The time until [`apply_retention`] is due.
     pub(super) fn wait(&self, log: &Log, view: &PartitionView, interval: Duration) -> Duration {
-        let has_gap = view.upload_from() < view.keep_from.offset;
+        let has_gap = has_gap(log, view);
         if !has_gap && local_start(view) >= self.uploaded_end {
             return Duration::MAX;
         }
@@ -109,6 +109,11 @@ impl Inputs {
         };
         pause.saturating_sub(last.at.elapsed())
     }
+}
+
+/// Whether the replica has purged records that neither a description nor a base covers.
+fn has_gap(log: &Log, view: &PartitionView) -> bool {
+    view.upload_from() < view.keep_from.offset && log.raft_group.compaction().base.is_none()
 }
 
 fn local_start(view: &PartitionView) -> Offset {
@@ -166,7 +171,7 @@ pub(super) async fn apply_retention(log: &Log, inputs: Inputs) -> Result<(), Fai
 async fn skip_purged(log: &Log) -> Result<(), Failure> {
     // In this order: only a leader has applied all descriptions.
     let (leads, view) = (log.may_lead(), log.raft_group.view());
-    if !leads || view.upload_from() >= view.keep_from.offset {
+    if !leads || !has_gap(log, &view) {
         return Ok(());
     }
     let purged_bytes = view.end_bytes.saturating_sub(log.raft_group.stored_bytes());
@@ -206,7 +211,11 @@ pub(super) async fn release(log: &Arc<Log>) -> Result<(), Failure> {
             .filter(|_| start <= state.tier().uploaded_end)
     });
     if let Some(object) = newest {
-        folder.spawn(|it| it.check(object)).await??;
+        let is_seen = log.uploads.locked().seen.as_deref() == Some(&object);
+        if !is_seen {
+            folder.spawn(|it| it.check(object)).await??;
+            log.uploads.locked().seen = Some(Box::new(object));
+        }
     } else if !log.tier.confirm_store().await {
         // A full follower has only the marker to go by: the descriptions stand behind the records that it refuses.
         return Err(Failure::Unverified);

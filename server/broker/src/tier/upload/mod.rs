@@ -139,6 +139,7 @@ impl Uploader {
         let (view, pending) = (log.raft_group.view(), log.pending_bytes());
         let is_whole = pending >= self.segment_bytes || pipeline::is_page_due(log);
         let is_pressed = pressure != Pressure::None;
+        log.uploads.locked().is_pressed = is_pressed;
         let spacing = self.retention_interval.min(WAIT_MAX) * INTERVALS_PER_SHORT;
         let wait = if is_whole || is_pressed && pending > self.segment_bytes / URGENT_PART {
             Duration::ZERO

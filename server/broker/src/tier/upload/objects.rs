@@ -25,6 +25,10 @@ pub(super) enum Failure {
     Missing(u64, u64),
     #[error("the partition has as many objects as it can describe: lower its retention")]
     TooManyObjects,
+    #[error(
+        "the partition has compacted records: trim those before offset {0}, or copy the records to a new topic"
+    )]
+    Compacted(i64),
     #[error("the partition has changed during the upload")]
     Overtaken,
     #[error("an object is not valid: {0}")]

@@ -37,6 +37,10 @@ type Step = (Offset, BoxFuture<'static, Result<Action, Failure>>);
 /// Uploads all full segments, and all records before `until`.
 pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<(), Failure> {
     let segment_bytes = log.tier.config().ok_or(Failure::NoStore)?.segment_bytes;
+    // The last carry of a pass may have been under way when the topic became tiered.
+    if let Some(base) = log.raft_group.compaction().base {
+        return Err(Failure::Compacted(base.end_offset));
+    }
     add_pages(log, budget).boxed().await?;
     let (sender, mut steps) = mpsc::channel::<Step>(SEGMENTS_AHEAD);
     // If it fails, the segments that are under way are still committed.

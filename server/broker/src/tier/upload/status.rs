@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use kelda_proto::internal::v1::TierObject;
 use kelda_telemetry::{Metrics, TierUsage};
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::{sync::watch, time::Instant};
@@ -23,6 +24,10 @@ pub(crate) struct Status {
     /// The first offset that is not uploaded, and its append time.
     pub(super) oldest_pending: Option<(Offset, i64)>,
     pub(super) checked: Option<Box<Checked>>,
+    /// The object that the last check before a purge has found.
+    pub(super) seen: Option<Box<TierObject>>,
+    /// Whether a disk of the partition needs space.
+    pub(super) is_pressed: bool,
     pub(super) first_page: Option<Box<FirstPage>>,
     /// Since when an upload is due, and where the log ended then.
     due: Option<(Instant, Offset)>,
