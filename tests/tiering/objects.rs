@@ -3,16 +3,23 @@
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::Instant,
 };
 
 use kelda_proto::v1::{
-    GetClusterStatsRequest, TierState, stats_service_client::StatsServiceClient,
+    GetClusterStatsRequest, RecoverPartitionRequest, TierState,
+    stats_service_client::StatsServiceClient,
 };
 use kelda_tier::names::{self, Name};
-use support::{TestNode, wait::eventually};
+use support::{
+    TestNode,
+    cluster::{channel, operator},
+    wait::eventually,
+};
 
 use crate::fixtures::{
-    Bucket, Fault, Operation, assert_reads, cold, create, delete, produce, tiered, trim,
+    Bucket, Fault, Operation, TOPIC, append, assert_reads, batch, cold, create, delete, produce,
+    retried, tiered, trim, value,
 };
 
 const RECORDS: i64 = 512;
@@ -175,4 +182,102 @@ async fn a_clone_deletes_nothing_until_the_operator_hands_the_store_over() {
     fs::remove_file(root.join("owner")).unwrap();
     probed(&clone, TierState::Ok).await;
     gone(&objects).await;
+}
+
+#[tokio::test]
+async fn a_clone_from_before_the_marker_leaves_the_folder_to_the_first_that_uploads() {
+    let bucket = Bucket::new();
+    let (original, copied) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let node = TestNode::start(support::config(Some(original.path()))).await;
+    node.node.shutdown().await;
+    copy(original.path(), copied.path());
+    let clone = TestNode::start(bucket.config(Some(copied.path()))).await;
+    probed(&clone, TierState::Ok).await;
+    let node = TestNode::start(bucket.config(Some(original.path()))).await;
+    fill(&node).await;
+    let segments = bucket.segments();
+
+    create(&clone.channel, 1, tiered()).await;
+    produce(&clone.channel, 0, 0..RECORDS).await;
+    trim(&clone.channel, 0, 300).await;
+    // The pauses between these probes are longer than an upload or a deletion would take.
+    for _ in 0..4 {
+        assert!(
+            probed(&clone, TierState::OtherStore)
+                .await
+                .contains("same id")
+        );
+    }
+    assert_eq!(bucket.segments(), segments);
+}
+
+#[tokio::test]
+async fn a_slow_store_is_not_failing_and_callers_cause_only_few_probes() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    probed(&node, TierState::Ok).await;
+    bucket.inject(&[Operation::Get], Fault::Freeze);
+    probed(&node, TierState::Waiting).await;
+    bucket.heal();
+    let (before, start) = (bucket.count(Operation::Get), Instant::now());
+    for _ in 0..40 {
+        probed(&node, TierState::Ok).await;
+    }
+    assert!(bucket.count(Operation::Get) - before <= 17 + start.elapsed().as_secs() / 10);
+}
+
+#[tokio::test]
+async fn a_node_writes_nothing_to_a_location_with_backups() {
+    let bucket = Bucket::new();
+    let manifest = bucket
+        .path()
+        .join("manifests/20260131T120000.000Z-00ff.json");
+    fs::create_dir(manifest.parent().unwrap()).unwrap();
+    fs::write(&manifest, "{}").unwrap();
+    let node = bucket.node().await;
+    probed(&node, TierState::SharedWithBackups).await;
+    assert_eq!(bucket.count(Operation::Put), 0);
+    fs::remove_file(manifest).unwrap();
+    probed(&node, TierState::Ok).await;
+}
+
+#[tokio::test]
+async fn a_forced_recovery_keeps_the_objects_of_the_old_log_until_a_trim() {
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(5).await;
+    let topic = create(&channel(cluster[0].address()), 1, tiered()).await;
+    operator::at_rest(&cluster, 0).await;
+    let (ids, replicas) = (cluster.ids().await, &topic.partitions[0].replicas);
+    let has_replica = |at: &usize| replicas.iter().any(|it| it.node_id == ids[*at]);
+    let holders = Vec::from_iter((0..5).filter(has_replica));
+    let channel = &channel(cluster[holders[0]].address());
+    // From here on, each commit needs the survivor.
+    cluster[holders[1]].kill();
+    produce(channel, 0, 0..RECORDS).await;
+    cold(channel, 0, RECORDS).await;
+    cluster[holders[2]].kill();
+    let request = RecoverPartitionRequest {
+        topic: TOPIC.into(),
+        topic_id: topic.id,
+        survivor_id: Some(ids[holders[0]]),
+        ..Default::default()
+    };
+    eventually("the partition is recovered", async || {
+        let mut service = operator::service(&cluster, holders[0]).await;
+        service.recover_partition(request.clone()).await.ok()
+    })
+    .await;
+
+    let first = bucket.segments().remove(0);
+    let [lost, replaced] = [0, 1].map(|it| plant_beside(&first, RECORDS.cast_unsigned(), it));
+    let stored = retried("a record is stored", || {
+        append(channel, batch(0, [value(0)]))
+    });
+    let offset = stored.await.unwrap();
+    cold(channel, 0, offset + 1).await;
+    gone(&[replaced]).await;
+    assert!(lost.exists());
+    assert_reads(channel, 0, 0..RECORDS).await;
+    trim(channel, 0, offset).await;
+    gone(&[first, lost]).await;
 }

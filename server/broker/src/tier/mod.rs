@@ -10,7 +10,11 @@ pub(crate) mod probe;
 pub(crate) mod sweep;
 pub(crate) mod upload;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use kelda_consensus::CatalogGroup;
 use kelda_machine::recovery::recoveries_before;
@@ -18,7 +22,12 @@ use kelda_proto::internal::v1::catalog_command::Command;
 use kelda_tier::{Store, StoreError, names};
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 use metered::Metered;
-use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 use crate::{
     Resources,
@@ -28,6 +37,11 @@ use crate::{
 
 /// Longest wait of an operator for a probe.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// A store bills each request, so callers get one probe in this time, and can save up for `CHECKS_SAVED_MAX`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECKS_SAVED_MAX: u32 = 16;
+/// The result of a probe that outlasted its caller answers the next callers for so long.
+const LATE_RESULT_AGE_MAX: Duration = Duration::from_secs(300);
 /// Names in one listing or deletion, which is the most that S3 takes in a request.
 const NAMES_AT_ONCE: usize = 1000;
 
@@ -81,12 +95,12 @@ pub(crate) enum TierState {
     /// The node has no store.
     #[default]
     Off,
-    /// The first probe runs, or the catalog cannot take its result yet.
+    /// A probe still runs, or the catalog cannot take its result yet.
     Waiting,
     Ok,
     /// A request has failed.
     Failing,
-    /// The store lacks the cluster's marker.
+    /// The store lacks the cluster's marker, or another cluster uses its folder.
     OtherStore,
     SharedWithBackups,
     /// The store works, but the cluster may be a copy of another one, and deletes nothing.
@@ -112,6 +126,8 @@ pub(crate) struct Probed {
     marker: u64,
     /// [`Tier::requests`] when the last probe began.
     requests: u64,
+    /// When the last probe ended, if it was too slow for a caller.
+    late_end: Option<Instant>,
 }
 
 /// The part that knows this node's store. A node without one has it too.
@@ -125,6 +141,8 @@ pub(crate) struct Tier {
     probed: watch::Sender<Probed>,
     /// Counts the requests for a probe.
     requests: watch::Sender<u64>,
+    /// Callers have used up their probes until then.
+    checks_spent: Mutex<Instant>,
 }
 
 impl Tier {
@@ -157,6 +175,7 @@ impl Tier {
             origin: 0,
             probed: watch::Sender::default(),
             requests: watch::Sender::default(),
+            checks_spent: Mutex::new(Instant::now()),
         }
     }
 
@@ -182,7 +201,11 @@ impl Tier {
         }
         if !self.catalog.view().tier().is_pinned {
             let marker = self.probed.borrow().marker;
-            self.commit(Command::PinTier(marker)).await;
+            if self.is_folder_taken().await == Ok(false) {
+                self.commit(Command::PinTier(marker)).await;
+            } else if matches!(self.status().state, TierState::Ok | TierState::Copy) {
+                self.request_probe();
+            }
         }
         self.catalog.view().tier().is_pinned && self.is_verified()
     }
@@ -217,28 +240,60 @@ impl Tier {
         self.probed.borrow().status.clone()
     }
 
-    /// The result of a probe that begins after this call.
+    /// The result of a probe that begins after this call, or of the last one if callers ask too often.
     pub(crate) async fn check(&self) -> TierStatus {
         if self.config.is_none() {
             return self.status();
         }
-        let (request, mut probed) = (self.request_probe(), self.changes());
+        if self.spend_check() {
+            self.request_probe();
+        }
+        let (request, mut probed) = (*self.requests.borrow(), self.changes());
         let answered = async { probed.wait_for(|it| it.requests >= request).await.is_ok() };
         let is_late = timeout(CHECK_TIMEOUT, answered).await.is_err();
-        let mut status = self.status();
-        // An earlier failure says more than the silence.
-        if is_late && status.state != TierState::Failing {
-            status.state = TierState::Failing;
+        let (mut status, late_end) = (self.status(), self.probed.borrow().late_end);
+        let is_slow = late_end.is_some_and(|it| it.elapsed() < LATE_RESULT_AGE_MAX);
+        // An earlier problem says more than the silence.
+        if is_late && !is_slow && status.state == TierState::Ok {
+            status.state = TierState::Waiting;
             status.problem = format!(
-                "the check of the store has not ended within {CHECK_TIMEOUT:?}: ask again in a minute for the cause"
+                "the check of the store has not ended within {CHECK_TIMEOUT:?}: ask again in a minute for its result"
             );
         }
         status
     }
 
-    fn request_probe(&self) -> u64 {
+    fn spend_check(&self) -> bool {
+        let mut spent = self
+            .checks_spent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        let next = now.max(*spent) + CHECK_INTERVAL;
+        let is_allowed = next <= now + CHECK_INTERVAL * CHECKS_SAVED_MAX;
+        if is_allowed {
+            *spent = next;
+        }
+        is_allowed
+    }
+
+    fn request_probe(&self) {
         self.requests.send_modify(|count| *count += 1);
-        *self.requests.borrow()
+    }
+
+    /// Whether the cluster's folder has objects before the cluster's first upload.
+    ///
+    /// A copy from before the marker has the id of its original and does not know it. Each would delete the other's objects.
+    async fn is_folder_taken(&self) -> Result<bool, StoreError> {
+        let is_pinned = || self.catalog.view().tier().is_pinned;
+        if is_pinned() {
+            return Ok(false);
+        }
+        let root = self.catalog.view().tier().root.clone();
+        let listing =
+            self.with_store(|store| async move { store.list(&root, None, NAMES_AT_ONCE).await });
+        let listed = listing.await?;
+        Ok(listed.iter().any(|it| names::parse(&it.name).is_some()) && !is_pinned())
     }
 
     fn may_write(&self) -> bool {
@@ -251,7 +306,7 @@ impl Tier {
         let has_reported = catalog
             .tier_node(self.node)
             .is_some_and(|it| it.origin == self.origin);
-        has_reported && !catalog.may_be_copy() && self.may_write()
+        has_reported && catalog.tier().is_pinned && !catalog.may_be_copy() && self.may_write()
     }
 
     /// The cluster's marker if the store has it, and otherwise 0.

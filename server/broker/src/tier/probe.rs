@@ -10,9 +10,9 @@ use kelda_machine::{catalog::Catalog, protocol::THIRD};
 use kelda_proto::internal::v1::catalog_command::{Command, ReportTier};
 use kelda_telemetry::{Metrics, clock};
 use kelda_tier::{Store, StoreError, names};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{Tier, TierState, marker_name};
+use super::{CHECK_TIMEOUT, Tier, TierState, marker_name};
 use crate::random;
 
 /// Least time between two probes, however many are requested.
@@ -46,6 +46,7 @@ pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
     let (mut proposal, mut retry) = (None, PAUSE);
     loop {
         let (request, before) = (*requests.borrow_and_update(), facts(&tier.catalog.view()));
+        let start = Instant::now();
         let problem = probe(&tier, &mut proposal).await.err();
         if facts(&tier.catalog.view()) != before {
             continue;
@@ -54,7 +55,7 @@ pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
         let awaits_upgrade = state == TierState::Waiting && tier.catalog.view().protocol() < THIRD;
         let works = awaits_upgrade || matches!(state, TierState::Ok | TierState::Copy);
         metrics.tier().set_usable(works);
-        publish(&tier, request, state, problem);
+        publish(&tier, request, start, state, problem);
         retry = if works {
             PAUSE
         } else {
@@ -78,7 +79,7 @@ fn facts(catalog: &Catalog) -> (u64, [bool; 3]) {
     (catalog.tier().marker, flags)
 }
 
-fn publish(tier: &Tier, request: u64, state: TierState, problem: String) {
+fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem: String) {
     let before = tier.status();
     if before.state != state {
         let location = before.location;
@@ -93,6 +94,7 @@ fn publish(tier: &Tier, request: u64, state: TierState, problem: String) {
     }
     tier.probed.send_modify(|probed| {
         probed.requests = request;
+        probed.late_end = (start.elapsed() + PAUSE >= CHECK_TIMEOUT).then(Instant::now);
         probed.status.state = state;
         probed.status.problem = problem;
         probed.status.check_time_ms = clock::now_ms();
@@ -133,10 +135,14 @@ async fn probe(tier: &Tier, proposal: &mut Option<u64>) -> Result<(), Problem> {
             "the store works, but some nodes are too old for tiered topics: upgrade all nodes";
         return Err(Problem(TierState::Waiting, text.to_owned()));
     }
-    match marker {
-        0 => propose_marker(tier, root, proposal).await,
-        _ => check_owner(tier, root, marker).await,
+    if marker == 0 {
+        return propose_marker(tier, root, proposal).await;
     }
+    if tier.is_folder_taken().await? {
+        let text = "the store has objects of another cluster with the same id, such as a copy of this one: give --tier a prefix of its own";
+        return Err(Problem(TierState::OtherStore, text.to_owned()));
+    }
+    check_owner(tier, root, marker).await
 }
 
 /// Makes each kind of request that tiering needs.

@@ -137,7 +137,7 @@ impl Sweeper {
         }
         let now = Position::of(log);
         let swept = progress.swept.filter(|it| it.term == now.term);
-        let is_done = swept == Some(now);
+        let is_done = swept == Some(now) || !self.tier.catalog.view().tier().is_pinned;
         if !is_done && progress.task.is_empty() && self.tier.may_delete() {
             progress
                 .task

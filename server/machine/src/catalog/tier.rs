@@ -10,7 +10,7 @@ use kelda_types::NodeId;
 
 use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic};
 
-/// Most deleted topics whose objects wait for their deletion. Beyond that, those of the oldest stay in the store.
+/// Most deleted topics whose objects wait for their deletion. Beyond that, the oldest is forgotten, even if it has some left.
 pub const DELETED_TIERED_TOPICS_MAX: usize = 10_000;
 
 impl Topic {
@@ -61,6 +61,7 @@ impl Catalog {
                 root: self.cluster_id.clone(),
                 marker: report.marker,
                 is_pinned: false,
+                deleted_topics: Vec::new(),
                 ..self.tier().clone()
             });
         }
@@ -69,7 +70,7 @@ impl Catalog {
             origin: report.origin,
             sees_marker: report.marker != 0 && report.marker == self.tier.marker,
             is_copy: match self.tier_node(id) {
-                // No other cluster has objects under a new marker.
+                // The first upload under a new marker requires a folder without objects.
                 _ if is_new => false,
                 Some(known) => known.is_copy || known.origin != report.origin,
                 // A node that joins a copy must not vouch for it.
@@ -98,7 +99,7 @@ impl Catalog {
     }
 
     pub(super) fn note_deleted_objects(&mut self, topic: &Topic) {
-        if topic.was_tiered() && self.tier.marker != 0 {
+        if topic.was_tiered() && self.tier.is_pinned {
             let deleted = &mut Arc::make_mut(&mut self.tier).deleted_topics;
             deleted.push(topic.tier_id);
             if deleted.len() > DELETED_TIERED_TOPICS_MAX {

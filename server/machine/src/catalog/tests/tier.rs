@@ -76,13 +76,24 @@ fn an_upload_binds_the_cluster_to_its_store_until_the_topic_is_deleted() {
     assert_eq!(catalog.tier().marker, 7);
     run(&mut catalog, [delete(1, "a"), report(1, 1, 8)]);
     assert_eq!(catalog.tier().marker, 8);
+    assert!(catalog.tier().deleted_topics.is_empty());
+}
+
+#[test]
+fn a_cluster_that_has_never_uploaded_has_nothing_to_delete() {
+    let mut catalog = tiered();
+    run(&mut catalog, [delete(1, "a")]);
+    assert!(catalog.tier().deleted_topics.is_empty());
 }
 
 #[test]
 fn a_deleted_topic_is_remembered_only_if_it_was_tiered() {
     for deletion in [delete(1, "a"), take_back(1, "a")] {
         let mut catalog = tiered();
-        run(&mut catalog, [set_tiered(false), deletion]);
+        run(
+            &mut catalog,
+            [Command::PinTier(7), set_tiered(false), deletion],
+        );
         run(&mut catalog, [create("a", &[&[1]]), delete(2, "a")]);
         assert_eq!(catalog.tier().deleted_topics, [1]);
         run(&mut catalog, [Command::ForgetTieredTopic(1)]);
