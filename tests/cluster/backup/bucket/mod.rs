@@ -135,6 +135,20 @@ async fn object_lock_and_stores_without_checksums_or_bulk_delete_need_no_setting
 }
 
 #[tokio::test]
+async fn the_search_for_a_tier_needs_no_rights_outside_the_prefix() {
+    let mock = Mock::start(None);
+    let operator = operator_of(&mock).await;
+    let label = (Vec::new(), "STANDARD");
+    mock.state().objects.insert("kelda-tier".to_owned(), label);
+    operator.says(CREATE, 1, "is the --tier of a cluster");
+    mock.rule(|it| {
+        let is_outside = it.kind == "LIST" && !it.target.contains("prefix=prod/");
+        is_outside.then(|| refusal("403 Forbidden", "AccessDenied"))
+    });
+    operator.ok(CREATE);
+}
+
+#[tokio::test]
 async fn an_archived_segment_is_reported_and_copied_again() {
     let mock = Mock::start(None);
     let operator = operator_of(&mock).await;
