@@ -13,6 +13,7 @@ mod kafka;
 mod machines;
 mod requests;
 mod sasl;
+mod tier;
 mod typed;
 mod webhooks;
 
@@ -23,6 +24,7 @@ pub use http_requests::http_requests;
 pub use kafka::{kafka_batch, kafka_messages};
 pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;
+pub use tier::tier_objects;
 pub use typed::typed_topics;
 pub use webhooks::webhooks;
 

@@ -195,6 +195,11 @@ proptest! {
     }
 
     #[test]
+    fn any_edit_of_an_object_of_a_tier_is_read_or_refused(input in edit()) {
+        checks::tier_objects(&input);
+    }
+
+    #[test]
     fn any_record_batch_is_read_or_refused(input in prop_oneof![chosen(), records()]) {
         checks::record_batch(&input);
     }
