@@ -122,6 +122,19 @@ async fn a_new_cluster_has_both_tiers_and_the_commands_change_no_object() {
 }
 
 #[tokio::test]
+async fn every_record_that_a_recovery_counts_without_the_tier_is_on_the_new_disk() {
+    let stopped = Stopped::new().await;
+    let report = stopped.report("cluster recover data --skip-tier --to new --yes", 0);
+    let counted = report["partitions"][0]["records"].as_i64().unwrap();
+    assert!(counted > 0, "{report}");
+    for object in stopped.bucket.objects() {
+        fs::remove_file(object).unwrap();
+    }
+    let node = stopped.start("new").await;
+    assert_reads(&node.channel, 0, END - counted..END).await;
+}
+
+#[tokio::test]
 async fn a_missing_or_wrong_tier_is_an_error_and_no_loss() {
     let stopped = Stopped::new().await;
     fs::create_dir(stopped.root.path().join("other")).unwrap();

@@ -153,6 +153,18 @@ impl<'a> Records<'a> {
         Ok(Some(piece))
     }
 
+    /// The next piece as a new cluster will have it, which depends on the objects for all records before the cold end.
+    pub(crate) fn read_kept(&mut self) -> Result<Option<Piece>, Error> {
+        let unread_end = self.uploaded.as_ref().map_or(0, Uploaded::unread_end);
+        Ok(self.read()?.map(|piece| match piece {
+            Piece::Batch(batch) if batch.end_offset() <= unread_end => {
+                let start = batch.base_offset.max(self.log_start);
+                Piece::Hole(Cause::Unread.of(start..batch.end_offset()))
+            }
+            piece => piece,
+        }))
+    }
+
     /// Leaves the objects of the tier before this offset unread.
     pub fn skip_tier_before(&mut self, offset: u64) {
         self.wanted_from = offset;

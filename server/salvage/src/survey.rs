@@ -171,7 +171,7 @@ impl Survey<'_> {
             .map(|it| PartitionCopy::new(it, partition.group, log_start));
         if let Some(records) = &mut records {
             copy.as_mut().map_or(Ok(()), |copy| copy.inherit(records))?;
-            while let Some(piece) = records.read()? {
+            while let Some(piece) = records.read_kept()? {
                 self.count(&piece, &mut report);
                 copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
             }

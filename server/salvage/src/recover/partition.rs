@@ -75,7 +75,7 @@ pub(super) fn recover<'a>(
         progress,
         filled: BTreeMap::new(),
     };
-    while let Some(piece) = records.read()? {
+    while let Some(piece) = records.read_kept()? {
         match piece {
             Piece::Batch(batch) => output.add(batch)?,
             // The new log cannot have these offsets, so another replica is of no help.
@@ -196,7 +196,7 @@ impl<'a> Output<'a> {
         match self.plan.ranges.last_mut() {
             // The tier gives a range for each object.
             Some(last) if (last.end_offset, last.cause) == (range.start_offset, cause) => {
-                last.end_offset = end
+                last.end_offset = end;
             }
             _ => self.plan.ranges.push(range),
         }

@@ -23,7 +23,9 @@ use kelda_tier::{object, page};
 use kelda_types::Offset;
 
 use super::{Folder, Listing};
-use crate::{Batch, Cause, Error, OffsetRange, Piece, batch::MALFORMED, offsets::Walk};
+use crate::{
+    Batch, Cause, Error, OffsetRange, Piece, batch::MALFORMED, offsets::Walk, staged::Staged,
+};
 
 /// See the module. It holds one page and one segment at a time.
 pub(crate) struct Uploaded<'a> {
@@ -46,13 +48,14 @@ impl<'a> Uploaded<'a> {
         log_start: u64,
     ) -> Result<Self, Error> {
         let local_start = match folder.tier.is_skipped {
-            true => u64::MAX,
+            true => end_of_needed(&listing, log)?,
             false => first_offset(log)?,
         };
         let objects = &mut listing.objects;
         let at = objects.partition_point(|it| it.end_offset <= local_start);
         // A page may have gigabytes, of which the log has only the last.
         if let Some(cut) = objects.get(at).copied().filter(is_page)
+            && !folder.tier.is_skipped
             && let Some(mut segments) = folder.read(&cut, page::decode)?
         {
             segments.retain(|it| it.end_offset > log_start);
@@ -68,6 +71,14 @@ impl<'a> Uploaded<'a> {
             segments: Vec::new(),
             batches: VecDeque::new(),
         })
+    }
+
+    /// A new cluster takes over the objects before this offset unverified.
+    pub(crate) fn unread_end(&self) -> u64 {
+        match self.folder.tier.is_skipped {
+            true => self.cold_end,
+            false => 0,
+        }
     }
 
     /// The machine of a new log that begins at the cold end; `None` if no object lies before that.
@@ -118,7 +129,11 @@ impl<'a> Uploaded<'a> {
             });
         };
         if self.folder.tier.is_skipped {
-            return Ok(until(found.end_offset, Cause::Unread));
+            let cause = match start < self.cold_end {
+                true => Cause::Unread,
+                false => hole.cause,
+            };
+            return Ok(until(found.end_offset, cause));
         }
         let batch = self.batch_at(&found, start)?;
         let Some(mut batch) = batch.filter(|it| it.end_offset() <= hole.end_offset) else {
@@ -136,7 +151,9 @@ impl<'a> Uploaded<'a> {
     /// Verifies the objects after the cold end, which become the only copy at the node's next purge.
     pub(crate) fn verify_rest(&mut self, progress: &mut dyn FnMut(u64)) -> Result<(), Error> {
         let mut next = self.cold_end;
-        while let Some(found) = self.segment_from(next)? {
+        while !self.folder.tier.is_skipped
+            && let Some(found) = self.segment_from(next)?
+        {
             if !is_page(&found) {
                 self.folder.read(&found, object::decode)?;
                 progress(found.bytes);
@@ -174,6 +191,27 @@ impl<'a> Uploaded<'a> {
         }
         Ok(std::iter::from_fn(|| self.batches.pop_front()).find(|it| it.end_offset() > offset))
     }
+}
+
+/// The end of the last object that has records which the log lacks. An unread store may be gone, so no later one is trusted.
+fn end_of_needed(listing: &Listing, log: &Log<'_>) -> Result<u64, Error> {
+    let (mut walk, mut staged, mut unbroken) = (Walk::new(log), Staged::default(), 0..0);
+    while unbroken.end < listing.end {
+        let Some(batches) = walk.step(log)? else {
+            return Ok(u64::MAX);
+        };
+        for batch in batches {
+            if let Some(batch) = staged.resolve(log, batch)? {
+                if batch.base_offset > unbroken.end {
+                    unbroken.start = batch.base_offset;
+                }
+                unbroken.end = batch.end_offset();
+            }
+        }
+    }
+    let mut objects = listing.objects.iter();
+    let last = objects.rfind(|it| it.start_offset < unbroken.start);
+    Ok(last.map_or(0, |it| it.end_offset))
 }
 
 /// That of the first sound batch of a log, or the highest of all if it has none.
