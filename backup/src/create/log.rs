@@ -100,11 +100,12 @@ impl Log<'_> {
         Ok(found.first().map_or(0, |it| it.log_start_offset))
     }
 
-    /// Only a leader that answers describes the tiers of its partition.
+    /// A follower describes the tiers too, but names only a leader that it hears from.
     pub(super) async fn is_tiered_with_leader(self) -> bool {
         let topic = self.client.topics().get(&self.topic.name).await;
         let mut partitions = topic.iter().flat_map(|it| &it.partitions);
-        partitions.any(|it| it.partition == self.partition && it.tier.is_some())
+        partitions
+            .any(|it| it.partition == self.partition && it.tier.is_some() && it.leader_id.is_some())
     }
 
     pub(super) fn folder(self) -> String {
