@@ -67,8 +67,9 @@ is_complete() {
 }
 
 the_examples_of_the_configuration_start_a_node() {
-    # Without the other nodes and the name service, which this test lacks.
-    sed -E '/^#(seeds|bootstrap_expect) /d; s/node1.example.com/127.0.0.1/; s/^#([a-z_]+ =)/\1/' /etc/kelda/kelda.toml >/tmp/examples.toml
+    # Without the other nodes, the name service and the bucket, which this test lacks.
+    sed -E '/^#(seeds|bootstrap_expect) /d; s/node1.example.com/127.0.0.1/; s/^#([a-z_]+ =)/\1/'"; s|s3://[^\"]*|$(mktemp -d)|" \
+        /etc/kelda/kelda.toml >/tmp/examples.toml
     head -c 32 /dev/urandom | base64 | install -m 600 /dev/stdin /etc/kelda/gossip.keys
     kelda init /tmp/secrets --host 127.0.0.1 --no-context >/dev/null
     eval "$(sed -n 's|^#   \(install .*\)DIR|\1/tmp/secrets|p' /etc/kelda/kelda.toml)"
