@@ -96,6 +96,8 @@ func TestWrongValuesAreRefusedByName(t *testing.T) {
 		"security.secret=keys":                  "security.enabled",
 		"security.auth=reprot":                  "auth",
 		"kafka.autoCreate=true":                 "kafka.enabled",
+		"tier.secret=keys":                      "tier.location",
+		"tier.location=s3://b,tier.claim=c":     "not both",
 		"image.tag=":                            "tag",
 		"storage.size=50GB":                     "size",
 		"fullnameOverride=My.Queue":             "fullnameOverride",

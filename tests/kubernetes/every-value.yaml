@@ -4,6 +4,8 @@ replicas: 5
 image: {repository: example/kelda, tag: 20260101, pullPolicy: Always}
 imagePullSecrets: [{name: registry}]
 gossipSecret: keys
+tier: {location: "s3://history/prod", secret: bucket-keys}
+serviceAccountName: uploader
 workers: 4
 resources: {limits: {memory: 8Gi}}
 storage: {size: 1Ti, className: fast}

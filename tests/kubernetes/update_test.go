@@ -134,6 +134,7 @@ func everyValue(t *testing.T, n *namespace) {
 		"name: registry", "secretName: keys", "--workers=4", "memory: 8Gi", "storage: 1Ti", "storageClassName: fast",
 		".svc.example.test,queue.example.test", "- --profiling", "name: KELDA_LOG_LEVEL", "disk: ssd", "key: dedicated",
 		"priorityClassName: high", "team: billing", "owner: platform",
+		"--tier=s3://history/prod", "name: bucket-keys", "serviceAccountName: uploader",
 	} {
 		must(t, expect(strings.Contains(text, expected), "%q is missing from %s", expected, text))
 	}

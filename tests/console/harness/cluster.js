@@ -24,6 +24,7 @@ export class Cluster {
     this.folder = temporaryFolder();
     const path = (name) => join(this.folder, name);
     mkdirSync(path("bin"));
+    mkdirSync(path("tier"));
     symlinkSync(resolve(program("kelda")), path("bin/kelda"));
     /** For a process without credentials, and without the settings of the user who runs the tests. */
     this.bare = {
@@ -71,6 +72,7 @@ export class Cluster {
       "node-id": node.name,
       "data-dir": node.name,
       rack: node.rack,
+      tier: "tier",
       port: node.port,
       "cluster-port": node.clusterPort,
       seeds: this.nodes.slice(0, 3).map((it) => `127.0.0.1:${it.clusterPort}`),

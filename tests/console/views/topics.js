@@ -143,3 +143,21 @@ scenario(
     await sees(page, "trim-readers loses 1 unprocessed record");
   },
 );
+
+scenario("a tiered topic shows both tiers", async ({ page, open, submit, audit }) => {
+  const name = "archived";
+  await open("#/topics?create=1");
+  const creation = await submit({ Name: name, Tiered: true, "Local retention": "1s" });
+  assert.match(creation, /--tiered/);
+  const { tiered, localRetentionMs } = await settings(name);
+  assert.deepEqual([tiered, localRetentionMs], [true, "1000"]);
+  await produce(name, 0, range(0, 10));
+  const uploaded = page.locator("dt:text-is('Uploaded') + dd");
+  await eventually(async () => assert.match(await uploaded.textContent(), /^[1-9]/));
+  await audit();
+
+  await press(page, "Alter");
+  await submit({ Tiered: false });
+  await sees(page, "Uploads are off");
+  await cluster.call("TopicService/DeleteTopic", { name });
+});
