@@ -25,7 +25,8 @@ target/nats-server:
 
 target/redis/installed: PACKAGE := redis-server=8.8.0
 target/rabbitmq/installed: PACKAGE := rabbitmq-server=4.2.5
-target/redis/installed target/rabbitmq/installed:
+target/seaweedfs/installed: PACKAGE := seaweedfs=4.18
+target/redis/installed target/rabbitmq/installed target/seaweedfs/installed:
 	rm -rf $(@D)
 	micromamba create --quiet --yes --prefix $(abspath $(@D)) --channel conda-forge $(PACKAGE)
 	touch $@

@@ -12,6 +12,7 @@ import libraries
 import report
 import runner
 import table_parts
+import tier_parts
 import transaction_parts
 from loads import LOADS, SYSTEMS
 from programs import CLIENTS, HERE, TARGET
@@ -24,6 +25,7 @@ IN_PARTS = {
     "tables": (table_parts.PARTS, KAFKA_TABLE_SETTINGS),
     "kafka": (kafka_parts.PARTS, KAFKA_SETTINGS),
     "transactions": (transaction_parts.PARTS, KAFKA_TRANSACTION_SETTINGS),
+    "tiering": (tier_parts.PARTS, ""),
 }
 
 

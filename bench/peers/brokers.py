@@ -45,12 +45,12 @@ def free_port() -> int:
         return listener.getsockname()[1]
 
 
-def wait_until(condition, what):
+def wait_until(condition, what, pause=0.02):
     deadline = time.monotonic() + 120
     while not condition():
         if time.monotonic() > deadline:
             raise Failure(f"waited in vain until {what}")
-        time.sleep(0.02)
+        time.sleep(pause)
 
 
 @contextlib.contextmanager

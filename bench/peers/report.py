@@ -30,6 +30,7 @@ PINS = {
     },
     "kafka": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
     "transactions": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
+    "tiering": {"Makefile": r"(seaweedfs)=([\d.]+)"},
     "clients": {
         **KAFKA_PIN,
         "Makefile": r"(nats-server)/v2@v([\d.]+)",
@@ -130,7 +131,7 @@ def write(arguments, storage_format, figures, faults):
     """Replaces peers.json or clients.json, or the measured parts of another case."""
     name = arguments.in_parts or ("peers" if arguments.libraries is None else "clients")
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "tables", "kafka", "transactions", "system"):
+    for option in ("case", "libraries", "tables", "kafka", "transactions", "tiering", "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
     if name == "tables":

@@ -18,6 +18,7 @@ MAKE_TARGETS = {
     "kafka": "target/kafka/installed",
     "redis": "target/redis/installed",
     "rabbitmq": "target/rabbitmq/installed",
+    "seaweedfs": "target/seaweedfs/installed",
 }
 # The first is `flush.messages=1` for all topics, so also for that with the acks of share groups. The heartbeats
 # shorten the time to join. The kernel sizes the socket buffers, as it does for the other brokers.

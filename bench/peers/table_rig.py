@@ -45,17 +45,21 @@ class Rig:
             options += ["-kafka-data", self.servers.kafka.data]
         return self.client(f"{table.system}, {name}", table.system, table.server, options)
 
-    def client(self, title: str, system: str, server: Server, options: Command) -> Figures:
+    def client(
+        self, title: str, system: str, server: Server, options: Command, timeout: float = STEP_SECONDS_MAX
+    ) -> Figures:
         broker = f"-system {system} -address {server.address} -pid {server.pid} -topic {server.topic}"
         command = [TARGET / "go-peers", *broker.split(), "-seconds", str(self.arguments.seconds), *options]
-        figures = dict(json.loads(output_of(command, STEP_SECONDS_MAX + 3 * self.arguments.seconds)))
+        figures = dict(json.loads(output_of(command, timeout + 3 * self.arguments.seconds)))
         print(title, *(f"{name} {number(value)}" for name, value in figures.items()), sep=", ", file=sys.stderr)
         return figures
 
-    def in_turns(self, sides: Iterable[str], run: Callable[[str, int], Figures]) -> dict[str, list[Figures]]:
+    def in_turns(
+        self, sides: Iterable[str], run: Callable[[str, int], Figures], times: int = 1
+    ) -> dict[str, list[Figures]]:
         """Runs each side once in each round. Every other round has the reverse order."""
         runs: dict[str, list[Figures]] = {side: [] for side in sides}
-        for round_number in range(self.arguments.repeat):
+        for round_number in range(times * self.arguments.repeat):
             for side in reversed(runs) if round_number % 2 else runs:
                 os.sync()
                 runs[side].append(run(side, round_number))

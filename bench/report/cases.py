@@ -104,6 +104,12 @@ COMPARISONS = (
         systems=("Kelda", "Kafka", "earlier build"),
     ),
     Case(
+        "tiering",
+        "Tiered topics beside untiered ones, with values of 1 KiB. The store is SeaweedFS on loopback, which shares "
+        "the cores with the node and the client. [README.md](README.md#tiering) has the method.",
+        also=".",
+    ),
+    Case(
         "regression",
         "The figures that tuning must not make worse, in turns with an earlier broker under the same client. A gain "
         "above 1 is an improvement. The node is killed right after a write to each partition.",

@@ -3,11 +3,11 @@ package load
 
 import (
 	"bytes"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"iter"
 	"log"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -18,8 +18,10 @@ const InFlight = 4096
 var pool [1021][1024]byte
 
 func init() {
+	// With a fixed seed, a process can check the records that another has produced.
+	random := rand.NewChaCha8([32]byte{})
 	for i := range pool {
-		Must(rand.Read(pool[i][:]))
+		Must(random.Read(pool[i][:]))
 	}
 }
 

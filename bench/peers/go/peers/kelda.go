@@ -19,7 +19,9 @@ func keldaClient() *kelda.Client { return load.Must(kelda.NewClient([]string{*ad
 
 func newKelda() system {
 	client := keldaClient()
-	load.Must(client.Admin().CreateTopic(ctx, &keldav1.CreateTopicRequest{Name: *topic, PartitionCount: int32(*partitions)}))
+	if !*topicExists {
+		load.Must(client.Admin().CreateTopic(ctx, &keldav1.CreateTopicRequest{Name: *topic, PartitionCount: int32(*partitions)}))
+	}
 	return keldaSystem{client}
 }
 

@@ -17,7 +17,7 @@ import (
 
 var (
 	systemName   = flag.String("system", "kelda", "kelda, kafka, nats, redis or rabbitmq")
-	workloadName = flag.String("workload", "", "callers, delivery, settle, read, stream, transform, bulk or delivery-beside-open")
+	workloadName = flag.String("workload", "", "callers, delivery, settle, read, stream, transform, bulk, delivery-beside-open, store or read-once")
 	address      = flag.String("address", "", "host:port of the broker")
 	brokerPID    = flag.Int("pid", 0, "process of the broker")
 	topic        = flag.String("topic", "load", "topic to create")
@@ -82,7 +82,7 @@ var (
 	systems   = map[string]func() system{"kelda": newKelda, "kafka": newKafka, "nats": newNATS, "redis": newRedis, "rabbitmq": newRabbitMQ}
 	workloads = map[string]func(system) figures{
 		"callers": callers, "delivery": delivery, "settle": settle, "read": read, "stream": stream,
-		"transform": transform, "bulk": bulk, "delivery-beside-open": deliveryBesideOpen,
+		"transform": transform, "bulk": bulk, "delivery-beside-open": deliveryBesideOpen, "store": store, "read-once": readOnce,
 	}
 )
 

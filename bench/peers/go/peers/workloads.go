@@ -125,20 +125,21 @@ func settle(s system) figures {
 // read reads a topic from the page cache again and again, and compares every record.
 func read(s system) figures {
 	count := fill(s, load.Value)
-	pass := func() int {
-		var check load.Check
-		s.(reader).read(count, check.Take)
-		if check.Count != count {
-			log.Fatalf("%d records were read, not %d", check.Count, count)
-		}
-		return count
-	}
-	pass()
+	readAll(s, count)
 	meter, total := startMeter(), 0
 	for time.Since(meter.start) < measured() {
-		total += pass()
+		total += readAll(s, count)
 	}
 	return meter.stop(total)
+}
+
+func readAll(s system, count int) int {
+	var check load.Check
+	s.(reader).read(count, check.Take)
+	if check.Count != count {
+		log.Fatalf("%d records were read, not %d", check.Count, count)
+	}
+	return count
 }
 
 // stream has one caller send as fast as the client takes records. The clock stops at the last ack.
@@ -164,7 +165,11 @@ func measured() time.Duration { return time.Duration(*seconds * float64(time.Sec
 
 // fill stores the backlog, and returns its size.
 func fill(s system, value func(number int) []byte) int {
-	count, producer := max(int(float64(*backlog)**seconds), 4*workerCount**held), s.connect().(sender)
+	return fillWith(s, max(int(float64(*backlog)**seconds), 4*workerCount**held), value)
+}
+
+func fillWith(s system, count int, value func(number int) []byte) int {
+	producer := s.connect().(sender)
 	for number := range count {
 		producer.send(number, value(number))
 	}
