@@ -34,7 +34,7 @@ impl Salvage {
         let progress = Progress::start();
         let source = self.node.open()?;
         let report = kelda_salvage::salvage(&source, &self.to, clock::now_ms(), &mut |bytes| {
-            progress.add(bytes)
+            progress.add(bytes);
         })?;
         drop(progress);
         self.output.output.print(&report, view::text)?;
