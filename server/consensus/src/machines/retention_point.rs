@@ -65,7 +65,7 @@ impl RetentionPoint {
         }
     }
 
-    pub(super) fn decode(snapshot: &Bytes) -> Result<Self, Invalid> {
+    pub(crate) fn decode(snapshot: &Bytes) -> Result<Self, Invalid> {
         let (meta, machine) = encode::decode_snapshot(snapshot)?;
         let (at, membership) = (meta.last_log_id, meta.last_membership);
         Ok(Self::encoded(at, membership, &decode(&machine)?, machine))
