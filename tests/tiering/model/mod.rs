@@ -83,7 +83,9 @@ fn step() -> impl Strategy<Value = (Step, usize, u64)> {
     (step, prop_oneof![Just(0_usize), 1..3_usize], 1..5_u64)
 }
 
-fn run(mistake: Mistake) -> Result<(), TestError<Vec<(Step, usize, u64)>>> {
+type Steps = Vec<(Step, usize, u64)>;
+
+fn run(mistake: Mistake) -> Result<(), TestError<Steps>> {
     let config = ProptestConfig {
         failure_persistence: None,
         rng_seed: RngSeed::Fixed(1),
