@@ -41,7 +41,9 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 }
 
 // invoke also reports whether it has repeated an attempt that may have taken effect.
-func (c *Client) invoke(ctx context.Context, method string, request, response any, isRepeatable bool) (isInDoubt bool, _ *Error) {
+func (c *Client) invoke(
+	ctx context.Context, method string, request, response any, isRepeatable bool, options ...grpc.CallOption,
+) (isInDoubt bool, _ *Error) {
 	ageMax := probeAgeMax
 	if !isRepeatable {
 		// It has one chance, which must not go to a node that has just died.
@@ -63,7 +65,7 @@ func (c *Client) invoke(ctx context.Context, method string, request, response an
 		}
 		var reached peer.Peer
 		var trailer metadata.MD
-		err := r.conn.Invoke(r.ctx, method, request, response, grpc.Peer(&reached), grpc.Trailer(&trailer))
+		err := r.conn.Invoke(r.ctx, method, request, response, append(options, grpc.Peer(&reached), grpc.Trailer(&trailer))...)
 		if err == nil {
 			return nil
 		}

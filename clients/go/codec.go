@@ -4,11 +4,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
 var withStreamCodec = grpc.ForceCodecV2(streamCodec{})
 
-// streamCodec is protobuf for the streams that carry records. It clears no buffer, and copies no batch that it sends.
+// streamCodec is protobuf for the calls that carry records. It clears no buffer, and copies no batch of a producer.
 type streamCodec struct{}
 
 // Name is empty, which leaves the content type as it is.
@@ -18,6 +20,11 @@ func (streamCodec) Name() string { return "" }
 func (streamCodec) Marshal(message any) (mem.BufferSlice, error) {
 	if encoded, ok := message.(mem.BufferSlice); ok {
 		return encoded, nil
+	}
+	if request, ok := message.(*keldav1.TransactRequest); ok {
+		buffer := buffers.Get(proto.Size(request))
+		_, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buffer)[:0], request)
+		return mem.BufferSlice{mem.NewBuffer(buffer, &buffers)}, err
 	}
 	encoded, err := proto.Marshal(message.(proto.Message))
 	return mem.BufferSlice{mem.SliceBuffer(encoded)}, err

@@ -82,7 +82,7 @@ func (c *Client) transact(ctx context.Context, request *keldav1.TransactRequest)
 	}
 	isRepeatable := request.IdempotencyKey != "" || len(request.Commits)+len(request.Acks) > 0
 	response := &keldav1.TransactResponse{}
-	_, err := c.invoke(ctx, keldav1.TransactionService_Transact_FullMethodName, request, response, isRepeatable)
+	_, err := c.invoke(ctx, keldav1.TransactionService_Transact_FullMethodName, request, response, isRepeatable, withStreamCodec)
 	return response, explainUnimplemented(err, "transaction")
 }
 
