@@ -102,6 +102,10 @@ COMPARISONS = (
         "an fsync before each ack. [README.md](README.md#transactions) has the method.",
         also=".",
         systems=("Kelda", "Kafka", "earlier build"),
+        row_bounds={
+            "5": "one producer waits for the writer's work in the kernel and its fsyncs. Both builds have the same "
+            "profile, without any code of transactions (`perf`). The rounds differ by more than the miss."
+        },
     ),
     Case(
         "tiering",
@@ -393,6 +397,12 @@ FAULTS = (
         "franz-go with its default timeouts and retries. Only in `freeze-leader` do they have two seconds for each "
         "attempt, and probe each node that they dial. A fatal error code, or a position that moves back, is a "
         "violation too. The gap is also at least the longest wait of one of their records for its ack or its delivery.",
+        grids=(BY_COLON,),
+    ),
+    Case(
+        "chaos-tiering",
+        "The load of `chaos` on a tiered topic with a tiny local retention. Its bucket is in SeaweedFS, which is "
+        "stopped and frozen too. A bucket that differs from the committed state afterwards is a violation.",
         grids=(BY_COLON,),
     ),
     Case(

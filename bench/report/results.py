@@ -109,7 +109,7 @@ def parse(case: str, whole: Json) -> Result:
     runs = [whole, *whole.get("earlier", [])]
     if not all(isinstance(run.get("storage_format"), int) for run in runs):
         raise ReportError(f"{case}.json does not record the storage_format that it was measured on")
-    if case == "chaos":
+    if case in ("chaos", "chaos-tiering"):
         return Result([whole], _chaos(whole))
     if case == "chaos-kafka":
         return Result([whole], _chaos_kafka(whole))

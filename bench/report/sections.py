@@ -54,6 +54,18 @@ OTHER_BROKERS = (
             "Time from produce to delivery (p99) at 1,000 records/s": "p99: ratio",
         },
     ),
+    Section(
+        "transactions",
+        "`Transact` on one node, beside Kafka's transactions. Both fsync before each ack, and records have 1 KiB. "
+        "Each worker commits ten inputs with their outputs in two partitions.",
+        {
+            "Eight workers": "eight workers: Kelda",
+            "Their rate, relative to Kafka": "eight workers: ratio",
+            "Time until their outputs are visible (p50), relative to Kafka": "visible, p50: ratio",
+            "Rate of one writer with transactions of 1 MiB, relative to Kafka": "1 MiB: ratio",
+            "Time of delivery (p50) beside an open transaction, relative to none": "open transaction, p50: ratio",
+        },
+    ),
 )
 
 ONE_NODE = (
