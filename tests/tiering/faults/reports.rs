@@ -68,10 +68,7 @@ async fn one_failed_put_among_many_leaves_no_gap() {
     panics::assert_none();
 }
 
-/// Kafka 15817, Pulsar 9962: the objects of deposed leaders and of deleted topics stayed for ever.
-#[tokio::test]
-async fn no_object_outlives_changes_of_leaders_and_the_deletion_of_its_topic() {
-    let bucket = Bucket::new();
+async fn three_replicas(bucket: &Bucket) -> ([(Ports, tempfile::TempDir); 3], Vec<TestNode>) {
     let places = [(); 3].map(|()| (Ports::cluster(), tempfile::tempdir().unwrap()));
     let (mut nodes, mut seeds) = (Vec::new(), Vec::new());
     for (number, (ports, directory)) in places.iter().enumerate() {
@@ -86,7 +83,7 @@ async fn no_object_outlives_changes_of_leaders_and_the_deletion_of_its_topic() {
         nodes.push(TestNode::start(config).await);
         seeds = vec![format!("127.0.0.1:{cluster_port}").parse().unwrap()];
     }
-    let (node, channel) = (&nodes[0], &nodes[0].channel);
+    let node = &nodes[0];
     let topic = v1::CreateTopicRequest {
         name: TOPIC.into(),
         partition_count: 1,
@@ -96,6 +93,54 @@ async fn no_object_outlives_changes_of_leaders_and_the_deletion_of_its_topic() {
     };
     let created = || async { node.topics().create_topic(topic.clone()).await.ok() };
     eventually("three nodes take the topic", created).await;
+    (places, nodes)
+}
+
+async fn transfer(node: &TestNode, node_id: u64) {
+    let request = v1::TransferLeadershipRequest {
+        topic: TOPIC.into(),
+        node_id,
+        ..Default::default()
+    };
+    let leads = || async {
+        node.cluster()
+            .transfer_leadership(request.clone())
+            .await
+            .ok()
+    };
+    eventually("the next node leads", leads).await;
+}
+
+#[tokio::test]
+async fn a_deposed_leader_deletes_an_object_that_it_puts_after_all_sweeps() {
+    let bucket = Bucket::new();
+    let (_places, nodes) = three_replicas(&bucket).await;
+    let channel = &nodes[0].channel;
+    produce(channel, 0, 0..16).await;
+    let partition = cold(channel, 0, 16).await;
+    unchanged("the probes end", || Some(bucket.requests())).await;
+    bucket.inject_once(Operation::Put, Fault::Freeze);
+    produce(channel, 0, 16..32).await;
+    strikes(&bucket, 1).await;
+    produce(channel, 0, 32..48).await;
+    let mut ids = partition.replicas.iter().map(|it| it.node_id);
+    let successor = ids.find(|id| Some(*id) != partition.leader_id).unwrap();
+    transfer(&nodes[0], successor).await;
+    cold(channel, 0, 48).await;
+    unchanged("the sweeps end", || Some(bucket.requests())).await;
+    let before = bucket.count(Operation::Delete);
+    bucket.heal();
+    let deletes = || async { (bucket.count(Operation::Delete) > before).then_some(()) };
+    eventually("the late object is deleted", deletes).await;
+    has_each_record_once(&bucket, 48).await;
+}
+
+/// Kafka 15817, Pulsar 9962: the objects of deposed leaders and of deleted topics stayed for ever.
+#[tokio::test]
+async fn no_object_outlives_changes_of_leaders_and_the_deletion_of_its_topic() {
+    let bucket = Bucket::new();
+    let (_places, nodes) = three_replicas(&bucket).await;
+    let (node, channel) = (&nodes[0], &nodes[0].channel);
     let mut end = 16;
     produce(channel, 0, 0..end).await;
     let replicas = uploaded(channel, 0, end).await.replicas;
@@ -107,18 +152,7 @@ async fn no_object_outlives_changes_of_leaders_and_the_deletion_of_its_topic() {
         strikes(&bucket, before + 1).await;
         produce(channel, 0, end + 16..end + 200).await;
         end += 200;
-        let request = v1::TransferLeadershipRequest {
-            topic: TOPIC.into(),
-            node_id: replica.node_id,
-            ..Default::default()
-        };
-        let leads = || async {
-            node.cluster()
-                .transfer_leadership(request.clone())
-                .await
-                .ok()
-        };
-        eventually("the next node leads", leads).await;
+        transfer(node, replica.node_id).await;
         bucket.heal();
         cold(channel, 0, end).await;
     }

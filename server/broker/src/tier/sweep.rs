@@ -21,11 +21,11 @@ use tokio::{
 };
 
 use super::{NAMES_AT_ONCE, Tier};
-use crate::{directory::Directory, log::Log, maintenance::deleting::logs};
+use crate::{directory::Directory, log::Log, maintenance::deleting::logs, timing::POLL_INTERVAL};
 
 const SWEEPS_AT_ONCE: usize = 4;
 const RETRY: Duration = Duration::from_secs(5);
-/// Pauses before the sweeps of a deposed leader: it catches up in the first, and its puts end in the second.
+/// Pauses before the sweeps of a deposed leader: it catches up in the first, and the store ends abandoned puts in the second.
 const DEPOSED_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(120)];
 
 /// A sweep finds nothing new while this stays the same.
@@ -149,6 +149,11 @@ impl Sweeper {
     async fn sweep_deposed(self, log: Arc<Log>, swept: Option<Position>) {
         let replica = Arc::downgrade(&log);
         drop(log);
+        // Its puts go on through an outage of the store.
+        let still_puts = |log: Arc<Log>| !log.may_lead() && log.is_uploading();
+        while replica.upgrade().is_some_and(still_puts) {
+            sleep(POLL_INTERVAL).await;
+        }
         for pause in DEPOSED_PAUSES {
             sleep(pause).await;
             let Some(log) = replica.upgrade() else { return };

@@ -74,6 +74,10 @@ impl Job {
         self.failures == 2
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running
+    }
+
     pub(super) fn forget_failures(&mut self) {
         (self.failures, self.failed) = (0, None);
     }

@@ -63,6 +63,11 @@ impl Status {
 }
 
 impl Log {
+    /// Whether a put of this replica may be under way.
+    pub(crate) fn is_uploading(&self) -> bool {
+        self.uploads.locked().uploading.is_running()
+    }
+
     pub(crate) fn upload_lag(&self) -> UploadLag {
         let (bytes, status) = (self.pending_bytes(), self.uploads.locked());
         let error = status.uploading.error().or(status.releasing.error());
