@@ -6,6 +6,7 @@ mod backups;
 mod commands;
 mod faults;
 mod fixtures;
+mod leaders;
 mod legacy;
 mod model;
 mod objects;

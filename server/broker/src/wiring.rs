@@ -281,6 +281,8 @@ fn keep_tier(
     let (storage, interval) = (resources.storage.clone(), config.retention_interval);
     let uploading = tier::upload::run(tier(), directory.clone(), raft_groups(), storage, interval);
     tasks.spawn_on(uploading, background);
+    let handing_over = tier::hand_over::run(tier(), directory.clone(), raft_groups());
+    tasks.spawn_on(handing_over, background);
     let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
         return;
     };

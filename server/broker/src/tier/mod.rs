@@ -5,6 +5,7 @@
 
 pub(crate) mod cold;
 pub(crate) mod deleted;
+pub(crate) mod hand_over;
 mod metered;
 pub(crate) mod probe;
 pub(crate) mod sweep;

@@ -73,10 +73,12 @@ pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
 }
 
 /// The facts of the catalog on which the result of a probe depends.
-fn facts(catalog: &Catalog) -> (u64, [bool; 3]) {
+fn facts(catalog: &Catalog) -> (u64, usize, [bool; 3]) {
     let is_seen = catalog.tier().nodes.iter().any(|it| it.sees_marker);
     let flags = [catalog.protocol() >= THIRD, is_seen, catalog.may_be_copy()];
-    (catalog.tier().marker, flags)
+    // If one node has lost the marker, all may have, and then no leader should hand over.
+    let lacking = catalog.tier().nodes.iter().filter(|it| !it.sees_marker);
+    (catalog.tier().marker, lacking.count(), flags)
 }
 
 fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem: String) {

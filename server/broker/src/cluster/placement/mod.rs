@@ -36,7 +36,7 @@ use watch::LastSent;
 use crate::{
     Error, Proof, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
     directory::lookup::TopicLookup, may, readiness::Readiness, route::Router,
-    to_the_end::ChangeRunner,
+    tier::hand_over::nodes_without_store, to_the_end::ChangeRunner,
 };
 
 pub use overview::Overviews;
@@ -68,6 +68,11 @@ fn moving(catalog: &CatalogView, overview: &Overview) -> usize {
     partitions
         .filter(|placed| overview.is_moving(placed.group, &placed.replicas))
         .count()
+}
+
+fn lacks_replica(catalog: &CatalogView, partition: &placement::Partition) -> bool {
+    let replicas = partition.replicas.iter();
+    replicas.filter_map(|id| catalog.node(*id)).count() < partition.replication_factor
 }
 
 /// Decides where replicas and leaders belong, and moves them there.
@@ -125,12 +130,15 @@ impl Placement {
 
     /// The nodes as placement sees them.
     fn placement_nodes(&self, catalog: &CatalogView, overview: &Overview) -> Vec<placement::Node> {
+        let without_store = nodes_without_store(catalog);
         let nodes = catalog.present_nodes().map(|node| placement::Node {
             id: node.id,
             rack: node.rack.clone(),
             draining: node.draining,
-            alive: overview.alive.contains(&node.id),
-            far: self.raft_groups.is_far(node.id),
+            // Like a silent node, one without the store of tiered topics gets nothing new. It can still be drained.
+            alive: overview.alive.contains(&node.id)
+                && (node.draining || !without_store.contains(&node.id)),
+            far: self.raft_groups.is_far(node.id) || without_store.contains(&node.id),
         });
         nodes.collect()
     }
@@ -161,6 +169,11 @@ impl Placement {
             // As a rule, moves wait for a node that may only be restarting. Here an operator has said that it is lost.
             for node in &mut nodes {
                 node.alive = overview.hears(node.id);
+            }
+        } else if partitions.iter().any(|it| lacks_replica(catalog, it)) {
+            // A replica on a node without the store is better than none.
+            for node in &mut nodes {
+                node.alive = overview.alive.contains(&node.id);
             }
         }
         placement::Cluster { nodes, partitions }
