@@ -43,6 +43,12 @@ async fn every_node_reports_both_tiers_of_a_partition() {
         assert!(tier.uploaded_bytes > 128 << 10, "{tier:?}");
         assert_eq!(partition.size_bytes, Some(tier.uploaded_bytes));
     }
+    let output = kelda(cluster[0].address(), &["topic", "describe", TOPIC]).await;
+    let shown = String::from_utf8(output.stdout).unwrap();
+    let mut rows = shown.lines().skip_while(|it| !it.contains("RECORDS"));
+    let cells = Vec::from_iter(rows.nth(1).unwrap().split_whitespace());
+    // START, END and RECORDS.
+    assert!(cells.join(" ").contains(" 0 128 128 "), "{shown}");
 }
 
 #[tokio::test]

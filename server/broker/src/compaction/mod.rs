@@ -133,11 +133,16 @@ impl Compactor {
             let within = u64::from(row.record_count).saturating_sub(left);
             (row.records_before + within, row.bytes_before)
         });
+        // Cold records have left the log too, but they are in no base.
+        let compacted_offset = match view.is_cold(view.log_start) {
+            true => view.log_start,
+            false => view.keep_from.offset,
+        };
         TablePartition {
             partition: log.number.0,
             log_start_offset: view.log_start.into(),
             end_offset: view.end.into(),
-            compacted_offset: view.keep_from.offset.into(),
+            compacted_offset: compacted_offset.into(),
             compacted_records: base
                 .record_count
                 .saturating_sub(trimmed_records)
