@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kelda_proto::v1::ErrorReason;
 use tokio::time::Instant;
 
 use crate::client::{FOREVER, Options};
@@ -90,6 +91,8 @@ pub(crate) struct Patience {
     call_timeout: Duration,
     /// Since when it gets nowhere.
     stuck_since: Option<Instant>,
+    /// What that was when the last stream opened.
+    stuck_before_open: Option<Instant>,
     /// What a broker said last while it does.
     said: Option<Error>,
     wait: Wait,
@@ -102,6 +105,7 @@ impl Patience {
             backoff: Backoff::new(options.retry),
             call_timeout: options.call_timeout,
             stuck_since: Some(Instant::now()),
+            stuck_before_open: None,
             said: None,
             wait: Wait::new(subject),
         }
@@ -136,7 +140,7 @@ impl Patience {
 
     /// A stream has sent its first message.
     pub(crate) fn opened(&mut self) {
-        self.stuck_since = None;
+        self.stuck_before_open = self.stuck_since.take();
     }
 
     /// It has sent a further one.
@@ -173,6 +177,10 @@ impl Patience {
         error: Error,
         asked: Option<Duration>,
     ) -> Result<Duration, Error> {
+        // Streams open even while the tier is down, so only a further message ends that outage.
+        if self.said.is_some() && error.reason() == Some(ErrorReason::TierUnavailable) {
+            self.stuck_since = self.stuck_since.or(self.stuck_before_open);
+        }
         self.stuck_since.get_or_insert_with(Instant::now);
         let left = self.time_left();
         let pause = self.backoff.next_attempt(asked);
