@@ -210,6 +210,17 @@ async fn an_outage_is_retryable_and_never_a_gap() {
     for status in [of_stream, of_fetch] {
         assert_refused(&status, Code::Unavailable, ErrorReason::TierUnavailable);
     }
+    let arguments = ["consume", TOPIC, "-p0", "-n1", "--timeout=3s"];
+    let output = soon(
+        "the reader gives up",
+        kelda(node.node.address(), &arguments),
+    )
+    .await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("tiered storage"),
+        "{output:?}"
+    );
     bucket.heal();
     assert_reads(&node.channel, 0, 0..END).await;
 }
@@ -227,6 +238,8 @@ async fn missing_and_changed_objects_are_damaged_records_that_a_reader_can_skip(
         let status = fetch(&node.channel, 0, next).await.unwrap_err();
         let details = assert_refused(&status, Code::DataLoss, ErrorReason::CorruptData);
         assert_eq!(details["from_offset"], next.to_string());
+        let advice = "in tiered storage: put the object back";
+        assert!(status.message().contains(advice), "{status:?}");
         let skipped = node.consume().fetch(skipping(next)).await.unwrap();
         next = skipped.into_inner().gap.unwrap().to_offset;
         assert_eq!(details["to_offset"], next.to_string());

@@ -139,6 +139,16 @@ impl Log {
 
     /// As [`Log::corrupt`], for records that a reader can skip.
     pub(super) fn damaged(&self, offsets: Range<i64>, damage: Damage) -> Error {
+        self.damaged_in(offsets, damage, false)
+    }
+
+    /// The same for records that may be in an object, which an operator can put back.
+    pub(super) fn damaged_in(
+        &self,
+        offsets: Range<i64>,
+        damage: Damage,
+        is_in_tier: bool,
+    ) -> Error {
         if std::mem::replace(&mut *self.logged_damage.locked(), offsets.clone()) != offsets {
             tracing::error!(topic = self.topic, partition = self.number.0, from_offset = offsets.start, to_offset = offsets.end, %damage, "stored records are damaged");
         }
@@ -147,6 +157,7 @@ impl Log {
             partition: self.number,
             offsets,
             damage,
+            is_in_tier,
         }
     }
 

@@ -256,14 +256,15 @@ pub enum Error {
         partition: PartitionNumber,
     },
     #[error(
-        "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}, and no other replica has it: continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)",
-        .offsets.start, .offsets.end - 1, .offsets.end
+        "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}{} continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)",
+        .offsets.start, .offsets.end - 1, damage_advice(*.is_in_tier), .offsets.end
     )]
     DamagedRecords {
         topic: String,
         partition: PartitionNumber,
         offsets: Range<i64>,
         damage: Damage,
+        is_in_tier: bool,
     },
     /// It has no cause, since that would tell a tenant the address of the store.
     #[error(
@@ -472,5 +473,12 @@ impl Error {
     /// Whether the same call may succeed later without a change.
     pub fn retryable(&self) -> bool {
         !matches!(self, Self::InPart(_)) && self.reason().meaning().retryable
+    }
+}
+
+fn damage_advice(is_in_tier: bool) -> &'static str {
+    match is_in_tier {
+        true => " in tiered storage: put the object back (the leader's log names it),",
+        false => ", and no other replica has it:",
     }
 }

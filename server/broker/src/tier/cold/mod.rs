@@ -162,10 +162,11 @@ impl Log {
             topic: self.topic.clone(),
             partition: self.number,
         };
-        let (offsets, damage) = match miss {
+        let (offsets, damage, is_in_tier) = match miss {
             Miss::Loading(_) | Miss::Busy => return Error::Overloaded { limit: LOADING },
             Miss::Outage => return self.gone().unwrap_or_else(outage),
-            Miss::Damaged(offsets, damage) => (offsets, damage),
+            Miss::Damaged(offsets, damage) => (offsets, damage, true),
+            Miss::Lost(offsets) => (offsets, Damage::Missing, false),
         };
         // Readers may skip damage for good, so it must not be the effect of a trim or a deletion.
         let leads = self.raft_group.group().confirm_lead().await;
@@ -189,7 +190,7 @@ impl Log {
             end => end,
         };
         self.raft_group.group().metrics().tier().damaged();
-        self.damaged(start.into()..end.into(), damage)
+        self.damaged_in(start.into()..end.into(), damage, is_in_tier)
     }
 }
 
@@ -237,10 +238,7 @@ impl<'a> Lookup<'a> {
         // The offsets between two objects were lost before their upload.
         let holding = |found: Option<TierObject>, end: u64| match found {
             Some(object) if object.start_offset <= at.0 => Ok(object),
-            _ => Err(Miss::Damaged(
-                at.0..found.map_or(end, |it| it.start_offset),
-                Damage::Missing,
-            )),
+            _ => Err(Miss::Lost(at.0..found.map_or(end, |it| it.start_offset))),
         };
         let uploaded_end = self.log.raft_group.view().tier.uploaded_end;
         let object = holding(self.log.raft_group.tier_object_from(at), uploaded_end.0)?;

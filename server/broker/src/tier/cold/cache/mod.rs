@@ -76,6 +76,8 @@ pub(super) enum Miss {
     Outage,
     /// The store has lost these offsets.
     Damaged(Range<u64>, Damage),
+    /// No object has ever had these offsets.
+    Lost(Range<u64>),
 }
 
 pub(super) trait Value: Clone + Send + 'static {
@@ -137,7 +139,7 @@ impl<V: Value> Entry<V> {
             Ok(_) if self.is_passed => now - self.used >= KEEP_BRIEFLY,
             Ok(_) => now - self.used >= KEEP,
             Err(Miss::Loading(_)) => false,
-            Err(Miss::Damaged(..)) => now - self.since >= KEEP_BRIEFLY,
+            Err(Miss::Damaged(..) | Miss::Lost(_)) => now - self.since >= KEEP_BRIEFLY,
             Err(Miss::Busy | Miss::Outage) => now - self.since >= WAIT,
         }
     }
