@@ -1,11 +1,13 @@
 //! Backups of a tiered topic, and their restores.
 
+use std::fs;
+
 use serde_json::{Value, json};
-use support::TestNode;
+use support::{TestNode, wait::eventually};
 use tempfile::TempDir;
 
 use crate::fixtures::{
-    Bucket, Fault, Operation, assert_reads, cold, create, describe, kelda, produce, tiered,
+    Bucket, Fault, Operation, assert_reads, cold, create, describe, fetch, kelda, produce, tiered,
 };
 
 const END: i64 = 1024;
@@ -71,4 +73,23 @@ async fn a_restore_uploads_while_retention_is_held_and_needs_a_flag_without_a_ti
         .unwrap();
     assert_eq!(describe(&plain.channel, 0).await.tier, None);
     assert_reads(&plain.channel, 0, 0..END).await;
+}
+
+#[tokio::test]
+async fn an_object_that_is_put_back_is_read_again_and_fills_the_gap_of_a_backup() {
+    let (bucket, node, location) = history().await;
+    let segments = bucket.segments();
+    let bytes = fs::read(&segments[0]).unwrap();
+    fs::remove_file(&segments[0]).unwrap();
+    let first = backup(&node, &location, "create --allow-gaps").await;
+    assert_ne!(first.unwrap()["gaps"], json!([]));
+
+    fs::write(&segments[0], bytes).unwrap();
+    eventually("the node forgets the damage", || async {
+        fetch(&node.channel, 0, 0).await.ok()
+    })
+    .await;
+    let second = backup(&node, &location, "create").await.unwrap();
+    assert_eq!(second["gaps"], json!([]));
+    assert_ne!(second["copied_bytes"], 0);
 }
