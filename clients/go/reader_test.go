@@ -136,6 +136,14 @@ func TestWithATimeoutEachReadOfARefusedFollowerTriesAgainAtItsPosition(t *testin
 	equal(t, streams.Load(), 3)
 }
 
+func TestTheTimeoutRunsThroughAnOutageOfTheTier(t *testing.T) {
+	client := (&broker{consume: func(_ *keldav1.ConsumeRequest, s keldav1.ConsumeService_ConsumeServer) error {
+		_ = s.Send(started(0, 1, 60_000))
+		return refusal(codes.Unavailable, ErrTierUnavailable, 0).Err()
+	}}).client(t, WithTimeout(2*backoffMax))
+	is(t, errorOf(must(client.NewReader(t.Context(), "t")).Next(t.Context())), ErrTierUnavailable)
+}
+
 func TestSkippedDamageIsLoggedAndMovesThePosition(t *testing.T) {
 	log := captureLog(t)
 	client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {

@@ -1,6 +1,7 @@
 package kelda
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -54,6 +55,8 @@ type resumption struct {
 	isEndless bool
 	pauses    backoff
 	log       waitLog
+	// Streams open even while the tier is down, so only a further message ends that outage.
+	tierDownSince time.Time
 }
 
 // newResumption has no timeout for a stream that follows, unless the program has set one.
@@ -64,6 +67,12 @@ func (c *Client) newResumption(follows bool, subject string, name slog.Attr) res
 // resume is like retry, after a stream has failed with last, which may be nil.
 func (r *resumption) resume(ctx context.Context, last *Error, attempt func(context.Context) *Error) *Error {
 	if !r.isEndless {
+		if last != nil && last.Reason == ErrTierUnavailable {
+			r.tierDownSince = cmp.Or(r.tierDownSince, time.Now())
+			if last.RetryAfter >= r.client.timeout-time.Since(r.tierDownSince) {
+				return last
+			}
+		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.client.timeout)
 		defer cancel()
@@ -84,7 +93,7 @@ func (r *resumption) outlast(err *Error) *Error {
 
 // succeed takes note that a stream has sent more than its first message.
 func (r *resumption) succeed() {
-	r.pauses = backoff{}
+	r.pauses, r.tierDownSince = backoff{}, time.Time{}
 	r.log.end()
 }
 

@@ -97,6 +97,8 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   /** Calls of its `next` without a result. A later call must not pass them. */
   #pending = 0;
   #silenceMsMax = 0;
+  /** Streams open even while the tier is down, so only a further message ends that outage. */
+  #tierDownSince: number | undefined;
   #observer: Observer | undefined;
 
   private constructor(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
@@ -207,7 +209,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
         } catch (thrown) {
           this.#observer?.("disconnected", this.#progress);
           const error = this.#isFollowing ? this.#channel.outlast(thrown) : thrown;
-          await this.#channel.pause(error, this.#persistence);
+          await this.#pause(error);
           stream = await this.#resume();
           continue;
         }
@@ -231,8 +233,18 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     }
   }
 
+  #pause(error: unknown): Promise<void> {
+    let { timeoutMs = this.#channel.timeoutMs } = this.#persistence;
+    if (KeldaError.is(error, "TIER_UNAVAILABLE")) {
+      this.#tierDownSince ??= performance.now();
+      timeoutMs -= performance.now() - this.#tierDownSince;
+    }
+    return this.#channel.pause(error, { ...this.#persistence, timeoutMs });
+  }
+
   #noteProgress({ event }: ConsumeResponse): void {
     this.#backoff.reset();
+    this.#tierDownSince = undefined;
     this.#wait.end();
     if (event.case !== "records" && event.case !== "heartbeat") return;
     if (event.value.throttledMs > 0) this.#quotaWait.note(Number(event.value.throttledMs));

@@ -1,4 +1,5 @@
 import asyncio
+import math
 from collections.abc import Callable, Iterable
 from time import monotonic
 
@@ -15,7 +16,7 @@ from kelda._position import Position, Start, start_position
 from kelda._reader.progress import Gap, Progress
 from kelda._record import Record
 from kelda._resource import Resource, cancel
-from kelda.errors import ClosedError, KeldaError
+from kelda.errors import ClosedError, KeldaError, TierUnavailableError
 from kelda.errors._base import ignored_error, protocol_error, require, require_type
 from kelda.v1.consume_service_pb2 import OUT_OF_RANGE_POLICY_EARLIEST, ConsumeRequest, ConsumeResponse
 from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
@@ -173,6 +174,7 @@ class Reader(Resource):
         """Returns the next message of this stream or a later one, or None if nothing is left to read."""
         # Only a refusal or a lazy opening leaves the reader without a stream.
         pause = self._backoff.jitter() if self._stream is None else None
+        tier_deadline = math.inf
         while True:
             if pause is not None:
                 await asyncio.sleep(pause)
@@ -189,7 +191,12 @@ class Reader(Resource):
                 self._disconnect()
                 if error.retryable and self._progress.is_finished:
                     return None
-                if (pause := self._backoff.pause(error, self._patience)) is None:
+                left = self._patience
+                # Streams open even while the tier is down, so only a further message ends that outage.
+                if isinstance(error, TierUnavailableError):
+                    tier_deadline = min(tier_deadline, monotonic() + left)
+                    left = tier_deadline - monotonic()
+                if (pause := self._backoff.pause(error, left)) is None:
                     raise
                 self._outage.failed(error)
             else:

@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.Status;
+import io.kelda.v1.ErrorReason;
 
 /** Decides how long attempts go on that get nowhere. Time is an argument. */
 final class Patience {
@@ -11,6 +12,11 @@ final class Patience {
 
   private long timeout;
   private long deadline;
+
+  /** Streams open even while the tier is down, so only a further message ends that outage. */
+  private boolean isTierDown;
+
+  private long deadlineBeforeOpen;
 
   /** The last error that was more than a timeout. */
   private KeldaException telling;
@@ -37,6 +43,7 @@ final class Patience {
   /** A stream has sent its first message. The timeout begins anew with the next failure. */
   void opened() {
     timeout = resumeTimeout;
+    deadlineBeforeOpen = deadline;
     deadline = Clock.NEVER;
     telling = null;
   }
@@ -44,12 +51,14 @@ final class Patience {
   /** The time of the first attempt after a final error. The timeout begins with its failure. */
   long startOver(long now) {
     opened();
+    isTierDown = false;
     return now + backoff.next();
   }
 
   /** A stream has sent a further message. */
   void progressed() {
     backoff.reset();
+    isTierDown = false;
   }
 
   /**
@@ -70,6 +79,10 @@ final class Patience {
   long retryAt(KeldaException error, boolean mayRepeat, long now) {
     if (!mayRepeat) {
       throw error;
+    }
+    if (error.reason() == ErrorReason.ERROR_REASON_TIER_UNAVAILABLE && deadline == Clock.NEVER) {
+      deadline = isTierDown ? deadlineBeforeOpen : deadline;
+      isTierDown = true;
     }
     deadline = timeout == Clock.NEVER ? deadline : Math.min(deadline, now + timeout);
     if (telling == null || error.code() != Status.Code.DEADLINE_EXCEEDED) {
