@@ -12,7 +12,19 @@ ROOT = Path(__file__).resolve().parents[2]
 BUILT = ROOT / "target/test-binaries.jsonl"
 
 # The binaries of tests/. The longest tests go first, so that the run does not end waiting for one of them.
-INTEGRATION = ("faults", "cluster", "tables", "tiering", "operate", "security", "groups", "typed", "web", "api", "repository")
+INTEGRATION = (
+    "faults",
+    "cluster",
+    "tables",
+    "tiering",
+    "operate",
+    "security",
+    "groups",
+    "typed",
+    "web",
+    "api",
+    "repository",
+)
 FIRST = (*INTEGRATION, "surface", "cli")
 
 

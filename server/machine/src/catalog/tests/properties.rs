@@ -73,9 +73,8 @@ impl Model {
                     self.created += 1;
                     let retention_ms = create.config.and_then(|config| config.retention_ms);
                     let partitions = self.grow(&create.partitions);
-                    let name = create.name.clone();
-                    self.topics
-                        .push((self.created, name, retention_ms, partitions));
+                    let topic = (self.created, create.name.clone(), retention_ms, partitions);
+                    self.topics.push(topic);
                 }
                 valid
             }
