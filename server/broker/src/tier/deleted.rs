@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{NAMES_AT_ONCE, Tier};
 
+/// Least time between two rounds, however much changes.
 const INTERVAL: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_secs(5);
 /// It is longer than a put takes.
@@ -35,11 +36,16 @@ impl Pass {
             pause,
         }
     }
+
+    fn due_in(&self) -> Duration {
+        self.pause.saturating_sub(self.since.elapsed())
+    }
 }
 
 /// Runs until the broker ends.
 pub(crate) async fn run(tier: Arc<Tier>, raft_groups: Groups, delay: Duration) {
-    let (mut catalog, silent) = (tier.catalog.watch(), raft_groups.silent());
+    let (mut catalog, mut silent) = (tier.catalog.watch(), raft_groups.silent());
+    let (mut leaders, mut probes) = (raft_groups.changes(), tier.changes());
     let mut passes = BTreeMap::<u64, Pass>::new();
     while catalog
         .wait_for(|it| !it.tier().deleted_topics.is_empty())
@@ -50,17 +56,29 @@ pub(crate) async fn run(tier: Arc<Tier>, raft_groups: Groups, delay: Duration) {
         passes = (tier.catalog.view().tier().deleted_topics.iter())
             .map(|id| (*id, passes.get(id).copied().unwrap_or(first)))
             .collect();
+        // A node may have been silent while this task slept.
+        let was_silent = silent.borrow_and_update().has_changed();
         for (topic, pass) in &mut passes {
-            if !(tier.catalog.group().may_lead() && tier.may_delete()) {
-                break;
-            }
-            if pass.number == PAUSES.len() && !silent.borrow().is_empty() {
+            if pass.number == PAUSES.len() && (was_silent || !silent.borrow().is_empty()) {
                 *pass = Pass::after(LAST_PAUSE, pass.number);
-            } else if pass.since.elapsed() >= pass.pause {
+            } else if pass.due_in().is_zero()
+                && tier.may_delete()
+                && tier.catalog.group().may_lead()
+            {
                 *pass = run_pass(&tier, *topic, pass.number).await;
             }
         }
         sleep(INTERVAL).await;
+        // `may_lead` can become true without a notification, and `led` cannot.
+        let deletes = tier.catalog.group().led().is_some() && tier.may_delete();
+        let next = passes.values().map(Pass::due_in).min().unwrap_or_default();
+        // All only watch.
+        tokio::select! {
+            changed = catalog.changed() => if changed.is_err() { return; },
+            _ = leaders.changed() => {}
+            _ = probes.changed() => {}
+            () = sleep(next), if deletes => {}
+        }
     }
 }
 
@@ -97,5 +115,55 @@ async fn empty(store: Arc<dyn Store>, folder: String) -> Result<(), StoreError> 
         if after.is_none() {
             return Ok(());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use kelda_consensus::peers::Peers;
+    use kelda_proto::internal::v1::catalog_command::{DeleteTopic, ReportTier};
+    use kelda_storage::{Config, Hooks, Storage};
+    use kelda_types::NodeId;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::testing::{TOPIC, broker, commit, create, on};
+
+    #[tokio::test]
+    async fn a_node_that_may_not_delete_sleeps_while_objects_wait() {
+        let (broker, mut tasks) = broker().await;
+        tasks.shutdown().await;
+        let report = Command::ReportTier(ReportTier {
+            node: 1,
+            origin: 1,
+            marker: 7,
+        });
+        let mut creation = create(on(1));
+        if let Command::CreateTopic(it) = &mut creation {
+            it.config.get_or_insert_default().tiered = Some(true);
+        }
+        let deletion = Command::DeleteTopic(DeleteTopic {
+            name: TOPIC.to_owned(),
+            topic_id: 1,
+            only_unopened: false,
+        });
+        for command in [report, Command::PinTier(7), creation, deletion] {
+            commit(&broker.catalog, command).await;
+        }
+        let tier = Arc::new(Tier::off(broker.catalog.clone(), NodeId(1)));
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+        let raft_groups = Groups::new(storage, Peers::alone());
+        let mut task = Box::pin(run(tier, raft_groups, Duration::ZERO));
+        let mut polls = 0;
+        let counted = poll_fn(|context| {
+            polls += 1;
+            task.as_mut().poll(context)
+        });
+        assert!(timeout(INTERVAL * 6, counted).await.is_err());
+        assert_eq!(broker.catalog.view().tier().deleted_topics, [1]);
+        // The start, the first pause and the timeout take one each.
+        assert!(polls <= 4, "{polls}");
     }
 }

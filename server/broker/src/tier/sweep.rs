@@ -137,7 +137,9 @@ impl Sweeper {
         }
         let now = Position::of(log);
         let swept = progress.swept.filter(|it| it.term == now.term);
-        let is_done = swept == Some(now) || !self.tier.catalog.view().tier().is_pinned;
+        // A change of the catalog ends the sleep, so a copy need not look again until then.
+        let catalog = self.tier.catalog.view();
+        let is_done = swept == Some(now) || !catalog.tier().is_pinned || catalog.may_be_copy();
         if !is_done && progress.task.is_empty() && self.tier.may_delete() {
             progress
                 .task
