@@ -17,10 +17,16 @@ use super::{TopicAdmin, check_not_own};
 use crate::{Error, cluster::measure};
 
 impl TopicAdmin {
+    /// It also refuses while the store is far behind with deletions.
+    ///
     /// A silent node passes: if it returns without a store, it only keeps its records.
     pub(super) fn check_nodes_have_tier(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             self.lookup.require_protocol(protocol::THIRD).await?;
+            if self.catalog.view().has_tier_backlog() {
+                let rule = "must stay off while the objects of too many deleted topics wait for their deletion: try again later, or run `kelda doctor`";
+                return Err(Error::invalid("config.tiered", rule));
+            }
             let all: Vec<NodeId> = self
                 .catalog
                 .view()

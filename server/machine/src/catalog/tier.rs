@@ -8,10 +8,12 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::{CatalogState, CatalogTier, TierNode, catalog_command::ReportTier};
 use kelda_types::NodeId;
 
-use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic};
+use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, TOPICS_MAX, Topic};
 
-/// Most deleted topics whose objects wait for their deletion. Beyond that, the oldest is forgotten, even if it has some left.
-pub const DELETED_TIERED_TOPICS_MAX: usize = 10_000;
+/// No topic becomes tiered while the objects of so many deleted ones wait.
+const BACKLOG_MAX: usize = 10_000;
+/// Most deleted topics whose objects wait. It leaves room to delete all topics, and those whose creation is under way.
+pub const DELETED_TIERED_TOPICS_MAX: usize = BACKLOG_MAX + TOPICS_MAX + 1000;
 
 impl Topic {
     /// Whether it may have objects.
@@ -46,6 +48,11 @@ impl Catalog {
     pub fn is_tier_free(&self) -> bool {
         let has_records = || self.tier.is_pinned && self.topics.values().any(|it| it.was_tiered());
         !(self.tier.nodes.iter().any(|it| it.sees_marker) || has_records())
+    }
+
+    /// Whether the objects of so many deleted topics wait that no topic may become tiered.
+    pub fn has_tier_backlog(&self) -> bool {
+        self.tier.deleted_topics.len() >= BACKLOG_MAX
     }
 
     pub(super) fn stored_tier(&self) -> Option<CatalogTier> {
@@ -102,9 +109,6 @@ impl Catalog {
         if topic.was_tiered() && self.tier.is_pinned {
             let deleted = &mut Arc::make_mut(&mut self.tier).deleted_topics;
             deleted.push(topic.tier_id);
-            if deleted.len() > DELETED_TIERED_TOPICS_MAX {
-                deleted.remove(0);
-            }
         }
     }
 

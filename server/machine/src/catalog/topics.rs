@@ -145,6 +145,10 @@ impl Catalog {
         if delete.only_unopened && !topic.unopened {
             return Ok(Change::Unchanged);
         }
+        if topic.was_tiered() {
+            let waiting = self.tier.deleted_topics.len();
+            limited(waiting + 1, super::DELETED_TIERED_TOPICS_MAX)?;
+        }
         let groups: Vec<RaftGroupId> = topic
             .partitions
             .iter()

@@ -102,6 +102,21 @@ fn a_deleted_topic_is_remembered_only_if_it_was_tiered() {
 }
 
 #[test]
+fn no_deleted_topic_is_forgotten_however_many_wait() {
+    for (before, after) in [(9999, 10_000), (60_000, 60_001), (61_000, 61_000)] {
+        let mut catalog = tiered();
+        run(&mut catalog, [Command::PinTier(7)]);
+        catalog.change_tier(|tier| tier.deleted_topics = (2..).take(before).collect());
+        assert_eq!(catalog.has_tier_backlog(), before >= 10_000);
+        let is_refused = apply(&mut catalog, delete(1, "a")).is_err();
+        assert_eq!(catalog.topic("a").is_some(), is_refused);
+        assert_eq!(is_refused, before == after);
+        assert_eq!(catalog.tier().deleted_topics.len(), after);
+        assert!(catalog.has_tier_backlog());
+    }
+}
+
+#[test]
 fn a_copy_stays_one_through_restarts_and_joins_until_it_owns_the_store() {
     let mut catalog = tiered();
     assert!(!catalog.may_be_copy());
