@@ -177,6 +177,31 @@ async fn cold_records_count_in_a_backlog() {
 }
 
 #[tokio::test]
+async fn a_purge_of_some_cold_records_makes_no_room_in_a_backlog() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let (channel, end) = (&node.channel, 16 * SEGMENT);
+    let config = TopicConfig {
+        keep_until_settled: Some(true),
+        retention_bytes: Some(16 * SEGMENT_BYTES as i64),
+        ..warm()
+    };
+    create(channel, 1, config).await;
+    produce(channel, 0, 0..end).await;
+    // Storage keeps some purged offset rows, and retention checks the log between these steps.
+    for kept in (8..16).rev() {
+        let config = TopicConfig {
+            local_retention_bytes: Some(kept * SEGMENT_BYTES as i64),
+            ..Default::default()
+        };
+        alter(channel, config).await.unwrap();
+        cold(channel, 0, end - kept * SEGMENT).await;
+        let full = append(channel, batch(0, [value(end)])).await.unwrap_err();
+        assert_refused(&full, Code::ResourceExhausted, ErrorReason::BacklogFull);
+    }
+}
+
+#[tokio::test]
 async fn a_move_copies_uploaded_records_only_while_the_store_is_down() {
     let (bucket, aside) = (Bucket::new(), tempfile::tempdir().unwrap());
     let mut arguments = bucket.arguments();

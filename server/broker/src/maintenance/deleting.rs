@@ -199,5 +199,7 @@ fn deletions(candidates: &[Candidate]) -> Vec<Deletion> {
 async fn start_bytes(log: &Log) -> Option<u64> {
     let first = Search::Contains(log.bounds().log_start);
     let rows = log.raft_group.store().bracket(first).await.ok()?;
-    rows.before.map(|row| row.end_bytes)
+    // It may be a purged row of cold records, which are still in the backlog.
+    let trimmed = rows.before.filter(|row| !first.matches(row));
+    trimmed.map(|row| row.end_bytes)
 }
