@@ -1,7 +1,9 @@
 //! A node without the cluster's store does not keep the lead of a tiered partition.
 
+use std::{fs, os::unix::fs::symlink};
+
 use support::{
-    cluster::{channel, operator},
+    cluster::{Cluster, channel, operator},
     wait::eventually,
 };
 
@@ -37,4 +39,35 @@ async fn a_leader_with_a_wrong_or_missing_store_hands_over() {
         assert_reads(channel, 0, 0..end).await;
     }
     assert!(wrong.objects().is_empty());
+}
+
+#[tokio::test]
+async fn a_leader_that_alone_loses_its_access_hands_over() {
+    let (bucket, links) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let link = |at: usize| links.path().join(at.to_string());
+    let flags = [0, 1, 2].map(|at| {
+        symlink(bucket.path(), link(at)).unwrap();
+        format!("--tier={}", link(at).display())
+    });
+    let arguments = flags.each_ref().map(|it| {
+        [
+            it.as_str(),
+            "--rebalance-interval=1h",
+            "--retention-interval=100ms",
+        ]
+    });
+    let cluster = Cluster::start_with(&arguments).await;
+    let channel = &channel(cluster[0].address());
+    create(channel, 1, tiered()).await;
+    produce(channel, 0, 0..16).await;
+    cold(channel, 0, 16).await;
+
+    // First only a read fails, and then only an upload.
+    let first = cluster.leader(TOPIC, 0, None).await;
+    fs::remove_file(link(first)).unwrap();
+    assert_reads(channel, 0, 0..16).await;
+    let second = cluster.leader(TOPIC, 0, Some(first)).await;
+    fs::remove_file(link(second)).unwrap();
+    produce(channel, 0, 16..32).await;
+    cold(channel, 0, 32).await;
 }

@@ -164,11 +164,11 @@ impl LocalReader {
         bytes_max: usize,
     ) -> Result<Attempt, Error> {
         if self.view().is_cold(from) {
-            return self
-                .log
-                .read_cold(from, to, bytes_max)
-                .await
-                .map(Attempt::Read);
+            let read = self.log.read_cold(from, to, bytes_max).await;
+            if read.as_ref().is_err_and(Error::is_tier_outage) {
+                self.log.tier.note_failure();
+            }
+            return read.map(Attempt::Read);
         }
         let rows = self.log.raft_group.with_carries(|rows| {
             let rows = rows_from(rows, from);

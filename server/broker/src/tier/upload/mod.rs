@@ -218,11 +218,15 @@ impl Uploader {
         self.jobs.spawn(async move {
             let mut stopped = log.stopped();
             // The sweep deletes an object whose commit is dropped here.
-            let error = tokio::select! {
+            let failure = tokio::select! {
                 biased;
                 _ = stopped.wait_for(|it| *it != Stopped::No) => return,
-                result = work => result.err().map(|error| error.to_string()),
+                result = work => result.err(),
             };
+            if matches!(failure, Some(Failure::Store(_))) {
+                log.tier.note_failure();
+            }
+            let error = failure.map(|error| error.to_string());
             let is_news = job(&mut log.uploads.locked()).end(error.clone(), Instant::now());
             if let Some(error) = error.filter(|_| is_news) {
                 tracing::warn!(topic = log.topic, partition = log.number.0, %error, "records of a tiered topic must stay on the disk for now: run kelda doctor");
