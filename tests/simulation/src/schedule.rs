@@ -49,6 +49,7 @@ impl Faults {
             Self::Mixed
             | Self::Compaction
             | Self::Transactions
+            | Self::Tiering
             | Self::Power
             | Self::Sync
             | Self::Busy
@@ -113,7 +114,7 @@ impl Schedule {
                 }
                 Faults::Large => return large::strike(&self.world).await,
                 Faults::Mixed | Faults::Compaction | Faults::Transactions | Faults::Tiering => {
-                    self.something().await
+                    self.something().await;
                 }
             }
         }
