@@ -226,6 +226,32 @@ async fn an_outage_is_retryable_and_never_a_gap() {
 }
 
 #[tokio::test]
+async fn an_outage_ends_a_member_with_several_cold_partitions_after_its_timeout() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    create(&node.channel, 2, tiered()).await;
+    for partition in 0..2 {
+        produce(&node.channel, partition, 0..COLD_END).await;
+        cold(&node.channel, partition, COLD_END).await;
+    }
+    bucket.inject(&[Operation::Get], Fault::Fail);
+    let arguments = [
+        "consume",
+        TOPIC,
+        "--group=audit",
+        "--from=earliest",
+        "--timeout=2s",
+    ];
+    let output = soon("the member ends", kelda(node.node.address(), &arguments)).await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let error = said.lines().find(|it| it.starts_with("error:"));
+    assert!(
+        error.is_some_and(|it| it.contains("tiered storage")),
+        "{output:?}"
+    );
+}
+
+#[tokio::test]
 async fn missing_and_changed_objects_are_damaged_records_that_a_reader_can_skip() {
     let (bucket, node) = history().await;
     let segments = bucket.segments();

@@ -4,6 +4,7 @@ mod attempts;
 mod control;
 mod ending;
 mod membership;
+mod outage;
 mod terms;
 
 use std::{
@@ -25,8 +26,8 @@ use tokio::{
     time::sleep,
 };
 
-use self::ending::caught_up;
 pub(crate) use self::{attempts::Attempts, control::Control, membership::Membership};
+use self::{ending::caught_up, outage::TierOutage};
 use crate::{
     client::nearest,
     commands::group::QueueOptions,
@@ -67,34 +68,39 @@ impl Worker<'_> {
     pub(crate) async fn run<F>(
         self,
         control: &Control,
-        handler: impl FnMut(Job, JobContext) -> F,
+        mut handler: impl FnMut(Job, JobContext) -> F,
     ) -> Result<(), Failure>
     where
         F: Future<Output = Verdict> + Send + 'static,
     {
+        let outage = Arc::<TierOutage>::default();
+        let handler = |job: Job, context: JobContext| outage.track(handler(job, context));
         let run =
             async |member: Member, shutdown: Shutdown<'_>| member.run_with(handler, shutdown).await;
-        self.supervise(control, run).await
+        self.supervise(control, &outage, run).await
     }
 
     /// As [`Worker::run`], for a handler whose outputs are committed with its records.
     pub(crate) async fn transform<F>(
         self,
         control: &Control,
-        handler: impl FnMut(Job, JobContext) -> F,
+        mut handler: impl FnMut(Job, JobContext) -> F,
     ) -> Result<(), Failure>
     where
         F: Future<Output = Result<Vec<Output>, Verdict>> + Send + 'static,
     {
+        let outage = Arc::<TierOutage>::default();
+        let handler = |job: Job, context: JobContext| outage.track(handler(job, context));
         let run = async |member: Member, shutdown: Shutdown<'_>| {
             member.transform(handler, shutdown).await
         };
-        self.supervise(control, run).await
+        self.supervise(control, &outage, run).await
     }
 
     async fn supervise(
         self,
         control: &Control,
+        outage: &Arc<TierOutage>,
         run: impl AsyncFnOnce(Member, Shutdown<'_>) -> Result<(), Error>,
     ) -> Result<(), Failure> {
         let (client, follows, work) = (self.client, self.follows, self.work);
@@ -118,16 +124,23 @@ impl Worker<'_> {
                 () = signalled.notified() => {}
                 () = closed_stdout(), if work != Work::Requests => {}
                 ended = finished, if !follows => outcome.set(ended),
+                failure = outage.failure(), if !follows => outcome.set(Err(failure)),
             }
         };
+        let mut write = notes(Arc::clone(&joined), at_join, follows);
+        let (told, own_topics) = (Arc::clone(outage), topics.clone());
+        let limit = client.options().call_timeout;
         let mut member = client
             .member(self.hello, self.options)
             // Commands and requests have their own limits, and a reader may stand still for as long as it likes.
             .extension_limit(None)
             .outlast_refusals(self.outlasts_refusals)
-            .on_notice(notes(Arc::clone(&joined), at_join, follows));
+            .on_notice(move |notice| {
+                told.note(&notice, own_topics.as_ref(), limit);
+                write(notice);
+            });
         if !follows {
-            member = member.reconnect_timeout(client.options().call_timeout);
+            member = member.reconnect_timeout(limit);
         }
         let shutdown: Shutdown<'_> = pin!(shutdown);
         let member = run(member, shutdown);

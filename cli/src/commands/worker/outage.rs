@@ -1,0 +1,64 @@
+//! Ends a worker that only waits for the store of tiered topics.
+//!
+//! The stalls of its consumer group cannot show that: they have one unreadable partition for each member in the mode LOG, and none
+//! for the records that a queue tracks already.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::{Duration, Instant},
+};
+
+use futures::FutureExt as _;
+use kelda_client::Notice;
+use kelda_proto::v1::GroupTopics;
+use tokio::sync::Notify;
+
+use crate::{commands::group::selects, failure::Failure};
+
+/// A throttle has no reason for this outage, but its message has these words after the topic.
+const AFTER_TOPIC: &str = " are in tiered storage";
+
+#[derive(Default)]
+pub(super) struct TierOutage {
+    /// Each running job has a clone.
+    jobs: Arc<()>,
+    /// The first throttle since the last job.
+    since: Mutex<Option<Instant>>,
+    cause: OnceLock<String>,
+    has_lasted: Notify,
+}
+
+impl TierOutage {
+    fn since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The worker does not count as waiting while this job runs.
+    pub(super) fn track<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<F> {
+        *self.since() = None;
+        let running = Arc::clone(&self.jobs);
+        job.inspect(move |_| drop(running))
+    }
+
+    /// The broker repeats its throttle with each heartbeat, so no timer is needed.
+    pub(super) fn note(&self, notice: &Notice, topics: Option<&GroupTopics>, limit: Duration) {
+        if let Notice::Throttled(throttle) = notice
+            && let Some((before, _)) = throttle.message.split_once(AFTER_TOPIC)
+            && let Some((_, topic)) = before.rsplit_once(' ')
+            && topics.is_none_or(|it| selects(it, topic))
+            && Arc::strong_count(&self.jobs) == 1
+        {
+            let since = *self.since().get_or_insert_with(Instant::now);
+            if since.elapsed() >= limit {
+                self.cause.get_or_init(|| throttle.message.clone());
+                self.has_lasted.notify_one();
+            }
+        }
+    }
+
+    /// Waits until the outage has lasted for the limit.
+    pub(super) async fn failure(&self) -> Failure {
+        self.has_lasted.notified().await;
+        Failure::failed(self.cause.get().cloned().unwrap_or_default())
+    }
+}
