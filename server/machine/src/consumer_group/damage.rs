@@ -17,13 +17,13 @@ use super::{
 /// Ranges that are remembered.
 const RANGES_MAX: usize = 1024;
 
-/// Tells members and operators that a consumer group waits for these records.
+/// Tells members and operators that a consumer group waits for these records. It does not know their tier, so it advises for both.
 pub fn damage_throttle(topic: &str, partition: i32, offsets: Range<i64>) -> GroupThrottle {
     GroupThrottle {
         reason: ThrottleReason::Damaged.into(),
         stall: StallReason::Damaged.into(),
         message: format!(
-            "offsets {} to {} in partition {partition} of topic {topic} are damaged, and no other replica has them: restore them, or drop them with kelda group alter --skip-damaged",
+            "offsets {} to {} in partition {partition} of topic {topic} are damaged, and no other replica has them: restore them (in tiered storage, put back the object that the leader's log names), or drop them with kelda group alter --skip-damaged",
             offsets.start,
             offsets.end - 1
         ),
