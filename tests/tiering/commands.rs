@@ -1,11 +1,19 @@
 //! The settings of a tiered topic, and what the commands and calls tell about its tiers.
 
+use std::fs;
+
 use kelda_proto::v1::{self, cluster_service_client::ClusterServiceClient};
-use support::{TestNode, cluster::channel, secure::SecureNode, transcript::check_transcript_at};
+use support::{
+    TestNode,
+    cluster::channel,
+    secure::SecureNode,
+    transcript::check_transcript_at,
+    wait::{eventually, soon},
+};
 use tonic::Code;
 
 use crate::fixtures::{
-    Bucket, Fault, Operation, TOPIC, alter, cold, create, kelda, produce, tiered,
+    Bucket, Fault, Operation, TOPIC, alter, cold, create, fetch, kelda, produce, tiered,
 };
 
 #[tokio::test]
@@ -68,6 +76,37 @@ async fn an_outage_refuses_no_topic_and_doctor_names_it() {
         String::from_utf8_lossy(&health.stdout).contains("cannot write"),
         "{health:?}"
     );
+}
+
+#[tokio::test]
+async fn a_member_and_doctor_name_a_missing_object_until_it_is_back() {
+    let (bucket, data) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let node = bucket.node().await;
+    let address = node.node.address();
+    create(&node.channel, 1, tiered()).await;
+    produce(&node.channel, 0, 0..320).await;
+    cold(&node.channel, 0, 320).await;
+    let segments = bucket.segments();
+    let bytes = fs::read(&segments[0]).unwrap();
+    fs::remove_file(&segments[0]).unwrap();
+    let member = ["consume", TOPIC, "--group=audit", "--from=earliest"];
+    let output = soon("the member ends", kelda(address, &member)).await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("in tiered storage, put back"), "{said}");
+
+    let (data, port) = (data.path().to_str().unwrap(), address.port().to_string());
+    let doctor = ["doctor", "--data-dir", data, "--port", port.as_str()];
+    let report = String::from_utf8(kelda(address, &doctor).await.stdout).unwrap();
+    for part in ["damaged object at offsets 0 to", "put the object back"] {
+        assert!(report.contains(part), "{report}");
+    }
+    fs::write(&segments[0], bytes).unwrap();
+    eventually("the object is read again", || async {
+        fetch(&node.channel, 0, 0).await.ok()
+    })
+    .await;
+    let report = String::from_utf8(kelda(address, &doctor).await.stdout).unwrap();
+    assert!(!report.contains("damaged object"), "{report}");
 }
 
 #[tokio::test]

@@ -25,6 +25,8 @@ use super::{
 
 /// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the node's status shows a damaged object after the last read of it. The alert lasts as long.
+const TIER_DAMAGE_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// The records of a partition that runs on this node.
 pub(super) struct Log {
@@ -42,6 +44,8 @@ pub(super) struct Log {
     pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
     /// The damaged records that were logged last. Consumer groups try them again and again.
     logged_damage: Mutex<Range<i64>>,
+    /// The last damage that a read has met in an object, and when.
+    tier_damage: Mutex<Option<(Range<i64>, Instant)>>,
     stopped: watch::Sender<Stopped>,
 }
 
@@ -86,6 +90,7 @@ impl Log {
             uploads: Mutex::default(),
             deleting: Arc::default(),
             logged_damage: Mutex::default(),
+            tier_damage: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),
             raft_group,
             stopped,
@@ -152,6 +157,9 @@ impl Log {
         if std::mem::replace(&mut *self.logged_damage.locked(), offsets.clone()) != offsets {
             tracing::error!(topic = self.topic, partition = self.number.0, from_offset = offsets.start, to_offset = offsets.end, %damage, "stored records are damaged");
         }
+        if is_in_tier {
+            *self.tier_damage.locked() = Some((offsets.clone(), Instant::now()));
+        }
         Error::DamagedRecords {
             topic: self.topic.clone(),
             partition: self.number,
@@ -159,6 +167,25 @@ impl Log {
             damage,
             is_in_tier,
         }
+    }
+
+    /// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
+    pub(super) fn tier_damage(&self) -> Option<String> {
+        let (offsets, met) = self.tier_damage.locked().clone()?;
+        let is_kept = i64::from(self.bounds().log_start) < offsets.end;
+        (is_kept && met.elapsed() < TIER_DAMAGE_AGE_MAX).then(|| {
+            format!(
+                "a read has met a missing or damaged object at offsets {} to {} in partition {} of topic {}",
+                offsets.start, offsets.end - 1, self.number, self.topic
+            )
+        })
+    }
+
+    /// The store has served these offsets, so their object is back.
+    pub(super) fn forget_tier_damage(&self, from: Offset, to: Offset) {
+        let (from, to) = (i64::from(from), i64::from(to));
+        let mut damage = self.tier_damage.locked();
+        damage.take_if(|it| it.0.start < to && from < it.0.end);
     }
 
     /// The error for records that no replica can give.

@@ -20,6 +20,7 @@ use crate::{
 
 const TIER: Check = Check("tier");
 const FIX_ACCESS: &str = "check that the bucket or directory exists, and that the node's endpoint and keys let it write, read, list and delete there";
+const FIX_OBJECT: &str = "put the object back (the node's log names it) and read these offsets again, or skip them; see KeldaTierDamaged in docs/run/alerts.md";
 const FIX_SAME: &str = "start every node with the same --tier";
 const FIX_BACKUPS: &str = "keep backups and tiered topics in separate locations";
 
@@ -111,6 +112,7 @@ fn judge(stats: &GetClusterStatsResponse, names: &NodeNames) -> Vec<Finding> {
 
 fn of_problem(state: TierState, detail: String) -> Finding {
     match state {
+        TierState::Failing if detail.contains("damaged object") => TIER.failed(detail, FIX_OBJECT),
         TierState::Failing => TIER.failed(detail, FIX_ACCESS),
         TierState::Missing | TierState::OtherStore => TIER.failed(detail, FIX_SAME),
         TierState::SharedWithBackups => TIER.failed(detail, FIX_BACKUPS),

@@ -248,6 +248,13 @@ impl NodeStatus {
         let mut found = checked.unwrap_or_else(|| self.tier.status());
         let directory = self.lookup.directory();
         let tiered = || directory.topics().filter(|it| it.topic.was_tiered());
+        if matches!(found.state, TierState::Ok | TierState::Copy)
+            && let Some(damage) = tiered()
+                .flat_map(|it| it.slots())
+                .find_map(|slot| slot.as_ref().ok()?.log().ok()?.tier_damage())
+        {
+            (found.state, found.problem) = (TierState::Failing, damage);
+        }
         let state = match found.state {
             TierState::Off => {
                 tiered().next()?;

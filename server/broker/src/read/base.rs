@@ -168,6 +168,9 @@ impl LocalReader {
             if read.as_ref().is_err_and(Error::is_tier_outage) {
                 self.log.tier.note_failure();
             }
+            if let Ok([.., last]) = read.as_deref() {
+                self.log.forget_tier_damage(from, last.end_offset());
+            }
             return read.map(Attempt::Read);
         }
         let rows = self.log.raft_group.with_carries(|rows| {
