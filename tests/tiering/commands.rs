@@ -100,6 +100,7 @@ async fn a_member_and_doctor_name_a_missing_object_until_it_is_back() {
     for part in ["damaged object at offsets 0 to", "put the object back"] {
         assert!(report.contains(part), "{report}");
     }
+    assert!(!report.contains(&format!("of topic {TOPIC}")), "{report}");
     fs::write(&segments[0], bytes).unwrap();
     eventually("the object is read again", || async {
         fetch(&node.channel, 0, 0).await.ok()

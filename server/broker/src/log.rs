@@ -170,13 +170,15 @@ impl Log {
     }
 
     /// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
+    /// It omits the topic, which the caller may have no right to see. Only a leader would notice a repair.
     pub(super) fn tier_damage(&self) -> Option<String> {
         let (offsets, met) = self.tier_damage.locked().clone()?;
         let is_kept = i64::from(self.bounds().log_start) < offsets.end;
-        (is_kept && met.elapsed() < TIER_DAMAGE_AGE_MAX).then(|| {
+        (is_kept && self.may_lead() && met.elapsed() < TIER_DAMAGE_AGE_MAX).then(|| {
             format!(
-                "a read has met a missing or damaged object at offsets {} to {} in partition {} of topic {}",
-                offsets.start, offsets.end - 1, self.number, self.topic
+                "a read has met a missing or damaged object at offsets {} to {} of a partition",
+                offsets.start,
+                offsets.end - 1
             )
         })
     }
