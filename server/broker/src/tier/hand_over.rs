@@ -91,9 +91,10 @@ async fn report_lost_access(tier: &Tier, raft_groups: &Groups) {
                         origin: known.origin,
                         marker: 0,
                     };
-                    tier.commit(Command::ReportTier(report)).await;
-                    // The store may have returned meanwhile.
-                    tier.request_probe();
+                    if tier.commit(Command::ReportTier(report)).await {
+                        // The store may have returned meanwhile.
+                        tier.request_probe();
+                    }
                     break;
                 }
             }
@@ -106,6 +107,7 @@ async fn report_lost_access(tier: &Tier, raft_groups: &Groups) {
 
 /// Whether the store fails here both before and after it works there. The start or the end of an outage does not look so.
 async fn works_only_on(other: NodeId, tier: &Tier, raft_groups: &Groups) -> bool {
+    let mut checked_ms = None;
     // The last result comes first, so that an outage does not use up the checks of operators.
     for check_tier in [false, true] {
         let request = MeasureRequest {
@@ -114,9 +116,13 @@ async fn works_only_on(other: NodeId, tier: &Tier, raft_groups: &Groups) -> bool
             ..MeasureRequest::default()
         };
         let response = measure::ask(raft_groups, other, &request).await;
-        let state = response.and_then(|it| Some(it.node?.tier?.state()));
-        let works = matches!(state, Some(v1::TierState::Ok | v1::TierState::Copy));
-        if !works || tier.find_marker().await.is_ok() {
+        let Some(status) = response.and_then(|it| it.node?.tier) else {
+            return false;
+        };
+        let works = matches!(status.state(), v1::TierState::Ok | v1::TierState::Copy);
+        // A check that has not ended in time repeats the last result.
+        let is_stale = checked_ms.replace(status.check_time_ms) == Some(status.check_time_ms);
+        if !works || is_stale || tier.find_marker().await.is_ok() {
             return false;
         }
     }
