@@ -77,7 +77,7 @@ impl Worker<'_> {
         let handler = |job: Job, context: JobContext| outage.track(handler(job, context));
         let run =
             async |member: Member, shutdown: Shutdown<'_>| member.run_with(handler, shutdown).await;
-        self.supervise(control, &outage, run).await
+        Box::pin(self.supervise(control, &outage, run)).await
     }
 
     /// As [`Worker::run`], for a handler whose outputs are committed with its records.
@@ -94,7 +94,7 @@ impl Worker<'_> {
         let run = async |member: Member, shutdown: Shutdown<'_>| {
             member.transform(handler, shutdown).await
         };
-        self.supervise(control, &outage, run).await
+        Box::pin(self.supervise(control, &outage, run)).await
     }
 
     async fn supervise(

@@ -17,25 +17,29 @@ use crate::{commands::group::selects, failure::Failure};
 
 /// A throttle has no reason for this outage, but its message has these words after the topic.
 const AFTER_TOPIC: &str = " are in tiered storage";
+/// After three heartbeats without that throttle, the next one begins another outage.
+const PAUSE_MAX: Duration = Duration::from_secs(12);
 
 #[derive(Default)]
 pub(super) struct TierOutage {
     /// Each running job has a clone.
     jobs: Arc<()>,
-    /// The first throttle since the last job.
-    since: Mutex<Option<Instant>>,
+    /// The first and the last throttle since the last job.
+    throttled: Mutex<Option<(Instant, Instant)>>,
     cause: OnceLock<String>,
     has_lasted: Notify,
 }
 
 impl TierOutage {
-    fn since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.since.lock().unwrap_or_else(PoisonError::into_inner)
+    fn throttled(&self) -> MutexGuard<'_, Option<(Instant, Instant)>> {
+        self.throttled
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The worker does not count as waiting while this job runs.
     pub(super) fn track<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<F> {
-        *self.since() = None;
+        *self.throttled() = None;
         let running = Arc::clone(&self.jobs);
         job.inspect(move |_| drop(running))
     }
@@ -48,8 +52,11 @@ impl TierOutage {
             && topics.is_none_or(|it| selects(it, topic))
             && Arc::strong_count(&self.jobs) == 1
         {
-            let since = *self.since().get_or_insert_with(Instant::now);
-            if since.elapsed() >= limit {
+            let (mut throttled, now) = (self.throttled(), Instant::now());
+            let lasting = throttled.filter(|(_, last)| now - *last < PAUSE_MAX);
+            let first = lasting.map_or(now, |(first, _)| first);
+            *throttled = Some((first, now));
+            if now - first >= limit {
                 self.cause.get_or_init(|| throttle.message.clone());
                 self.has_lasted.notify_one();
             }
