@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read as _, Take, Write as _},
     net::TcpStream,
     process::{Child, Command},
 };
@@ -23,7 +23,7 @@ const PORTS: [&str; 9] = [
     "volume.port.grpc",
 ];
 const ARGUMENTS: &str = "-logtostderr server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none
-    -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=1MiB -filer.localSocket=filer.sock
+    -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=1MiB -filer.localSocket=filer.sock -filer.dirListLimit=100000
     -s3 -s3.config=users.json -s3.port.iceberg=0 -s3.localSocket=s3.sock -s3.key.file=key.pem -s3.cert.file=cert.pem";
 const CERTIFICATE: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=s3
     -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
@@ -114,6 +114,18 @@ impl Seaweed {
 
     /// Reads or writes an object through the server's own HTTP interface, which needs no signature.
     pub fn filer(&self, method: &str, object: &str, body: &[u8]) -> Option<Vec<u8>> {
+        let (mut response, mut bytes) = (self.request(method, object, body)?, Vec::new());
+        response.read_to_end(&mut bytes).ok()?;
+        Some(bytes)
+    }
+
+    /// The body of a success. A busy server may leave the connection open after it, so no reader must wait for the close.
+    fn request(
+        &self,
+        method: &str,
+        object: &str,
+        body: &[u8],
+    ) -> Option<Take<BufReader<TcpStream>>> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port("filer.port"))).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).ok()?;
         let head = format!(
@@ -121,20 +133,24 @@ impl Seaweed {
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat()).ok()?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response).ok()?;
-        let start = response.windows(4).position(|it| it == b"\r\n\r\n")? + 4;
-        response
-            .starts_with(b"HTTP/1.0 2")
-            .then(|| response.split_off(start))
+        let mut response = BufReader::new(stream);
+        let mut lines = response.by_ref().lines().map_while(Result::ok);
+        lines.next().filter(|it| it.starts_with("HTTP/1.0 2"))?;
+        let length = lines
+            .take_while(|it| !it.is_empty())
+            .filter_map(|it| it.strip_prefix("Content-Length: ")?.parse().ok())
+            .last();
+        Some(response.take(length.unwrap_or(u64::MAX)))
     }
 
     /// The names of all objects below a folder.
     pub fn list(&self, folder: &str) -> Option<Vec<String>> {
         /// The bit of a directory in Go's file modes.
         const DIRECTORY: u64 = 1 << 31;
-        let listed = self.filer("GET", &format!("{folder}/?limit=100000"), b"")?;
-        let listed: serde_json::Value = serde_json::from_slice(&listed).ok()?;
+        let response = self.request("GET", &format!("{folder}/?limit=100000"), b"")?;
+        // A long listing has no length, so it ends with its value.
+        let mut values = serde_json::Deserializer::from_reader(response).into_iter();
+        let listed: serde_json::Value = values.next()?.ok()?;
         let mut objects = Vec::new();
         for entry in listed["Entries"].as_array().into_iter().flatten() {
             let name = entry["FullPath"]
