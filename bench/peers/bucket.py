@@ -49,7 +49,11 @@ def environment(port: int) -> Command:
 @contextlib.contextmanager
 def seaweed() -> Iterator[int]:
     """Gives the port for S3."""
-    ports = {f"{service}.{kind}": free_port() for service in SERVICES for kind in ("port", "port.grpc")}
+    # The kernel may offer a free port twice.
+    free: set[int] = set()
+    while len(free) < 2 * len(SERVICES):
+        free.add(free_port())
+    ports = {f"{service}.{kind}": free.pop() for service in SERVICES for kind in ("port", "port.grpc")}
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir=MEMORY))
         Path(directory, "users.json").write_text(json.dumps({"identities": [USER]}))
