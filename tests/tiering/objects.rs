@@ -14,6 +14,7 @@ use kelda_tier::names::{self, Name};
 use support::{
     TestNode,
     cluster::{channel, operator},
+    objects::unchanged,
     wait::eventually,
 };
 
@@ -139,6 +140,21 @@ async fn a_sweep_deletes_only_replaced_and_trimmed_objects() {
     gone(&Vec::from_iter(trimmed)).await;
     assert_reads(&node.channel, 0, 300..RECORDS).await;
     assert!(undecided.exists() && of_a_successor.exists());
+}
+
+#[tokio::test]
+async fn a_leader_deletes_the_object_of_a_failed_put_that_arrives_after_its_sweep() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    fill(&node).await;
+    unchanged("the probes end", || Some(bucket.requests())).await;
+    bucket.inject_once(Operation::Put, Fault::Fail);
+    produce(&node.channel, 0, RECORDS..RECORDS + 16).await;
+    cold(&node.channel, 0, RECORDS + 16).await;
+    assert_eq!(bucket.struck(), 1);
+    unchanged("the sweeps end", || Some(bucket.requests())).await;
+    gone(&[plant_beside(bucket.segments().last().unwrap(), 0, 0)]).await;
+    assert_reads(&node.channel, 0, 0..RECORDS + 16).await;
 }
 
 #[tokio::test]

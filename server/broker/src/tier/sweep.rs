@@ -2,7 +2,8 @@
 //!
 //! A leader copies the committed state, waits for the delay of deletions, and lets that copy judge a listing. Its first sweep in
 //! a term lists the whole folder. Later ones list only the trimmed front and the objects after the last page, so their cost does
-//! not grow with the history. A deposed leader sweeps twice more, since its own puts may arrive after its successor's sweep.
+//! not grow with the history. A leader that is deposed, or whose upload fails, sweeps again later: the store may still carry out
+//! a put that the node has abandoned.
 
 use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
@@ -25,8 +26,8 @@ use crate::{directory::Directory, log::Log, maintenance::deleting::logs, timing:
 
 const SWEEPS_AT_ONCE: usize = 4;
 const RETRY: Duration = Duration::from_secs(5);
-/// Pauses before the sweeps of a deposed leader: it catches up in the first, and the store ends abandoned puts in the second.
-const DEPOSED_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(120)];
+/// Pauses before the late sweeps: a deposed leader catches up in the first, and the store ends abandoned puts in the others.
+const LATE_PAUSE_SECONDS: [u64; 3] = [2, 15, 100];
 
 /// A sweep finds nothing new while this stays the same.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +69,10 @@ struct Progress {
     leads: bool,
     /// At most one, which returns the position that it has swept.
     task: JoinSet<Option<Position>>,
-    deposed: JoinSet<()>,
+    /// At most one, which sweeps for abandoned puts.
+    late: JoinSet<()>,
+    /// What was swept before the first of those puts.
+    swept_before_late: Option<Position>,
 }
 
 #[derive(Clone)]
@@ -127,12 +131,17 @@ impl Sweeper {
             progress.swept = Some(swept);
         }
         let has_led = std::mem::replace(&mut progress.leads, log.may_lead());
-        if !progress.leads {
-            if has_led {
-                let sweeping = self.clone().sweep_deposed(Arc::clone(log), progress.swept);
-                progress.deposed = JoinSet::new();
-                progress.deposed.spawn(sweeping);
+        if log.take_abandoned_puts() || has_led && !progress.leads {
+            if progress.late.is_empty() || progress.late.try_join_next().is_some() {
+                progress.swept_before_late = progress.swept;
             }
+            let sweeping = self
+                .clone()
+                .sweep_late(Arc::clone(log), progress.swept_before_late);
+            progress.late = JoinSet::new();
+            progress.late.spawn(sweeping);
+        }
+        if !progress.leads {
             return true;
         }
         let now = Position::of(log);
@@ -148,18 +157,22 @@ impl Sweeper {
         is_done
     }
 
-    async fn sweep_deposed(self, log: Arc<Log>, swept: Option<Position>) {
+    async fn sweep_late(self, log: Arc<Log>, swept: Option<Position>) {
         let replica = Arc::downgrade(&log);
         drop(log);
-        // Its puts go on through an outage of the store.
+        // The puts of a deposed leader go on through an outage of the store.
         let still_puts = |log: Arc<Log>| !log.may_lead() && log.is_uploading();
         while replica.upgrade().is_some_and(still_puts) {
             sleep(POLL_INTERVAL).await;
         }
-        for pause in DEPOSED_PAUSES {
-            sleep(pause).await;
-            let Some(log) = replica.upgrade() else { return };
-            self.clone().sweep(log, swept).await;
+        for pause in LATE_PAUSE_SECONDS {
+            loop {
+                sleep(Duration::from_secs(pause)).await;
+                let Some(log) = replica.upgrade() else { return };
+                if self.clone().sweep(log, swept).await.is_some() || !self.tier.may_delete() {
+                    break;
+                }
+            }
         }
     }
 

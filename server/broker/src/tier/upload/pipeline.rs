@@ -57,7 +57,9 @@ pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<
         }
         Ok(())
     };
-    try_join(cutting.boxed(), committing.boxed()).await?.0
+    let ended = try_join(cutting.boxed(), committing.boxed()).await;
+    log.uploads.locked().has_abandoned_puts |= ended.is_err();
+    ended?.0
 }
 
 async fn cut_all(

@@ -28,6 +28,7 @@ pub(crate) struct Status {
     pub(super) seen: Option<Box<TierObject>>,
     /// Whether a disk of the partition needs space.
     pub(super) is_pressed: bool,
+    pub(super) has_abandoned_puts: bool,
     pub(super) first_page: Option<Box<FirstPage>>,
     /// Since when an upload is due, and where the log ended then.
     due: Option<(Instant, Offset)>,
@@ -66,6 +67,11 @@ impl Log {
     /// Whether a put of this replica may be under way.
     pub(crate) fn is_uploading(&self) -> bool {
         self.uploads.locked().uploading.is_running()
+    }
+
+    /// Whether an upload has ended without the outcome of its puts, since the last call.
+    pub(crate) fn take_abandoned_puts(&self) -> bool {
+        std::mem::take(&mut self.uploads.locked().has_abandoned_puts)
     }
 
     pub(crate) fn upload_lag(&self) -> UploadLag {
