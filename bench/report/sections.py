@@ -106,6 +106,25 @@ STORAGE = (
         },
     ),
     Section(
+        "tiering",
+        "Tiered topics with one replica. The store is SeaweedFS on the same cores, without TLS. Cold records are only "
+        "in the store, and warm ones are in the page cache.",
+        {
+            "Rate of one producer during uploads, relative to an untiered topic": "produce, tiered / untiered",
+            "Rate of a cold read, relative to a warm one": "read, cold / warm",
+            "The rate with 30 ms of delay, relative to none": "30 ms / cold",
+            "Live delivery (p99) beside a read of 100 cold partitions, relative to none": "cold partitions / alone",
+            "The same beside 100 warm partitions": "warm partitions / alone",
+            "Move of 10 GiB, tiered": r"GiB, tiered \[",
+            "The same untiered": r"GiB, untiered \[",
+            "CPU for an upload": "for an upload",
+            "CPU for a cold read": r"for a read, cold \[",
+            "GETs of a cold read": "GETs",
+            "Memory with 100,000 objects, relative to 1,000": "memory, 100,000 objects /",
+            "The time of a start, likewise": "start, 100,000 objects /",
+        },
+    ),
+    Section(
         "backup",
         "A backup of one partition to the node's own disk, while a producer sends one record at a time.",
         {
