@@ -72,6 +72,9 @@ def _section(section: Section, result: Result | None, machines: Machines) -> lis
         blocks.append(_comparison(section, result))
     rows = [_row(label, pattern, result) for label, pattern in section.rows.items()]
     blocks.append(table(["measurement", "result"], rows))
+    if len(result.runs) > 1 and not any(run.get("faults") for run in result.runs):
+        link = f"[The full tables](../../bench/results.md#{section.case})"
+        return [*blocks, f"{link} name the command, machine and build of each part."]
     origins = [origin(CASES[section.case], run, machines) for run in result.runs]
     # The page shows no comparison with an earlier build, but bench/peers refuses some parts without one.
     origins = [it if "bench/peers" in it else it.replace(" --earlier BINARY", "") for it in origins]
