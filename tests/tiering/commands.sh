@@ -25,13 +25,10 @@ kelda topic alter t --tiered=false >/dev/null
 kelda topic alter t --compact 2>&1 | grep -o 'a topic that has been tiered'
 #> a topic that has been tiered
 
-# Compacted records outlast their setting.
+# A pass may end after its setting, so even a topic without compacted records is refused.
 kelda topic create table --compact >/dev/null
-kelda produce table old --key k 2>/dev/null
-kelda produce table new --key k 2>/dev/null
-kelda topic compact table >/dev/null 2>&1
-kelda topic alter table --compact=false --tiered 2>&1 | grep -o 'a pass of compaction may run'
-#> a pass of compaction may run
+kelda topic alter table --compact=false --tiered 2>&1 | grep -o 'has had compaction'
+#> has had compaction
 kelda topic alter table --compact=false >/dev/null 2>&1
-kelda topic alter table --tiered 2>&1 | grep -o 'partition 0 has compacted records'
-#> partition 0 has compacted records
+kelda topic alter table --tiered 2>&1 | grep -o 'has had compaction'
+#> has had compaction

@@ -25,6 +25,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         growths: Vec::new(),
         longer_keys_end_ms: 0,
         tier_id: 0,
+        was_compacted: false,
         schema: None,
     });
     let part = |(number, responded)| {

@@ -274,9 +274,7 @@ impl TopicAdmin {
         let merged = topic_config::merge(&topic.config, &config, mask);
         let turns_on = !topic.config.tiered() && merged.as_ref().is_ok_and(|it| it.tiered());
         let mut violations = violations(match merged {
-            Ok(new) => Vec::from_iter(
-                topic_config::check_tiering(topic.was_tiered(), &topic.config, &new).err(),
-            ),
+            Ok(new) => Vec::from_iter(topic.check_tiering(&new).err()),
             Err(found) => found,
         });
         violations.extend(check_table(name, &config).err());

@@ -102,6 +102,7 @@ fn topic(number: usize) -> CatalogTopic {
             .collect(),
         longer_keys_end_ms: i64::MAX,
         tier_id: id,
+        was_compacted: false,
         machine: MachineKind::Log.into(),
         restore: Some(TopicRestore {
             state: 3,

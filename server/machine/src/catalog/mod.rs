@@ -136,6 +136,8 @@ pub struct Topic {
     pub longer_keys_end_ms: i64,
     /// The topic id in the names of its objects, which a recovery keeps; 0: it was never tiered.
     pub tier_id: u64,
+    /// Whether an earlier configuration had `compact`.
+    pub was_compacted: bool,
     /// Only if it has ever had a schema; see [`Topic::current_schema`].
     pub schema: Option<Arc<CatalogSchema>>,
 }

@@ -157,6 +157,7 @@ impl Catalog {
             growths: stored.growths,
             longer_keys_end_ms: stored.longer_keys_end_ms,
             tier_id: stored.tier_id,
+            was_compacted: stored.was_compacted,
             schema: schema.map_err(|_| Invalid("schema not valid"))?,
             partitions,
         };
@@ -254,6 +255,7 @@ impl Topic {
             growths: self.growths.clone(),
             longer_keys_end_ms: self.longer_keys_end_ms,
             tier_id: self.tier_id,
+            was_compacted: self.was_compacted,
             schema: self.schema_state(),
         }
     }

@@ -9,6 +9,7 @@ use kelda_proto::{
         catalog_command::{AddPartitions, CreateTopic, DeleteTopic, OpenTopic, UpdateTopic},
     },
     limits::PARTITIONS_MAX,
+    v1::TopicConfig,
 };
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, access::is_internal_topic};
 
@@ -19,6 +20,21 @@ use crate::{protocol::THIRD, topic_config};
 
 /// Most partitions with which the broker creates a topic of its own. Without authentication, a user may create a larger `__audit`.
 const OWN_PARTITIONS_MAX: usize = 16;
+
+impl Topic {
+    /// Checks a new configuration against the past of this topic.
+    ///
+    /// # Errors
+    /// Those of [`topic_config::check_tiering`].
+    pub fn check_tiering(&self, new: &TopicConfig) -> Result<(), topic_config::Violation> {
+        // The last carry of a pass may be committed at any time after `compact` is turned off.
+        let past = TopicConfig {
+            compact: Some(self.was_compacted || self.config.compact()),
+            ..self.config
+        };
+        topic_config::check_tiering(self.was_tiered(), &past, new)
+    }
+}
 
 impl Catalog {
     pub(super) fn create(
@@ -76,6 +92,7 @@ impl Catalog {
             growths: Vec::new(),
             longer_keys_end_ms: 0,
             tier_id: 0,
+            was_compacted: false,
             schema,
         };
         topic.note_tiering();
@@ -109,7 +126,8 @@ impl Catalog {
         let config = topic_config::merge(&topic.config, &new, &update.update_mask)
             .map_err(|_| Rejection::Malformed("invalid configuration or mask"))?;
         // The proposer has checked this too, so another update has come first.
-        topic_config::check_tiering(topic.was_tiered(), &topic.config, &config)
+        topic
+            .check_tiering(&config)
             .map_err(|_| Rejection::ConfigChanged)?;
         let replication_factor = match update.replication_factor {
             0 => topic.replication_factor,
@@ -125,6 +143,7 @@ impl Catalog {
         }
         let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
         topic.note_window(&config, time_ms);
+        topic.was_compacted |= topic.config.compact();
         topic.config = config;
         topic.note_tiering();
         topic.replication_factor = replication_factor;

@@ -281,7 +281,7 @@ pub fn check_tiering(
     } else if new.tiered() && current.compact() {
         (
             "tiered",
-            "must stay off while a pass of compaction may run: turn compact off first",
+            "must stay off on a topic that has had compaction: copy the records to a new topic",
         )
     } else {
         return Ok(());

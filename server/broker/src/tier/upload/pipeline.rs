@@ -37,7 +37,7 @@ type Step = (Offset, BoxFuture<'static, Result<Action, Failure>>);
 /// Uploads all full segments, and all records before `until`.
 pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<(), Failure> {
     let segment_bytes = log.tier.config().ok_or(Failure::NoStore)?.segment_bytes;
-    // The last carry of a pass may have been under way when the topic became tiered.
+    // A restore may have added compacted records after the topic became tiered.
     if let Some(base) = log.raft_group.compaction().base {
         return Err(Failure::Compacted(base.end_offset));
     }
