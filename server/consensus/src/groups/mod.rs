@@ -186,9 +186,9 @@ impl Groups {
         founders: &[NodeId],
         reader: fn(&M) -> R,
     ) -> Result<(Group, R), OpenError> {
-        if let Some((placed, has_records)) = self.recovered(id) {
+        if let Some((placed, content)) = self.recovered(id) {
             // Boxed, so that it does not make the opening of every group larger.
-            Box::pin(self.carry_out_recovery(&placed, has_records)).await?;
+            Box::pin(self.carry_out_recovery(&placed, content)).await?;
         }
         // All of a simulation is one runtime, and its seed belongs to the task.
         if cfg!(feature = "simulation") {

@@ -3,7 +3,7 @@
 //! The survivor continues its log in a term that no old replica can reach:
 //!
 //! ```text
-//!   applied entries | gap in the offsets | unapplied commands | membership: only this node
+//!   applied entries | gap in the offsets | unapplied commands | loss of cold records | membership: only this node
 //! ```
 //!
 //! The new entries are one append, and their term says that it is done. So a crash makes the next start do it again, or not at all.
@@ -17,7 +17,10 @@ use kelda_machine::{
 };
 use kelda_proto::{
     batch::crc32c,
-    internal::v1::{PartitionCommand, partition_command},
+    internal::v1::{
+        PartitionCommand, TierCommand, partition_command,
+        tier_command::{Action, Lost},
+    },
 };
 use kelda_storage::{Entry, EntryId, Part, RaftGroupState};
 use kelda_types::{LogIndex, NodeId, RaftGroupId};
@@ -27,6 +30,7 @@ use super::unapplied;
 use crate::{
     Command, Groups, Member, Membership, OpenError, Raft, RaftEntry, Vote,
     encode::{self, Invalid},
+    machines::RetentionPoint,
 };
 
 /// The stored vote, with the entry that once left this node out. A survivor's new entries replace both until it votes again.
@@ -52,22 +56,35 @@ pub(crate) fn has_passed(raft: &Raft, recoveries: u32) -> bool {
         .is_some_and(|by| by.term > first || (by.term == first && by.node_id == *raft.node_id()))
 }
 
+/// What a recovered partition holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    State,
+    Records,
+    TieredRecords,
+}
+
 impl Groups {
-    /// The partition of a group, if it was ever recovered, and whether it has records.
-    pub(super) fn recovered(&self, id: RaftGroupId) -> Option<(Partition, bool)> {
+    /// The partition of a group, if it was ever recovered, and what it holds.
+    pub(super) fn recovered(&self, id: RaftGroupId) -> Option<(Partition, Content)> {
         let catalog = self.home.inbox.catalog()?;
         let placed = catalog
             .placement_of_group(id)
             .filter(|it| it.recovery.count > 0)?;
         let topic = catalog.topic(catalog.partition_of_group(id)?.0)?;
-        Some((placed.clone(), topic.has_records()))
+        let content = match (topic.has_records(), topic.was_tiered()) {
+            (false, _) => Content::State,
+            (true, false) => Content::Records,
+            (true, true) => Content::TieredRecords,
+        };
+        Some((placed.clone(), content))
     }
 
     /// Makes the stored replica one of the recovered partition, unless it is that already.
     pub(super) async fn carry_out_recovery(
         &self,
         placed: &Partition,
-        has_records: bool,
+        content: Content,
     ) -> Result<(), OpenError> {
         let (id, recovery) = (placed.group, placed.recovery);
         let term = first_term(recovery.count);
@@ -91,12 +108,13 @@ impl Groups {
         } else if state.last.is_none() && state.applied.is_none() {
             return Err(Invalid::new("log").into());
         }
-        self.continue_alone(placed, has_records).await?;
+        self.continue_alone(placed, content).await?;
         tracing::warn!(raft_group = %id, "a partition goes on from this node alone, as an operator has ordered");
         Ok(())
     }
 
-    async fn continue_alone(&self, placed: &Partition, has_records: bool) -> Result<(), OpenError> {
+    async fn continue_alone(&self, placed: &Partition, content: Content) -> Result<(), OpenError> {
+        let has_records = content != Content::State;
         let store = self.storage.group(placed.group);
         let state = store.load().await?;
         let kept = last_kept(&state, has_records)?;
@@ -125,6 +143,9 @@ impl Groups {
                     .chain(moved)
                     .map(|(term, it)| (term, EntryPayload::Normal(it))),
             );
+        }
+        if content == Content::TieredRecords {
+            payloads.extend(skip_purged(&state)?.map(|it| (term, EntryPayload::Normal(it))));
         }
         payloads.push((term, alone));
         let entries = (next.0..).zip(payloads).map(|(index, (term, payload))| {
@@ -158,6 +179,22 @@ fn last_kept(state: &RaftGroupState, has_records: bool) -> Result<Option<EntryId
         .into_iter()
         .chain(state.purged)
         .max_by_key(|id| id.index))
+}
+
+/// Counts the purged records that no object describes as lost. If the survivor led before that, readers would skip all cold
+/// records as deleted ones.
+fn skip_purged(state: &RaftGroupState) -> Result<Option<Command>, Invalid> {
+    let point = state.snapshot.as_ref().map(RetentionPoint::decode);
+    let point = point.transpose()?.unwrap_or_default();
+    // After damage, the log may still have records before the snapshot.
+    let is_purged = point.at.map(|id| id.index) <= state.purged.map(|id| id.index.0);
+    let action = Some(Action::SkipLost(Lost {
+        start_offset: 0,
+        end_offset: point.end.0,
+        end_bytes: point.end_bytes,
+    }));
+    let command = partition_command::Command::Tier(TierCommand { action });
+    Ok(is_purged.then(|| without_records(command)))
 }
 
 fn without_records(command: partition_command::Command) -> Command {

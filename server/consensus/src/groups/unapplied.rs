@@ -172,7 +172,7 @@ mod tests {
     use kelda_types::{Offset, RaftGroupId};
 
     use super::*;
-    use crate::{Groups, PartitionGroup, peers::Peers};
+    use crate::{Groups, PartitionGroup, SnapshotMeta, groups::recovery::Content, peers::Peers};
 
     fn seven_records() -> Command {
         let append = partition_command::Append {
@@ -249,6 +249,11 @@ mod tests {
             let state = store.load().await.unwrap();
             take(&store, &state, index, index).await.unwrap();
         }
+        open_recovered(&groups, id, Content::Records).await
+    }
+
+    async fn open_recovered(groups: &Groups, id: RaftGroupId, content: Content) -> PartitionGroup {
+        let me = groups.node();
         let placed = Partition {
             group: id,
             replicas: vec![me],
@@ -259,9 +264,45 @@ mod tests {
             },
         };
         for _ in 0..2 {
-            groups.carry_out_recovery(&placed, true).await.unwrap();
+            groups.carry_out_recovery(&placed, content).await.unwrap();
         }
         groups.open_partition(id, &[me]).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_survivor_without_descriptions_never_shows_cold_records_as_deleted() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+        let groups = Groups::new(storage.clone(), Peers::alone());
+        let store = storage.group(RaftGroupId(1));
+        store.load().await.unwrap();
+        let upto = EntryId {
+            term: 1,
+            leader: groups.node(),
+            index: LogIndex(5),
+        };
+        let meta = SnapshotMeta {
+            last_log_id: Some(encode::log_id(upto).unwrap()),
+            ..SnapshotMeta::default()
+        };
+        let state = PartitionState {
+            next_offset: 7,
+            ..PartitionState::default()
+        };
+        let applied = Applied {
+            state: encode::encode_applied_parts(
+                meta.last_log_id.as_ref(),
+                &meta.last_membership,
+                state.encode_to_vec().into(),
+            ),
+            ..Applied::default()
+        };
+        let machine = partition::Partition::restore(state, []).unwrap().snapshot();
+        let snapshot = encode::encode_snapshot(&meta, &Bytes::from(machine.encode_to_vec()));
+        store.install(applied, upto, snapshot).await.unwrap();
+
+        let partition = open_recovered(&groups, store.id(), Content::TieredRecords).await;
+        let view = partition.view();
+        assert_eq!((view.log_start.0, view.tier.uploaded_end.0), (0, 7));
     }
 
     #[tokio::test]

@@ -15,7 +15,8 @@ impl Partition {
         match &command.action {
             Some(Action::AddSegment(segment)) => self.add_segment(segment, &mut effects.tier_rows),
             Some(Action::SkipLost(lost)) => {
-                self.extend_uploaded(lost.start_offset, lost.end_offset, lost.end_bytes);
+                let start = lost.start_offset.max(self.tier_state().uploaded_end_offset);
+                self.extend_uploaded(start, lost.end_offset, lost.end_bytes);
             }
             Some(Action::AddPage(page)) => self.add_page(page, &mut effects.tier_rows),
             Some(Action::LocalStartOffset(offset)) => self.raise_local_start(*offset),

@@ -3,7 +3,7 @@
 use kelda_proto::internal::v1::{
     BatchHeader, PartitionCommand, PartitionState, StageGuard, TierCommand, TransactionId,
     partition_command::{Carry, StartPass},
-    tier_command::Action,
+    tier_command::{Action, Lost},
 };
 
 use super::*;
@@ -100,6 +100,21 @@ fn a_sweep_spares_unlisted_objects_of_other_generations() {
     };
     assert_eq!(deleted(10, 15), [false, true, false]);
     assert_eq!(deleted(0, 10), [true, true, false]);
+}
+
+#[test]
+fn a_loss_spares_the_uploaded_records_and_the_objects_of_the_old_log() {
+    let mut partition = uploaded(1);
+    let lost = Lost {
+        start_offset: 0,
+        end_offset: 30,
+        end_bytes: 300,
+    };
+    change(&mut partition, Action::SkipLost(lost));
+    assert_eq!(partition.upload_from(), Offset(30));
+    assert_eq!(partition.tier_objects(), [segment(0, 10)]);
+    let unlisted = Found::from(&segment(10, 30));
+    assert_eq!(partition.sweep(1).judge(&unlisted), Verdict::Keep);
 }
 
 #[test]
