@@ -135,12 +135,14 @@ const HASHABLE: [&str; 4] = [
 ];
 
 /// Fields that JSON leaves out while they are absent.
-const JSON_IF_SET: [&str; 6] = [
+const JSON_IF_SET: [&str; 8] = [
     ".kelda.v1.ConsumerGroup.kafka",
     ".kelda.v1.ConsumerGroup.key_interval_ms",
     ".kelda.v1.ConsumerGroup.priorities",
     ".kelda.v1.GetStatusResponse.tier",
+    ".kelda.v1.GroupThrottle.tier_outage_topic",
     ".kelda.v1.PartitionInfo.tier",
+    ".kelda.v1.TierStatus.damage",
     ".kelda.v1.Topic.schema",
 ];
 
@@ -174,6 +176,7 @@ const JSON: &[&str] = &[
     ".kelda.v1.Replica",
     ".kelda.v1.RetentionHold",
     ".kelda.v1.StorageStatus",
+    ".kelda.v1.TierDamage",
     ".kelda.v1.TierStatus",
     ".kelda.v1.Topic",
     ".kelda.v1.TopicConfig",

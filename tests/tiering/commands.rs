@@ -93,6 +93,12 @@ async fn a_member_and_doctor_name_a_missing_object_until_it_is_back() {
     let output = soon("the member ends", kelda(address, &member)).await;
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains("in tiered storage, put back"), "{said}");
+    // The store itself works, so the node can still take over from one that has lost its access.
+    let mut service = ClusterServiceClient::new(channel(address));
+    let status = service.get_status(v1::GetStatusRequest {}).await;
+    let tier = status.unwrap().into_inner().tier.unwrap();
+    assert_eq!(tier.state(), v1::TierState::Ok);
+    assert_eq!(tier.damage.unwrap().start_offset, 0);
 
     let (data, port) = (data.path().to_str().unwrap(), address.port().to_string());
     let doctor = ["doctor", "--data-dir", data, "--port", port.as_str()];

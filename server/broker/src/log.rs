@@ -170,17 +170,11 @@ impl Log {
     }
 
     /// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
-    /// It omits the topic, which the caller may have no right to see. Only a leader would notice a repair.
-    pub(super) fn tier_damage(&self) -> Option<String> {
+    /// Only a leader would notice a repair.
+    pub(super) fn tier_damage(&self) -> Option<Range<i64>> {
         let (offsets, met) = self.tier_damage.locked().clone()?;
         let is_kept = i64::from(self.bounds().log_start) < offsets.end;
-        (is_kept && self.may_lead() && met.elapsed() < TIER_DAMAGE_AGE_MAX).then(|| {
-            format!(
-                "a read has met a missing or damaged object at offsets {} to {} of a partition",
-                offsets.start,
-                offsets.end - 1
-            )
-        })
+        (is_kept && self.may_lead() && met.elapsed() < TIER_DAMAGE_AGE_MAX).then_some(offsets)
     }
 
     /// The store has served these offsets, so their object is back.

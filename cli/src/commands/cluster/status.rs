@@ -18,7 +18,7 @@ use crate::{
 /// floor_bytes, writable}, limits {record_bytes_max, batch_bytes_max, request_bytes_max, batch_records_max,
 /// record_headers_max, decompressed_bytes_max, partition_sessions_max, session_bytes_max,
 /// zstd_window_bytes_max}, start_time, and with tiered storage tier {state, location, problem, check_time_ms, upload_lag_ms,
-/// upload_error}. The HTTP page /cluster/status returns the same.
+/// upload_error, and after a damaged read damage {start_offset, end_offset}}. The HTTP page /cluster/status returns the same.
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]

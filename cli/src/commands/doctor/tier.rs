@@ -14,7 +14,11 @@ use super::{
     finding::{Check, Finding},
 };
 use crate::{
-    commands::{node_names::NodeNames, reading::Reader, topic::tier::problem},
+    commands::{
+        node_names::NodeNames,
+        reading::Reader,
+        topic::tier::{damage, store_problem},
+    },
     output::counted,
 };
 
@@ -86,7 +90,7 @@ fn judge(stats: &GetClusterStatsResponse, names: &NodeNames) -> Vec<Finding> {
         let key = node
             .tier
             .as_ref()
-            .map(|it| (it.state(), &it.location, problem(it)));
+            .map(|it| (it.state(), &it.location, store_problem(it)));
         alike.entry(key).or_default().push(node.node_id);
     }
     let mut findings = Vec::from_iter(alike.into_iter().map(|(key, nodes)| {
@@ -103,6 +107,12 @@ fn judge(stats: &GetClusterStatsResponse, names: &NodeNames) -> Vec<Finding> {
             Some((state, _, Some(problem))) => of_problem(state, on(&problem)),
         }
     }));
+    for node in &stats.nodes {
+        if let Some(damage) = node.tier.as_ref().and_then(damage) {
+            let name = names.list(&[node.node_id]);
+            findings.push(TIER.failed(format!("on {name}: {damage}"), FIX_OBJECT));
+        }
+    }
     if !stats.missing_node_ids.is_empty() {
         let silent = names.list(&stats.missing_node_ids);
         findings.push(TIER.skipped(format!("no answer from {silent}")));
@@ -112,7 +122,6 @@ fn judge(stats: &GetClusterStatsResponse, names: &NodeNames) -> Vec<Finding> {
 
 fn of_problem(state: TierState, detail: String) -> Finding {
     match state {
-        TierState::Failing if detail.contains("damaged object") => TIER.failed(detail, FIX_OBJECT),
         TierState::Failing => TIER.failed(detail, FIX_ACCESS),
         TierState::Missing | TierState::OtherStore => TIER.failed(detail, FIX_SAME),
         TierState::SharedWithBackups => TIER.failed(detail, FIX_BACKUPS),

@@ -16,7 +16,7 @@ use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOpt
 /// redeliveries_redriven, damaged, filtered}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged},
 /// stall}], coordinator_partition, coordinator_id, has_hidden_topics, stalls [{reason, message, topic}]. The state of a member is
 /// active, disconnected or stalled. The reason of a stall is filter, damaged, dead_letters, breaker, unavailable, limit, member,
-/// crashes or permission; stall has one of these, or null.
+/// crashes or permission; stall has one of these, or null. A throttle also has tier_outage_topic while tiered storage fails.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the consumer group

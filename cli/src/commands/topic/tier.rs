@@ -84,8 +84,21 @@ pub(super) fn facts(topic: &Topic) -> Vec<(&'static str, String)> {
     facts
 }
 
-/// The fault of a node's store, if it has one.
+/// All faults of a node's store and objects, if it has any.
 pub(crate) fn problem(status: &TierStatus) -> Option<String> {
+    let faults = store_problem(status).into_iter().chain(damage(status));
+    faults.reduce(|first, second| format!("{first}; {second}"))
+}
+
+pub(crate) fn damage(status: &TierStatus) -> Option<String> {
+    let damage = status.damage?;
+    let (first, last) = (damage.start_offset, damage.end_offset - 1);
+    Some(format!(
+        "a read has met a missing or damaged object at offsets {first} to {last} of a partition"
+    ))
+}
+
+pub(crate) fn store_problem(status: &TierStatus) -> Option<String> {
     if status.state() != TierState::Ok {
         Some(status.problem.clone())
     } else if !status.upload_error.is_empty() {

@@ -4,19 +4,18 @@
 //! for the records that a queue tracks already.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::{Duration, Instant},
 };
 
 use futures::FutureExt as _;
 use kelda_client::Notice;
 use kelda_proto::v1::GroupTopics;
+use kelda_server::types::lock::Locked as _;
 use tokio::sync::Notify;
 
 use crate::{commands::group::selects, failure::Failure};
 
-/// A throttle has no reason for this outage, but its message has these words after the topic.
-const AFTER_TOPIC: &str = " are in tiered storage";
 /// After three heartbeats without that throttle, the next one begins another outage.
 const PAUSE_MAX: Duration = Duration::from_secs(12);
 
@@ -31,15 +30,9 @@ pub(super) struct TierOutage {
 }
 
 impl TierOutage {
-    fn throttled(&self) -> MutexGuard<'_, Option<(Instant, Instant)>> {
-        self.throttled
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The worker does not count as waiting while this job runs.
     pub(super) fn track<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<F> {
-        *self.throttled() = None;
+        *self.throttled.locked() = None;
         let running = Arc::clone(&self.jobs);
         job.inspect(move |_| drop(running))
     }
@@ -47,12 +40,11 @@ impl TierOutage {
     /// The broker repeats its throttle with each heartbeat, so no timer is needed.
     pub(super) fn note(&self, notice: &Notice, topics: Option<&GroupTopics>, limit: Duration) {
         if let Notice::Throttled(throttle) = notice
-            && let Some((before, _)) = throttle.message.split_once(AFTER_TOPIC)
-            && let Some((_, topic)) = before.rsplit_once(' ')
+            && let Some(topic) = &throttle.tier_outage_topic
             && topics.is_none_or(|it| selects(it, topic))
             && Arc::strong_count(&self.jobs) == 1
         {
-            let (mut throttled, now) = (self.throttled(), Instant::now());
+            let (mut throttled, now) = (self.throttled.locked(), Instant::now());
             let lasting = throttled.filter(|(_, last)| now - *last < PAUSE_MAX);
             let first = lasting.map_or(now, |(first, _)| first);
             *throttled = Some((first, now));
@@ -67,5 +59,26 @@ impl TierOutage {
     pub(super) async fn failure(&self) -> Failure {
         self.has_lasted.notified().await;
         Failure::failed(self.cause.get().cloned().unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::v1::GroupThrottle;
+
+    use super::*;
+
+    #[test]
+    fn the_field_shows_an_outage_whatever_the_message_says() {
+        for (message, topic) in [("topic a are in tiered storage", None), ("down", Some("a"))] {
+            let notice = Notice::Throttled(GroupThrottle {
+                message: message.to_owned(),
+                tier_outage_topic: topic.map(str::to_owned),
+                ..GroupThrottle::default()
+            });
+            let outage = TierOutage::default();
+            outage.note(&notice, None, Duration::ZERO);
+            assert_eq!(outage.cause.get().is_some(), topic.is_some());
+        }
     }
 }

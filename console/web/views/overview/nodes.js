@@ -98,7 +98,7 @@ export function watchNodes(signal) {
 
 /** @param {v1.NodeJson} node @param {v1.GetClusterStatsResponseJson} figures */
 function tile(node, figures) {
-  const { storage, uptimeMs } = figures.nodes?.find((it) => it.nodeId === node.id) ?? {};
+  const { storage, tier, uptimeMs } = figures.nodes?.find((it) => it.nodeId === node.id) ?? {};
   const free = storage?.freeBytes ? `used · ${format.bytes(storage.freeBytes)} free` : "in memory";
   return h(
     "div.tile",
@@ -110,6 +110,7 @@ function tile(node, figures) {
         `${format.plural(node.replicaCount, "replica")} · ${format.plural(node.leaderCount, "leader")}`,
       ),
     storage && h("div.small", `${format.bytes(storage.usedBytes)} ${free}`),
+    tier?.damage && h("div", badge("damaged object in the tier", "bad")),
   );
 }
 

@@ -248,13 +248,9 @@ impl NodeStatus {
         let mut found = checked.unwrap_or_else(|| self.tier.status());
         let directory = self.lookup.directory();
         let tiered = || directory.topics().filter(|it| it.topic.was_tiered());
-        if matches!(found.state, TierState::Ok | TierState::Copy)
-            && let Some(damage) = tiered()
-                .flat_map(|it| it.slots())
-                .find_map(|slot| slot.as_ref().ok()?.log().ok()?.tier_damage())
-        {
-            (found.state, found.problem) = (TierState::Failing, damage);
-        }
+        let damage = tiered()
+            .flat_map(|it| it.slots())
+            .find_map(|slot| slot.as_ref().ok()?.log().ok()?.tier_damage());
         let state = match found.state {
             TierState::Off => {
                 tiered().next()?;
@@ -286,6 +282,10 @@ impl NodeStatus {
             check_time_ms: found.check_time_ms,
             upload_lag_ms,
             upload_error: upload_error.unwrap_or_default(),
+            damage: damage.map(|it| v1::TierDamage {
+                start_offset: it.start,
+                end_offset: it.end,
+            }),
         })
     }
 

@@ -2,7 +2,10 @@
 
 use kelda_proto::{
     internal::v1::{CompactedRecords, DamagedRange, GroupLease, LogStart, MemberStream},
-    v1::{GroupRecords, GroupThrottle, OffsetRange, SettleAction, Settlement, ThrottleReason},
+    v1::{
+        ErrorReason, GroupRecords, GroupThrottle, OffsetRange, SettleAction, Settlement,
+        ThrottleReason,
+    },
 };
 
 use crate::Error;
@@ -117,12 +120,14 @@ impl Release {
             return None;
         }
         self.add(lease, 0, UNREAD_DELAY_MS);
+        let awaits_tier = error.reason() == ErrorReason::TierUnavailable;
         Some(GroupThrottle {
             reason: ThrottleReason::Unavailable.into(),
             message: format!(
                 "partition {} of topic {} cannot be read within the lease: {error}",
                 lease.partition, lease.topic
             ),
+            tier_outage_topic: awaits_tier.then(|| lease.topic.clone()),
             ..GroupThrottle::default()
         })
     }

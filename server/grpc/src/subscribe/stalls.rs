@@ -97,11 +97,13 @@ impl LogFeed {
                 return Some(damage_throttle(&it.topic, id.number.0, damaged));
             }
             let (number, topic) = (id.number, &it.topic);
+            let awaits_tier = failure.reason() == ErrorReason::TierUnavailable;
             Some(GroupThrottle {
                 reason: ThrottleReason::Unavailable.into(),
                 message: format!("partition {number} of topic {topic} cannot be read: {failure}"),
                 damage: None,
                 stall: it.stall().into(),
+                tier_outage_topic: awaits_tier.then(|| topic.clone()),
             })
         })
     }

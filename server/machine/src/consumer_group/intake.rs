@@ -100,6 +100,13 @@ impl ConsumerGroup {
         self.store_failure(id, Some(cause), StallReason::Filter);
     }
 
+    /// Marks the failure that was just set as an outage of tiered storage.
+    pub fn blame_tier(&mut self, id: PartitionId) {
+        if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.awaits_tier = true;
+        }
+    }
+
     fn store_failure(&mut self, id: PartitionId, failure: Option<String>, stall: StallReason) {
         if let Some(partition) = self.partitions.get_mut(&id)
             && (partition.failure != failure || partition.stall != stall)
@@ -108,6 +115,7 @@ impl ConsumerGroup {
                 partition.failed_ms = self.now.steady_ms;
             }
             (partition.failure, partition.stall) = (failure, stall);
+            partition.awaits_tier = false;
             self.revisions.progress += 1;
         }
     }

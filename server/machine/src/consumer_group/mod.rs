@@ -207,6 +207,8 @@ struct Partition {
     /// Since when, and whether that is a stall by now.
     failed_ms: i64,
     stall: StallReason,
+    /// Whether the failure is an outage of tiered storage.
+    awaits_tier: bool,
     /// Whether its leader does not respond. Then its records are not leased, as no gateway could read them.
     is_unreachable: bool,
     /// Lower ranks wait for its unread records until then. `None`: nothing is known of its log.

@@ -218,8 +218,13 @@ impl ConsumerGroup {
         let mut partitions = self.partitions.iter().take_while(|_| self.is_queue());
         let failure = partitions.find_map(|(id, it)| {
             let why = it.failure.as_ref()?;
-            let message = format!("{} cannot be read: {why}", self.name_of(*id));
-            Some((message, it.stall))
+            Some(GroupThrottle {
+                reason: ThrottleReason::Unavailable.into(),
+                message: format!("{} cannot be read: {why}", self.name_of(*id)),
+                damage: None,
+                stall: it.stall.into(),
+                tier_outage_topic: it.awaits_tier.then(|| it.topic.clone()),
+            })
         });
         let unwritten = self.dead_letter_failure.as_ref();
         let unwritten = unwritten.filter(|_| self.has_dead()).map(|why| {
@@ -227,24 +232,24 @@ impl ConsumerGroup {
             (format!("dead letters cannot be written: {why}"), stall)
         });
         let over = self.left_out_message().map(|it| (it, StallReason::Limit));
+        let plain = |reason: ThrottleReason, held: Option<(String, StallReason)>| {
+            held.map(|(message, stall)| GroupThrottle {
+                reason: reason.into(),
+                message,
+                stall: stall.into(),
+                ..GroupThrottle::default()
+            })
+        };
         let all = [
-            (self.settings.paused(), paused),
-            (ThrottleReason::WindowFull, full),
-            (ThrottleReason::BudgetFull, budget),
-            (ThrottleReason::Unavailable, failure),
-            (ThrottleReason::Unavailable, unwritten),
-            (ThrottleReason::PartitionLimit, over),
+            plain(self.settings.paused(), paused),
+            plain(ThrottleReason::WindowFull, full),
+            plain(ThrottleReason::BudgetFull, budget),
+            failure,
+            plain(ThrottleReason::Unavailable, unwritten),
+            plain(ThrottleReason::PartitionLimit, over),
         ];
         all.into_iter()
-            .filter_map(|(reason, held)| {
-                let (message, stall) = held?;
-                Some(GroupThrottle {
-                    reason: reason.into(),
-                    message,
-                    damage: None,
-                    stall: stall.into(),
-                })
-            })
+            .flatten()
             .chain(self.first_damage())
             .collect()
     }

@@ -318,6 +318,11 @@ async fn read(
                 group.set_misfit(id, error.to_string());
                 return false;
             }
+            Err(error) if error.reason() == ErrorReason::TierUnavailable => {
+                group.set_failure(id, Some(error.to_string()));
+                group.blame_tier(id);
+                return false;
+            }
             Err(error) => unless_deleted(group, id, &error),
         };
         group.set_failure(id, failure.clone());

@@ -44,6 +44,16 @@ fn extensions_that_are_repeated_without_end_are_refused() {
 }
 
 #[test]
+fn a_throttle_blames_the_tier_until_the_failure_changes() {
+    let mut rig = queue_of(1);
+    rig.group.set_failure(partition(0), Some("down".to_owned()));
+    rig.group.blame_tier(partition(0));
+    assert!(rig.group.throttles()[0].tier_outage_topic.is_some());
+    rig.group.set_failure(partition(0), Some("busy".to_owned()));
+    assert_eq!(rig.group.throttles()[0].tier_outage_topic, None);
+}
+
+#[test]
 fn records_of_an_unreachable_partition_are_not_leased_until_it_is_back() {
     let mut rig = queue_of(1);
     rig.group
