@@ -19,6 +19,7 @@ fn delete(topic_id: u64) -> Command {
         name: TOPIC.to_owned(),
         topic_id,
         only_unopened: false,
+        deleter: 0,
     })
 }
 

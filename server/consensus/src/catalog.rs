@@ -174,6 +174,7 @@ mod tests {
             name: "gone".to_owned(),
             topic_id: 1,
             only_unopened: false,
+            deleter: 0,
         };
         commit(&catalog, command::Command::DeleteTopic(delete)).await;
         let new = catalog.view();

@@ -283,6 +283,10 @@ pub enum Error {
     LimitReached { limit: usize },
     #[error("the limit of {limit} quotas is reached: delete some first")]
     TooManyQuotas { limit: usize },
+    #[error(
+        "the objects of {limit} deleted topics still wait for their deletion: try again later; kelda doctor shows an operator whether the store fails"
+    )]
+    TooManyDeletedTopics { limit: usize },
     #[error("{}", super::access::limit_message(*limit))]
     AccessLimitReached { limit: usize },
     #[error(

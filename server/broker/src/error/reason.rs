@@ -64,7 +64,9 @@ impl Error {
             Self::AccessLimitReached { .. } => ErrorReason::AccessLimitReached,
             Self::AuthDisabled { .. } => ErrorReason::AuthDisabled,
             Self::UnknownToken { .. } => ErrorReason::UnknownToken,
-            Self::TooManyQuotas { .. } | Self::LimitReached { .. } => ErrorReason::LimitReached,
+            Self::TooManyQuotas { .. }
+            | Self::TooManyDeletedTopics { .. }
+            | Self::LimitReached { .. } => ErrorReason::LimitReached,
             Self::NotEnoughNodes { .. } => ErrorReason::NotEnoughNodes,
             Self::UnknownNode { .. } => ErrorReason::UnknownNode,
             Self::NodeInUse { .. } => ErrorReason::NodeInUse,

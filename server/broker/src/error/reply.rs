@@ -205,6 +205,7 @@ impl Error {
             Self::HiddenTopic(denied) => denied.reply().with_advice(HIDDEN_TOPIC_ADVICE),
             Self::AccessLimitReached { limit } => say().with("limit", limit),
             Self::AuthDisabled { stored } => say().with("stored", stored),
+            Self::TooManyDeletedTopics { limit } => say().with("limit", limit).with_quota("tier"),
             Self::TooManyQuotas { limit } => say().with("limit", limit).with_quota("quotas"),
             Self::LimitReached { limit } => say()
                 .with("limit", limit)

@@ -148,6 +148,7 @@ mod tests {
             name: TOPIC.to_owned(),
             topic_id: 1,
             only_unopened: false,
+            deleter: 0,
         });
         for command in [report, Command::PinTier(7), creation, deletion] {
             commit(&broker.catalog, command).await;

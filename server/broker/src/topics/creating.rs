@@ -102,6 +102,7 @@ impl TopicAdmin {
             name: name.clone(),
             topic_id: topic_id.0,
             only_unopened: true,
+            deleter: 0,
         });
         match self.change(&name, delete).await {
             // Another node has found all leaders.

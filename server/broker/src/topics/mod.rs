@@ -367,9 +367,14 @@ impl TopicAdmin {
             name: name.to_owned(),
             topic_id: topic_id.0,
             only_unopened: false,
+            deleter: tiering::deleter(&handle.topic, proof.principal()),
         };
         self.change(name, command::Command::DeleteTopic(delete))
-            .await?;
+            .await
+            .map_err(|error| match error {
+                Error::LimitReached { limit } => Error::TooManyDeletedTopics { limit },
+                other => other,
+            })?;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, pin::pin};
 
+use crc_fast::{CrcAlgorithm, checksum};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, join_all},
@@ -11,22 +12,23 @@ use kelda_proto::{
     internal::v1::{MeasureRequest, read_request::Question},
     v1,
 };
-use kelda_types::{NodeId, PartitionNumber};
+use kelda_types::{NodeId, PartitionNumber, access::Principal};
 
 use super::{TopicAdmin, check_not_own};
 use crate::{Error, cluster::measure};
 
+/// Whose share a deleted topic takes while its objects wait. Other topics have none, since older nodes lack the field.
+pub(super) fn deleter(topic: &Topic, caller: Option<&Principal>) -> u32 {
+    caller.filter(|_| topic.was_tiered()).map_or(0, |it| {
+        (checksum(CrcAlgorithm::Crc64Nvme, it.as_str().as_bytes()) as u32).max(1)
+    })
+}
+
 impl TopicAdmin {
-    /// It also refuses while the store is far behind with deletions.
-    ///
     /// A silent node passes: if it returns without a store, it only keeps its records.
     pub(super) fn check_nodes_have_tier(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             self.lookup.require_protocol(protocol::THIRD).await?;
-            if self.catalog.view().has_tier_backlog() {
-                let rule = "must stay off while the objects of too many deleted topics wait for their deletion: try again later, or run `kelda doctor`";
-                return Err(Error::invalid("config.tiered", rule));
-            }
             let all: Vec<NodeId> = self
                 .catalog
                 .view()

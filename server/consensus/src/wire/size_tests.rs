@@ -182,7 +182,7 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     let deletions = vec![0; 2 * DELETIONS_BYTES_MAX];
     // The broker's four topics may come on top of the limits.
     let own = vec![0; 16 << 10];
-    let tier = vec![0; 10 * DELETED_TIERED_TOPICS_MAX + 32 * NODES_MAX];
+    let tier = vec![0; 14 * DELETED_TIERED_TOPICS_MAX + 32 * NODES_MAX];
     assert_fits([full.state().encode_to_vec(), schemas, deletions, own, tier].concat());
 }
 

@@ -131,6 +131,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "this node runs with --auth off, and manages no tokens or grants: start it with --secrets"),
         (Error::UnknownToken { target: "of token:app".to_owned() },
             "there is no token of token:app: see kelda auth token list"),
+        (Error::TooManyDeletedTopics { limit: 4000 },
+            "the objects of 4000 deleted topics still wait for their deletion: try again later; kelda doctor shows an operator whether the store fails"),
         (Error::TooManyQuotas { limit: 2000 },
             "the limit of 2000 quotas is reached: delete some first"),
         (Error::QuotaExceeded(Exceeded { key: Key { subject: Subject::Topic(Some(topic())), kind: Kind::BytesIn }, retry_after: Duration::from_millis(250) }),

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::{CatalogState, CatalogTier, TierNode, catalog_command::ReportTier};
 use kelda_types::NodeId;
 
-use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, TOPICS_MAX, Topic};
+use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic, limited};
 
-/// No topic becomes tiered while the objects of so many deleted ones wait.
-const BACKLOG_MAX: usize = 10_000;
-/// Most deleted topics whose objects wait. It leaves room to delete all topics, and those whose creation is under way.
-pub const DELETED_TIERED_TOPICS_MAX: usize = BACKLOG_MAX + TOPICS_MAX + 1000;
+/// Most deleted topics whose objects wait.
+pub const DELETED_TIERED_TOPICS_MAX: usize = 40_000;
+/// One principal's share of them, so that it leaves room for the others.
+const DELETED_BY_ONE_MAX: usize = 4000;
 
 impl Topic {
     /// Whether it may have objects.
@@ -50,9 +50,15 @@ impl Catalog {
         !(self.tier.nodes.iter().any(|it| it.sees_marker) || has_records())
     }
 
-    /// Whether the objects of so many deleted topics wait that no topic may become tiered.
-    pub fn has_tier_backlog(&self) -> bool {
-        self.tier.deleted_topics.len() >= BACKLOG_MAX
+    pub(super) fn check_room_for_deleted(&self, deleter: u32) -> Result<(), Rejection> {
+        if deleter != 0 {
+            let own = self.tier.deleters.iter().filter(|it| **it == deleter);
+            limited(own.count() + 1, DELETED_BY_ONE_MAX)?;
+        }
+        limited(
+            self.tier.deleted_topics.len() + 1,
+            DELETED_TIERED_TOPICS_MAX,
+        )
     }
 
     pub(super) fn stored_tier(&self) -> Option<CatalogTier> {
@@ -69,6 +75,7 @@ impl Catalog {
                 marker: report.marker,
                 is_pinned: false,
                 deleted_topics: Vec::new(),
+                deleters: Vec::new(),
                 ..self.tier().clone()
             });
         }
@@ -105,15 +112,20 @@ impl Catalog {
         })
     }
 
-    pub(super) fn note_deleted_objects(&mut self, topic: &Topic) {
+    pub(super) fn note_deleted_objects(&mut self, topic: &Topic, deleter: u32) {
         if topic.was_tiered() && self.tier.is_pinned {
-            let deleted = &mut Arc::make_mut(&mut self.tier).deleted_topics;
-            deleted.push(topic.tier_id);
+            let tier = Arc::make_mut(&mut self.tier);
+            tier.deleted_topics.push(topic.tier_id);
+            tier.deleters.push(deleter);
         }
     }
 
     pub(super) fn forget_tiered_topic(&mut self, id: u64) -> Change {
-        self.change_tier(|tier| tier.deleted_topics.retain(|it| *it != id))
+        self.change_tier(|tier| {
+            let mut topics = tier.deleted_topics.iter();
+            tier.deleters.retain(|_| topics.next() != Some(&id));
+            tier.deleted_topics.retain(|it| *it != id);
+        })
     }
 
     pub(super) fn change_tier(&mut self, change: impl FnOnce(&mut CatalogTier)) -> Change {
@@ -136,6 +148,7 @@ pub fn inherit_tier(state: &mut CatalogState, now_ms: i64) {
     // The recovered catalog may be older than the first upload.
     tier.is_pinned = tier.marker != 0;
     tier.deleted_topics.clear();
+    tier.deleters.clear();
     let nodes = state.nodes.iter().map(|node| TierNode {
         id: node.id,
         is_copy: true,

@@ -165,8 +165,7 @@ impl Catalog {
             return Ok(Change::Unchanged);
         }
         if topic.was_tiered() {
-            let waiting = self.tier.deleted_topics.len();
-            limited(waiting + 1, super::DELETED_TIERED_TOPICS_MAX)?;
+            self.check_room_for_deleted(delete.deleter)?;
         }
         let groups: Vec<RaftGroupId> = topic
             .partitions
@@ -178,7 +177,7 @@ impl Catalog {
         if topic.is_open() {
             self.deletions.add(&topic, time_ms);
         }
-        self.note_deleted_objects(&topic);
+        self.note_deleted_objects(&topic, delete.deleter);
         self.remove_topic(&delete.name);
         self.delete_quotas_of(&delete.name);
         for group in &groups {

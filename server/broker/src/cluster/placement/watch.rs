@@ -446,6 +446,7 @@ mod tests {
             name: "orders".to_owned(),
             topic_id: 1,
             only_unopened: false,
+            deleter: 0,
         };
         let deleted = after(&led, Command::DeleteTopic(delete));
         assert_eq!(sent(&deleted, &led), (0, vec![], 1));

@@ -185,6 +185,7 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
             name: "broken".to_owned(),
             topic_id: 1,
             only_unopened: false,
+            deleter: 0,
         }))
         .await;
     reconciler.catch_up().await;
@@ -209,6 +210,7 @@ async fn only_changed_topics_are_looked_at_unless_the_catalog_came_as_a_snapshot
             name: "deleted".to_owned(),
             topic_id: 2,
             only_unopened: false,
+            deleter: 0,
         }))
         .await;
     let view = fixture.catalog.view();

@@ -67,6 +67,7 @@ fn delete(topic_id: u64, name: &str) -> Command {
         name: name.to_owned(),
         topic_id,
         only_unopened: false,
+        deleter: 0,
     })
 }
 
@@ -75,6 +76,7 @@ fn take_back(topic_id: u64, name: &str) -> Command {
         name: name.to_owned(),
         topic_id,
         only_unopened: true,
+        deleter: 0,
     })
 }
 

@@ -103,16 +103,42 @@ fn a_deleted_topic_is_remembered_only_if_it_was_tiered() {
 
 #[test]
 fn no_deleted_topic_is_forgotten_however_many_wait() {
-    for (before, after) in [(9999, 10_000), (60_000, 60_001), (61_000, 61_000)] {
+    for (before, after) in [(39_999, 40_000), (40_000, 40_000)] {
         let mut catalog = tiered();
         run(&mut catalog, [Command::PinTier(7)]);
         catalog.change_tier(|tier| tier.deleted_topics = (2..).take(before).collect());
-        assert_eq!(catalog.has_tier_backlog(), before >= 10_000);
         let is_refused = apply(&mut catalog, delete(1, "a")).is_err();
         assert_eq!(catalog.topic("a").is_some(), is_refused);
         assert_eq!(is_refused, before == after);
         assert_eq!(catalog.tier().deleted_topics.len(), after);
-        assert!(catalog.has_tier_backlog());
+    }
+}
+
+#[test]
+fn a_principal_uses_up_only_its_own_share_of_deleted_topics() {
+    let by = |deleter| {
+        Command::DeleteTopic(DeleteTopic {
+            name: "a".to_owned(),
+            topic_id: 1,
+            only_unopened: false,
+            deleter,
+        })
+    };
+    for (next, count, last) in [
+        (vec![by(6)], 4001, 6),
+        (vec![Command::ForgetTieredTopic(2), by(5)], 4000, 5),
+    ] {
+        let mut catalog = tiered();
+        run(&mut catalog, [Command::PinTier(7)]);
+        catalog.change_tier(|tier| {
+            tier.deleted_topics = (2..4002).collect();
+            tier.deleters = vec![5; 4000];
+        });
+        let refused = apply(&mut catalog, by(5));
+        assert_eq!(refused, Err(Rejection::LimitReached { limit: 4000 }));
+        run(&mut catalog, next);
+        assert_eq!(catalog.tier().deleted_topics.len(), count);
+        assert_eq!(catalog.tier().deleters[count - 1..], [last]);
     }
 }
 
