@@ -12,8 +12,8 @@ use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic, limited};
 
 /// Most deleted topics whose objects wait.
 pub const DELETED_TIERED_TOPICS_MAX: usize = 40_000;
-/// One principal's share of them, so that it leaves room for the others.
-const DELETED_BY_ONE_MAX: usize = 4000;
+/// One principal's share is this part of the room that the others leave, so that each leaves room for the next.
+const SHARE_PART: usize = 10;
 
 impl Topic {
     /// Whether it may have objects.
@@ -53,7 +53,10 @@ impl Catalog {
     pub(super) fn check_room_for_deleted(&self, deleter: u32) -> Result<(), Rejection> {
         if deleter != 0 {
             let own = self.tier.deleters.iter().filter(|it| **it == deleter);
-            limited(own.count() + 1, DELETED_BY_ONE_MAX)?;
+            let own = own.count();
+            let room =
+                (DELETED_TIERED_TOPICS_MAX + own).saturating_sub(self.tier.deleted_topics.len());
+            limited(own + 1, (room / SHARE_PART).max(1))?;
         }
         limited(
             self.tier.deleted_topics.len() + 1,
