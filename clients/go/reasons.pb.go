@@ -46,7 +46,7 @@ const (
 	// The topic was deleted and another one of its name was created: offsets and sequences mean nothing there.
 	ErrTopicReplaced Reason = "TOPIC_REPLACED"
 	// The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
-	// partitions; or its coordinator has no room.
+	// partitions; or its coordinator has no room. For a deletion: too many deleted topics still have objects in the tier.
 	ErrLimitReached Reason = "LIMIT_REACHED"
 	// The replication factor is larger than the number of nodes.
 	ErrNotEnoughNodes Reason = "NOT_ENOUGH_NODES"

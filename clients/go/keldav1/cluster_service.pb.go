@@ -375,7 +375,9 @@ type TierStatus struct {
 	// The longest PartitionTier.upload_lag_ms of the partitions that it leads.
 	UploadLagMs int64 `protobuf:"varint,5,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
 	// Why a replica of this node cannot upload its records, or free their space. Empty: none has failed.
-	UploadError   string `protobuf:"bytes,6,opt,name=upload_error,json=uploadError,proto3" json:"upload_error,omitempty"`
+	UploadError string `protobuf:"bytes,6,opt,name=upload_error,json=uploadError,proto3" json:"upload_error,omitempty"`
+	// Set for up to an hour after a read has met a missing or damaged object. It does not affect `state`.
+	Damage        *TierDamage `protobuf:"bytes,7,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +454,68 @@ func (x *TierStatus) GetUploadError() string {
 	return ""
 }
 
+func (x *TierStatus) GetDamage() *TierDamage {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+// Records whose object is missing or damaged. Only the node's log names their topic, which the caller may have no right to see.
+type TierDamage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// First offset.
+	StartOffset int64 `protobuf:"varint,1,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// Offset after the last.
+	EndOffset     int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TierDamage) Reset() {
+	*x = TierDamage{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TierDamage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TierDamage) ProtoMessage() {}
+
+func (x *TierDamage) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TierDamage.ProtoReflect.Descriptor instead.
+func (*TierDamage) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TierDamage) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *TierDamage) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 // Storage of a node.
 type StorageStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -472,7 +536,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -484,7 +548,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -497,7 +561,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StorageStatus) GetUsedBytes() int64 {
@@ -544,7 +608,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +620,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +633,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 // The nodes.
@@ -583,7 +647,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +659,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +672,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -660,7 +724,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +736,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +749,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Node) GetId() uint64 {
@@ -804,7 +868,7 @@ type GetAssignmentPlanRequest struct {
 
 func (x *GetAssignmentPlanRequest) Reset() {
 	*x = GetAssignmentPlanRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +880,7 @@ func (x *GetAssignmentPlanRequest) String() string {
 func (*GetAssignmentPlanRequest) ProtoMessage() {}
 
 func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +893,7 @@ func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetAssignmentPlanRequest) GetMovesMax() int32 {
@@ -852,7 +916,7 @@ type GetAssignmentPlanResponse struct {
 
 func (x *GetAssignmentPlanResponse) Reset() {
 	*x = GetAssignmentPlanResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +928,7 @@ func (x *GetAssignmentPlanResponse) String() string {
 func (*GetAssignmentPlanResponse) ProtoMessage() {}
 
 func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +941,7 @@ func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetAssignmentPlanResponse) GetMoves() []*AssignmentMove {
@@ -919,7 +983,7 @@ type AssignmentMove struct {
 
 func (x *AssignmentMove) Reset() {
 	*x = AssignmentMove{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +995,7 @@ func (x *AssignmentMove) String() string {
 func (*AssignmentMove) ProtoMessage() {}
 
 func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1008,7 @@ func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentMove.ProtoReflect.Descriptor instead.
 func (*AssignmentMove) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AssignmentMove) GetTopic() string {
@@ -1012,7 +1076,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1088,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1101,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 // The moves that were begun.
@@ -1053,7 +1117,7 @@ type RebalanceResponse struct {
 
 func (x *RebalanceResponse) Reset() {
 	*x = RebalanceResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1129,7 @@ func (x *RebalanceResponse) String() string {
 func (*RebalanceResponse) ProtoMessage() {}
 
 func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1142,7 @@ func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RebalanceResponse) GetMoves() []*AssignmentMove {
@@ -1108,7 +1172,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1184,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1197,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -1161,7 +1225,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1237,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1250,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DrainNodeResponse) GetNode() *Node {
@@ -1209,7 +1273,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1285,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1298,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -1264,7 +1328,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1340,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1353,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveNodeResponse) GetRemoved() bool {
@@ -1323,7 +1387,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1399,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1412,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TransferLeadershipRequest) GetTopic() string {
@@ -1388,7 +1452,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1464,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1477,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 // Asks for the partitions that have lost their majority.
@@ -1431,7 +1495,7 @@ type ListLostPartitionsRequest struct {
 
 func (x *ListLostPartitionsRequest) Reset() {
 	*x = ListLostPartitionsRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1507,7 @@ func (x *ListLostPartitionsRequest) String() string {
 func (*ListLostPartitionsRequest) ProtoMessage() {}
 
 func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1520,7 @@ func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListLostPartitionsRequest) GetTopic() string {
@@ -1493,7 +1557,7 @@ type ListLostPartitionsResponse struct {
 
 func (x *ListLostPartitionsResponse) Reset() {
 	*x = ListLostPartitionsResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1569,7 @@ func (x *ListLostPartitionsResponse) String() string {
 func (*ListLostPartitionsResponse) ProtoMessage() {}
 
 func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1582,7 @@ func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListLostPartitionsResponse) GetPartitions() []*LostPartition {
@@ -1560,7 +1624,7 @@ type LostPartition struct {
 
 func (x *LostPartition) Reset() {
 	*x = LostPartition{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1636,7 @@ func (x *LostPartition) String() string {
 func (*LostPartition) ProtoMessage() {}
 
 func (x *LostPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1649,7 @@ func (x *LostPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPartition.ProtoReflect.Descriptor instead.
 func (*LostPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LostPartition) GetTopic() string {
@@ -1663,7 +1727,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1739,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1752,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecoverPartitionRequest) GetTopic() string {
@@ -1735,7 +1799,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1811,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1824,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 // Asks for changes.
@@ -1777,7 +1841,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1853,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1866,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatIntervalMs() int32 {
@@ -1836,7 +1900,7 @@ type WatchClusterResponse struct {
 
 func (x *WatchClusterResponse) Reset() {
 	*x = WatchClusterResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1912,7 @@ func (x *WatchClusterResponse) String() string {
 func (*WatchClusterResponse) ProtoMessage() {}
 
 func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1925,7 @@ func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterResponse.ProtoReflect.Descriptor instead.
 func (*WatchClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchClusterResponse) GetEvent() isWatchClusterResponse_Event {
@@ -1945,7 +2009,7 @@ type ClusterUpdate struct {
 
 func (x *ClusterUpdate) Reset() {
 	*x = ClusterUpdate{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2021,7 @@ func (x *ClusterUpdate) String() string {
 func (*ClusterUpdate) ProtoMessage() {}
 
 func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2034,7 @@ func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUpdate.ProtoReflect.Descriptor instead.
 func (*ClusterUpdate) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClusterUpdate) GetNodes() []*Node {
@@ -2043,7 +2107,7 @@ type PartitionAssignment struct {
 
 func (x *PartitionAssignment) Reset() {
 	*x = PartitionAssignment{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2119,7 @@ func (x *PartitionAssignment) String() string {
 func (*PartitionAssignment) ProtoMessage() {}
 
 func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2132,7 @@ func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionAssignment.ProtoReflect.Descriptor instead.
 func (*PartitionAssignment) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PartitionAssignment) GetTopic() string {
@@ -2148,7 +2212,7 @@ type RetentionHold struct {
 
 func (x *RetentionHold) Reset() {
 	*x = RetentionHold{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +2224,7 @@ func (x *RetentionHold) String() string {
 func (*RetentionHold) ProtoMessage() {}
 
 func (x *RetentionHold) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +2237,7 @@ func (x *RetentionHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionHold.ProtoReflect.Descriptor instead.
 func (*RetentionHold) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RetentionHold) GetGroup() string {
@@ -2201,7 +2265,7 @@ type ClusterHeartbeat struct {
 
 func (x *ClusterHeartbeat) Reset() {
 	*x = ClusterHeartbeat{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2277,7 @@ func (x *ClusterHeartbeat) String() string {
 func (*ClusterHeartbeat) ProtoMessage() {}
 
 func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2290,7 @@ func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeartbeat.ProtoReflect.Descriptor instead.
 func (*ClusterHeartbeat) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClusterHeartbeat) GetCatalogVersion() uint64 {
@@ -2247,7 +2311,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2323,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2336,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -2291,7 +2355,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2367,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2380,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
 }
 
 // Deletes a quota.
@@ -2330,7 +2394,7 @@ type DeleteQuotaRequest struct {
 
 func (x *DeleteQuotaRequest) Reset() {
 	*x = DeleteQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2406,7 @@ func (x *DeleteQuotaRequest) String() string {
 func (*DeleteQuotaRequest) ProtoMessage() {}
 
 func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2419,7 @@ func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteQuotaRequest) GetKey() *QuotaKey {
@@ -2374,7 +2438,7 @@ type DeleteQuotaResponse struct {
 
 func (x *DeleteQuotaResponse) Reset() {
 	*x = DeleteQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2450,7 @@ func (x *DeleteQuotaResponse) String() string {
 func (*DeleteQuotaResponse) ProtoMessage() {}
 
 func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2463,7 @@ func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
 }
 
 // Asks for the quotas.
@@ -2411,7 +2475,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2487,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2500,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{34}
 }
 
 // The quotas.
@@ -2450,7 +2514,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2526,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2539,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{34}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*QuotaInfo {
@@ -2512,7 +2576,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\x04tier\x18\r \x01(\v2\x14.kelda.v1.TierStatusR\x04tierB\r\n" +
 	"\v_cluster_idB\x14\n" +
 	"\x12_catalog_leader_idB\x11\n" +
-	"\x0f_cluster_digest\"\xd8\x01\n" +
+	"\x0f_cluster_digest\"\x86\x02\n" +
 	"\n" +
 	"TierStatus\x12)\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x13.kelda.v1.TierStateR\x05state\x12\x1a\n" +
@@ -2520,7 +2584,13 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\"\n" +
 	"\rcheck_time_ms\x18\x04 \x01(\x03R\vcheckTimeMs\x12\"\n" +
 	"\rupload_lag_ms\x18\x05 \x01(\x03R\vuploadLagMs\x12!\n" +
-	"\fupload_error\x18\x06 \x01(\tR\vuploadError\"\xc5\x01\n" +
+	"\fupload_error\x18\x06 \x01(\tR\vuploadError\x12,\n" +
+	"\x06damage\x18\a \x01(\v2\x14.kelda.v1.TierDamageR\x06damage\"N\n" +
+	"\n" +
+	"TierDamage\x12!\n" +
+	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xc5\x01\n" +
 	"\rStorageStatus\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x01 \x01(\x03R\tusedBytes\x12\"\n" +
@@ -2722,108 +2792,110 @@ func file_kelda_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(TierState)(0),                     // 0: kelda.v1.TierState
 	(AssignmentReason)(0),              // 1: kelda.v1.AssignmentReason
 	(*GetStatusRequest)(nil),           // 2: kelda.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 3: kelda.v1.GetStatusResponse
 	(*TierStatus)(nil),                 // 4: kelda.v1.TierStatus
-	(*StorageStatus)(nil),              // 5: kelda.v1.StorageStatus
-	(*ListNodesRequest)(nil),           // 6: kelda.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),          // 7: kelda.v1.ListNodesResponse
-	(*Node)(nil),                       // 8: kelda.v1.Node
-	(*GetAssignmentPlanRequest)(nil),   // 9: kelda.v1.GetAssignmentPlanRequest
-	(*GetAssignmentPlanResponse)(nil),  // 10: kelda.v1.GetAssignmentPlanResponse
-	(*AssignmentMove)(nil),             // 11: kelda.v1.AssignmentMove
-	(*RebalanceRequest)(nil),           // 12: kelda.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),          // 13: kelda.v1.RebalanceResponse
-	(*DrainNodeRequest)(nil),           // 14: kelda.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),          // 15: kelda.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),          // 16: kelda.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 17: kelda.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 18: kelda.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 19: kelda.v1.TransferLeadershipResponse
-	(*ListLostPartitionsRequest)(nil),  // 20: kelda.v1.ListLostPartitionsRequest
-	(*ListLostPartitionsResponse)(nil), // 21: kelda.v1.ListLostPartitionsResponse
-	(*LostPartition)(nil),              // 22: kelda.v1.LostPartition
-	(*RecoverPartitionRequest)(nil),    // 23: kelda.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil),   // 24: kelda.v1.RecoverPartitionResponse
-	(*WatchClusterRequest)(nil),        // 25: kelda.v1.WatchClusterRequest
-	(*WatchClusterResponse)(nil),       // 26: kelda.v1.WatchClusterResponse
-	(*ClusterUpdate)(nil),              // 27: kelda.v1.ClusterUpdate
-	(*PartitionAssignment)(nil),        // 28: kelda.v1.PartitionAssignment
-	(*RetentionHold)(nil),              // 29: kelda.v1.RetentionHold
-	(*ClusterHeartbeat)(nil),           // 30: kelda.v1.ClusterHeartbeat
-	(*SetQuotaRequest)(nil),            // 31: kelda.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),           // 32: kelda.v1.SetQuotaResponse
-	(*DeleteQuotaRequest)(nil),         // 33: kelda.v1.DeleteQuotaRequest
-	(*DeleteQuotaResponse)(nil),        // 34: kelda.v1.DeleteQuotaResponse
-	(*ListQuotasRequest)(nil),          // 35: kelda.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),         // 36: kelda.v1.ListQuotasResponse
-	(*Limits)(nil),                     // 37: kelda.v1.Limits
-	(*timestamppb.Timestamp)(nil),      // 38: google.protobuf.Timestamp
-	(*Topic)(nil),                      // 39: kelda.v1.Topic
-	(*Replica)(nil),                    // 40: kelda.v1.Replica
-	(*Quota)(nil),                      // 41: kelda.v1.Quota
-	(*QuotaKey)(nil),                   // 42: kelda.v1.QuotaKey
-	(*QuotaInfo)(nil),                  // 43: kelda.v1.QuotaInfo
+	(*TierDamage)(nil),                 // 5: kelda.v1.TierDamage
+	(*StorageStatus)(nil),              // 6: kelda.v1.StorageStatus
+	(*ListNodesRequest)(nil),           // 7: kelda.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 8: kelda.v1.ListNodesResponse
+	(*Node)(nil),                       // 9: kelda.v1.Node
+	(*GetAssignmentPlanRequest)(nil),   // 10: kelda.v1.GetAssignmentPlanRequest
+	(*GetAssignmentPlanResponse)(nil),  // 11: kelda.v1.GetAssignmentPlanResponse
+	(*AssignmentMove)(nil),             // 12: kelda.v1.AssignmentMove
+	(*RebalanceRequest)(nil),           // 13: kelda.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),          // 14: kelda.v1.RebalanceResponse
+	(*DrainNodeRequest)(nil),           // 15: kelda.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),          // 16: kelda.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),          // 17: kelda.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 18: kelda.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 19: kelda.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 20: kelda.v1.TransferLeadershipResponse
+	(*ListLostPartitionsRequest)(nil),  // 21: kelda.v1.ListLostPartitionsRequest
+	(*ListLostPartitionsResponse)(nil), // 22: kelda.v1.ListLostPartitionsResponse
+	(*LostPartition)(nil),              // 23: kelda.v1.LostPartition
+	(*RecoverPartitionRequest)(nil),    // 24: kelda.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil),   // 25: kelda.v1.RecoverPartitionResponse
+	(*WatchClusterRequest)(nil),        // 26: kelda.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),       // 27: kelda.v1.WatchClusterResponse
+	(*ClusterUpdate)(nil),              // 28: kelda.v1.ClusterUpdate
+	(*PartitionAssignment)(nil),        // 29: kelda.v1.PartitionAssignment
+	(*RetentionHold)(nil),              // 30: kelda.v1.RetentionHold
+	(*ClusterHeartbeat)(nil),           // 31: kelda.v1.ClusterHeartbeat
+	(*SetQuotaRequest)(nil),            // 32: kelda.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 33: kelda.v1.SetQuotaResponse
+	(*DeleteQuotaRequest)(nil),         // 34: kelda.v1.DeleteQuotaRequest
+	(*DeleteQuotaResponse)(nil),        // 35: kelda.v1.DeleteQuotaResponse
+	(*ListQuotasRequest)(nil),          // 36: kelda.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),         // 37: kelda.v1.ListQuotasResponse
+	(*Limits)(nil),                     // 38: kelda.v1.Limits
+	(*timestamppb.Timestamp)(nil),      // 39: google.protobuf.Timestamp
+	(*Topic)(nil),                      // 40: kelda.v1.Topic
+	(*Replica)(nil),                    // 41: kelda.v1.Replica
+	(*Quota)(nil),                      // 42: kelda.v1.Quota
+	(*QuotaKey)(nil),                   // 43: kelda.v1.QuotaKey
+	(*QuotaInfo)(nil),                  // 44: kelda.v1.QuotaInfo
 }
 var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
-	8,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
-	5,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
-	37, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
-	38, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	9,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
+	6,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
+	38, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
+	39, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
 	4,  // 4: kelda.v1.GetStatusResponse.tier:type_name -> kelda.v1.TierStatus
 	0,  // 5: kelda.v1.TierStatus.state:type_name -> kelda.v1.TierState
-	8,  // 6: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
-	11, // 7: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
-	1,  // 8: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
-	11, // 9: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
-	8,  // 10: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
-	22, // 11: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
-	27, // 12: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
-	27, // 13: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
-	30, // 14: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
-	8,  // 15: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
-	39, // 16: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
-	28, // 17: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
-	40, // 18: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
-	29, // 19: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
-	41, // 20: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
-	42, // 21: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
-	43, // 22: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
-	2,  // 23: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
-	6,  // 24: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
-	9,  // 25: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
-	12, // 26: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
-	14, // 27: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
-	16, // 28: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
-	18, // 29: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
-	20, // 30: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
-	23, // 31: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
-	25, // 32: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
-	31, // 33: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
-	33, // 34: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
-	35, // 35: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
-	3,  // 36: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
-	7,  // 37: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
-	10, // 38: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
-	13, // 39: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
-	15, // 40: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
-	17, // 41: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
-	19, // 42: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
-	21, // 43: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
-	24, // 44: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
-	26, // 45: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
-	32, // 46: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
-	34, // 47: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
-	36, // 48: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
-	36, // [36:49] is the sub-list for method output_type
-	23, // [23:36] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	5,  // 6: kelda.v1.TierStatus.damage:type_name -> kelda.v1.TierDamage
+	9,  // 7: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
+	12, // 8: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
+	1,  // 9: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
+	12, // 10: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
+	9,  // 11: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
+	23, // 12: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
+	28, // 13: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
+	28, // 14: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
+	31, // 15: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
+	9,  // 16: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
+	40, // 17: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
+	29, // 18: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
+	41, // 19: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
+	30, // 20: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
+	42, // 21: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
+	43, // 22: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
+	44, // 23: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
+	2,  // 24: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
+	7,  // 25: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
+	10, // 26: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
+	13, // 27: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
+	15, // 28: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
+	17, // 29: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
+	19, // 30: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
+	21, // 31: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
+	24, // 32: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
+	26, // 33: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
+	32, // 34: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
+	34, // 35: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
+	36, // 36: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
+	3,  // 37: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
+	8,  // 38: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
+	11, // 39: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
+	14, // 40: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
+	16, // 41: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
+	18, // 42: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
+	20, // 43: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
+	22, // 44: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
+	25, // 45: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
+	27, // 46: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
+	33, // 47: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
+	35, // 48: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
+	37, // 49: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
+	37, // [37:50] is the sub-list for method output_type
+	24, // [24:37] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_cluster_service_proto_init() }
@@ -2835,26 +2907,26 @@ func file_kelda_v1_cluster_service_proto_init() {
 	file_kelda_v1_quota_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_cluster_service_proto_msgTypes[1].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[6].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[16].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[18].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[20].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[10].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[19].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[21].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[24].OneofWrappers = []any{
+	file_kelda_v1_cluster_service_proto_msgTypes[22].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[25].OneofWrappers = []any{
 		(*WatchClusterResponse_State)(nil),
 		(*WatchClusterResponse_Change)(nil),
 		(*WatchClusterResponse_Heartbeat)(nil),
 	}
-	file_kelda_v1_cluster_service_proto_msgTypes[26].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_cluster_service_proto_rawDesc), len(file_kelda_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -79,7 +79,7 @@ const (
 	// The topic was deleted and another one of its name was created: offsets and sequences mean nothing there.
 	ErrorReason_ERROR_REASON_TOPIC_REPLACED ErrorReason = 19
 	// The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
-	// partitions; or its coordinator has no room.
+	// partitions; or its coordinator has no room. For a deletion: too many deleted topics still have objects in the tier.
 	ErrorReason_ERROR_REASON_LIMIT_REACHED ErrorReason = 20
 	// The replication factor is larger than the number of nodes.
 	ErrorReason_ERROR_REASON_NOT_ENOUGH_NODES ErrorReason = 21

@@ -1207,9 +1207,11 @@ type GroupThrottle struct {
 	// With THROTTLE_REASON_DAMAGED: the records.
 	Damage *GroupGap `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
 	// Set if the records wait until somebody acts. A worker that is to end once it has read everything should end with the message.
-	Stall         StallReason `protobuf:"varint,4,opt,name=stall,proto3,enum=kelda.v1.StallReason" json:"stall,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stall StallReason `protobuf:"varint,4,opt,name=stall,proto3,enum=kelda.v1.StallReason" json:"stall,omitempty"`
+	// With THROTTLE_REASON_UNAVAILABLE: the topic, if the cause is that tiered storage cannot be read.
+	TierOutageTopic *string `protobuf:"bytes,5,opt,name=tier_outage_topic,json=tierOutageTopic,proto3,oneof" json:"tier_outage_topic,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GroupThrottle) Reset() {
@@ -1268,6 +1270,13 @@ func (x *GroupThrottle) GetStall() StallReason {
 		return x.Stall
 	}
 	return StallReason_STALL_REASON_UNSPECIFIED
+}
+
+func (x *GroupThrottle) GetTierOutageTopic() string {
+	if x != nil && x.TierOutageTopic != nil {
+		return *x.TierOutageTopic
+	}
+	return ""
 }
 
 // A member has asked for another value than the declared one, which holds; see ConsumerGroup.declared.
@@ -1479,12 +1488,14 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x18\n" +
-	"\adamaged\x18\x05 \x01(\bR\adamaged\"\xb4\x01\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\"\xfb\x01\n" +
 	"\rGroupThrottle\x120\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x18.kelda.v1.ThrottleReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
 	"\x06damage\x18\x03 \x01(\v2\x12.kelda.v1.GroupGapR\x06damage\x12+\n" +
-	"\x05stall\x18\x04 \x01(\x0e2\x15.kelda.v1.StallReasonR\x05stall\"e\n" +
+	"\x05stall\x18\x04 \x01(\x0e2\x15.kelda.v1.StallReasonR\x05stall\x12/\n" +
+	"\x11tier_outage_topic\x18\x05 \x01(\tH\x00R\x0ftierOutageTopic\x88\x01\x01B\x14\n" +
+	"\x12_tier_outage_topic\"e\n" +
 	"\x0fSettingOverride\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x1c\n" +
 	"\trequested\x18\x02 \x01(\tR\trequested\x12\x1a\n" +
@@ -1596,6 +1607,7 @@ func file_kelda_v1_group_proto_init() {
 	file_kelda_v1_group_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_group_proto_msgTypes[7].OneofWrappers = []any{}
 	file_kelda_v1_group_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kelda_v1_group_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -445,8 +445,8 @@ type TopicConfig struct {
 	// Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
 	// retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
 	//
-	// It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
-	// that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+	// It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records: a topic that
+	// has ever had it cannot get those, nor the reverse. An older node ignores it, so the client MUST check that the response has it.
 	Tiered *bool `protobuf:"varint,12,opt,name=tiered,proto3,oneof" json:"tiered,omitempty"`
 	// With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or
 	// the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).

@@ -266,6 +266,8 @@ type GetStatusResponse = stubs.GetStatusResponse
 
 type TierStatus = stubs.TierStatus
 
+type TierDamage = stubs.TierDamage
+
 type StorageStatus = stubs.StorageStatus
 
 type ListNodesRequest = stubs.ListNodesRequest

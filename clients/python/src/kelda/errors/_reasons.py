@@ -403,7 +403,8 @@ class LimitReachedError(KeldaError):
     """LIMIT_REACHED.
 
     The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has
-    as many members or partitions; or its coordinator has no room.
+    as many members or partitions; or its coordinator has no room. For a deletion: too many deleted
+    topics still have objects in the tier.
 
     Advice: delete some first.
 

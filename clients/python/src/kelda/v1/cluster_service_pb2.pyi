@@ -235,6 +235,7 @@ class TierStatus(_message.Message):
     CHECK_TIME_MS_FIELD_NUMBER: _builtins.int
     UPLOAD_LAG_MS_FIELD_NUMBER: _builtins.int
     UPLOAD_ERROR_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
     state: Global___TierState.ValueType
     """Result of the last check."""
     location: _builtins.str
@@ -247,6 +248,10 @@ class TierStatus(_message.Message):
     """The longest PartitionTier.upload_lag_ms of the partitions that it leads."""
     upload_error: _builtins.str
     """Why a replica of this node cannot upload its records, or free their space. Empty: none has failed."""
+    @_builtins.property
+    def damage(self) -> Global___TierDamage:
+        """Set for up to an hour after a read has met a missing or damaged object. It does not affect `state`."""
+
     def __init__(
         self,
         *,
@@ -256,14 +261,41 @@ class TierStatus(_message.Message):
         check_time_ms: _builtins.int = ...,
         upload_lag_ms: _builtins.int = ...,
         upload_error: _builtins.str = ...,
+        damage: Global___TierDamage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_time_ms", b"check_time_ms", "location", b"location", "problem", b"problem", "state", b"state", "upload_error", b"upload_error", "upload_lag_ms", b"upload_lag_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_time_ms", b"check_time_ms", "damage", b"damage", "location", b"location", "problem", b"problem", "state", b"state", "upload_error", b"upload_error", "upload_lag_ms", b"upload_lag_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TierStatus: _TypeAlias = TierStatus  # noqa: Y015
+
+@_typing.final
+class TierDamage(_message.Message):
+    """Records whose object is missing or damaged. Only the node's log names their topic, which the caller may have no right to see."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    start_offset: _builtins.int
+    """First offset."""
+    end_offset: _builtins.int
+    """Offset after the last."""
+    def __init__(
+        self,
+        *,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TierDamage: _TypeAlias = TierDamage  # noqa: Y015
 
 @_typing.final
 class StorageStatus(_message.Message):

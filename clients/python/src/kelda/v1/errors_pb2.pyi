@@ -74,7 +74,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The topic was deleted and another one of its name was created: offsets and sequences mean nothing there."""
     ERROR_REASON_LIMIT_REACHED: _ErrorReason.ValueType  # 20
     """The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
-    partitions; or its coordinator has no room.
+    partitions; or its coordinator has no room. For a deletion: too many deleted topics still have objects in the tier.
     """
     ERROR_REASON_NOT_ENOUGH_NODES: _ErrorReason.ValueType  # 21
     """The replication factor is larger than the number of nodes."""
@@ -317,7 +317,7 @@ ERROR_REASON_TOPIC_REPLACED: ErrorReason.ValueType  # 19
 """The topic was deleted and another one of its name was created: offsets and sequences mean nothing there."""
 ERROR_REASON_LIMIT_REACHED: ErrorReason.ValueType  # 20
 """The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
-partitions; or its coordinator has no room.
+partitions; or its coordinator has no room. For a deletion: too many deleted topics still have objects in the tier.
 """
 ERROR_REASON_NOT_ENOUGH_NODES: ErrorReason.ValueType  # 21
 """The replication factor is larger than the number of nodes."""

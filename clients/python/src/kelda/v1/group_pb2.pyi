@@ -699,12 +699,15 @@ class GroupThrottle(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     DAMAGE_FIELD_NUMBER: _builtins.int
     STALL_FIELD_NUMBER: _builtins.int
+    TIER_OUTAGE_TOPIC_FIELD_NUMBER: _builtins.int
     reason: Global___ThrottleReason.ValueType
     """Why."""
     message: _builtins.str
     """The same for people, with the first partition that it concerns, and what to do."""
     stall: Global___StallReason.ValueType
     """Set if the records wait until somebody acts. A worker that is to end once it has read everything should end with the message."""
+    tier_outage_topic: _builtins.str
+    """With THROTTLE_REASON_UNAVAILABLE: the topic, if the cause is that tiered storage cannot be read."""
     @_builtins.property
     def damage(self) -> Global___GroupGap:
         """With THROTTLE_REASON_DAMAGED: the records."""
@@ -716,12 +719,15 @@ class GroupThrottle(_message.Message):
         message: _builtins.str = ...,
         damage: Global___GroupGap | None = ...,
         stall: Global___StallReason.ValueType = ...,
+        tier_outage_topic: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_tier_outage_topic", b"_tier_outage_topic", "damage", b"damage", "tier_outage_topic", b"tier_outage_topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage", "message", b"message", "reason", b"reason", "stall", b"stall"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tier_outage_topic", b"_tier_outage_topic", "damage", b"damage", "message", b"message", "reason", b"reason", "stall", b"stall", "tier_outage_topic", b"tier_outage_topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__tier_outage_topic: _TypeAlias = _typing.Literal["tier_outage_topic"]  # noqa: Y015
+    _WhichOneofArgType__tier_outage_topic: _TypeAlias = _typing.Literal["_tier_outage_topic", b"_tier_outage_topic"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tier_outage_topic) -> _WhichOneofReturnType__tier_outage_topic | None: ...
 
 Global___GroupThrottle: _TypeAlias = GroupThrottle  # noqa: Y015
 

@@ -289,8 +289,8 @@ class TopicConfig(_message.Message):
     """Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
     retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
 
-    It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
-    that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+    It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records: a topic that
+    has ever had it cannot get those, nor the reverse. An older node ignores it, so the client MUST check that the response has it.
     """
     local_retention_ms: _builtins.int
     """With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or

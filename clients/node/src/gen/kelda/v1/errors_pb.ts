@@ -217,7 +217,7 @@ export enum ErrorReason {
 
   /**
    * The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
-   * partitions; or its coordinator has no room.
+   * partitions; or its coordinator has no room. For a deletion: too many deleted topics still have objects in the tier.
    *
    * @generated from enum value: ERROR_REASON_LIMIT_REACHED = 20;
    */

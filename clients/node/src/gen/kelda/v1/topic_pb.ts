@@ -247,8 +247,8 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
    * Upload records to the store that the nodes have as --tier, and keep only the newest on their disks. Readers change nothing.
    * retention_ms and retention_bytes still apply, and count both tiers. Turning it off only stops uploads. Default false.
    *
-   * It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records, and a topic
-   * that has ever had it cannot get those. An older node ignores it, so the client MUST check that the response has it.
+   * It fails with TIER_DISABLED while a node has no --tier. It excludes `compact`, key_index and compacted records: a topic that
+   * has ever had it cannot get those, nor the reverse. An older node ignores it, so the client MUST check that the response has it.
    *
    * @generated from field: optional bool tiered = 12;
    */
