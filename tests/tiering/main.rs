@@ -11,6 +11,7 @@ mod legacy;
 mod model;
 mod objects;
 mod page;
+mod rates;
 mod reads;
 mod recovery;
 mod settings;

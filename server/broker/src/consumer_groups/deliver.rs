@@ -215,7 +215,7 @@ impl ConsumerGroupCaller {
         };
         let id = PartitionId::new(first.topic_id, first.partition);
         let at = first.offsets.first().copied().unwrap_or_default();
-        let loading = self.reader.load(&first.topic, id, at);
+        let loading = self.reader.load(&first.topic, id, at, Duration::ZERO);
         if timeout_at(deadline.min(Instant::now() + wait), loading)
             .await
             .is_err()

@@ -371,8 +371,11 @@ impl Producer {
         }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
-        let here = targets.iter().filter_map(|(target, _)| target.here());
-        self.capacity.check_free_space(here, bytes.into())?;
+        let mut here = targets.iter().filter_map(|(target, _)| target.here());
+        self.capacity.check_free_space(here.clone(), bytes.into())?;
+        if let Some(log) = here.next() {
+            log.tier.note_produce();
+        }
         Ok(permit)
     }
 

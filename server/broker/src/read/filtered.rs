@@ -15,8 +15,8 @@ use kelda_types::{Amount, Offset};
 use tokio::time::timeout;
 
 use super::{
-    PartitionReader, Reader, Source, records::MESSAGE_OVERHEAD_MAX, remote::offset,
-    scan::sent_bytes,
+    PartitionReader, Reader, Source, loading::THROTTLE_MAX, records::MESSAGE_OVERHEAD_MAX,
+    remote::offset, scan::sent_bytes,
 };
 use crate::{Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may};
 
@@ -195,7 +195,8 @@ impl PartitionReader {
                         break (Matches::none_before(next), permit);
                     }
                     drop(permit);
-                    let _ = timeout(SEARCH_TIME_MIN, self.load(next)).await;
+                    let left = THROTTLE_MAX.saturating_sub(started.elapsed());
+                    let _ = timeout(SEARCH_TIME_MIN, self.load_within(next, left)).await;
                     continue;
                 }
                 Err(error) if call.skip_damaged => {

@@ -1,5 +1,7 @@
 //! Finds records by their timestamps, for a caller who may describe a topic but need not be allowed to read it.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use kelda_proto::batch::timestamp_of;
 use kelda_types::PartitionNumber;
@@ -91,7 +93,9 @@ impl OffsetFinder {
                         timestamp_ms: timestamp_of(it.encoded).unwrap_or(it.append_time_ms),
                     }));
                 }
-                Err(error) if error.is_loading() => self.reader.load(offset(from)).await,
+                Err(error) if error.is_loading() => {
+                    self.reader.load_within(offset(from), Duration::ZERO).await
+                }
                 // Retention has overtaken the search. The caller has named no offset, and may simply ask again.
                 Err(Error::OffsetOutOfRange { .. }) => return Err(Error::NotReady),
                 Err(error) => {

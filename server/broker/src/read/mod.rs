@@ -308,7 +308,7 @@ impl Reader {
             let (batches, gap) = match trace.span("read").around(reading).await {
                 Err(error) if error.is_loading() => {
                     drop(permit);
-                    reader.load(from).await;
+                    reader.load_within(from, loading::THROTTLE_MAX).await;
                     continue;
                 }
                 Err(error) if call.skip_damaged => {

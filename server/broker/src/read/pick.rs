@@ -1,5 +1,7 @@
 //! Reads the records at given offsets, for queues.
 
+use std::time::Duration;
+
 use kelda_machine::consumer_group::PartitionId;
 
 use super::{Reader, records::PageRecord, remote::offset};
@@ -23,7 +25,9 @@ impl Reader {
             let picking = self.pick_each(topic, id, rest, |record| picked.push(take(record)));
             let outcome = picking.await;
             match (outcome, offsets.get(picked.len())) {
-                (Err(error), Some(at)) if error.is_loading() => self.load(topic, id, *at).await,
+                (Err(error), Some(at)) if error.is_loading() => {
+                    self.load(topic, id, *at, Duration::ZERO).await
+                }
                 (outcome, _) => return outcome.map(|()| picked),
             }
         }

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::Reader;
 use crate::{
     Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, log::Log, partition::Partition,
-    route::LeaderCall,
+    route::LeaderCall, tier::cold::Purpose,
 };
 
 /// How long one request waits for records; the next one follows.
@@ -272,7 +272,12 @@ impl Reader {
             Some(Question::SizeOffset(from)) => {
                 response.size_bytes = reader.bytes_from(offset(*from)).boxed().await?;
             }
-            Some(Question::LoadOffset(at)) => log.load_cold(offset(*at)).boxed().await?,
+            Some(Question::LoadOffset(at)) => {
+                log.load_cold(offset(*at), Purpose::Read).boxed().await?;
+            }
+            Some(Question::UrgentLoadOffset(at)) => {
+                log.load_cold(offset(*at), Purpose::Urgent).boxed().await?;
+            }
             Some(Question::Scan(scan)) => {
                 let id = PartitionId::new(request.topic_id, request.partition);
                 response.scanned = Some(self.scan_here(&reader, id, scan).boxed().await?);

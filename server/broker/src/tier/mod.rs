@@ -1,13 +1,14 @@
 //! Tiered storage: the older records of a topic are objects in a store that all nodes share (ADR 0062).
 //!
 //! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
-//! `cold/` reads them. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
+//! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
 
 pub(crate) mod cold;
 pub(crate) mod deleted;
 pub(crate) mod hand_over;
 mod metered;
 pub(crate) mod probe;
+mod rate;
 pub(crate) mod sweep;
 pub(crate) mod upload;
 
@@ -23,6 +24,7 @@ use kelda_proto::internal::v1::catalog_command::Command;
 use kelda_tier::{Store, StoreError, names};
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 use metered::Metered;
+use rate::Traffic;
 use tokio::{
     runtime::Handle,
     sync::watch,
@@ -61,6 +63,10 @@ pub struct TierConfig {
     pub delete_delay: Duration,
     /// Memory for reads from the store.
     pub read_bytes: usize,
+    /// Rate of those reads while producers write, beyond the growth of tiered partitions; 0: no limit.
+    pub read_bytes_per_second: u64,
+    /// The same for uploads.
+    pub upload_bytes_per_second: u64,
     /// Descriptions of segments in a page.
     pub page_segments: usize,
 }
@@ -137,6 +143,7 @@ pub(crate) struct Tier {
     catalog: CatalogGroup,
     node: NodeId,
     cold: cold::Cold,
+    traffic: Arc<Traffic>,
     /// A number of the data directory that a copy does not have.
     origin: u64,
     probed: watch::Sender<Probed>,
@@ -173,6 +180,7 @@ impl Tier {
             catalog,
             node,
             cold: cold::Cold::default(),
+            traffic: Traffic::new(Instant::now()),
             origin: 0,
             probed: watch::Sender::default(),
             requests: watch::Sender::default(),
@@ -182,6 +190,13 @@ impl Tier {
 
     pub(crate) fn config(&self) -> Option<&TierConfig> {
         self.config.as_ref()
+    }
+
+    /// Makes uploads and cold reads leave room for a producer of any topic, and for its readers.
+    pub(crate) fn note_produce(&self) {
+        if self.config.is_some() {
+            self.traffic.note_produce(Instant::now());
+        }
     }
 
     /// Whether this node has seen the cluster's marker in its store. An outage does not change that.

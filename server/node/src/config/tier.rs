@@ -20,6 +20,11 @@ const HEADING: &str = "Tiered storage";
 /// An upload holds its whole segment in memory.
 const SEGMENT_BYTES: RangeInclusive<usize> = 1024..=(256 << 20);
 const READ_BYTES_MIN: usize = 1 << 20;
+/// The default rates for each worker. Each takes less than a tenth of a core.
+const READ_RATE: u64 = 32 << 20;
+const UPLOAD_RATE: u64 = 8 << 20;
+/// A lower rate is probably a number without its unit.
+const RATE_MIN: u64 = 1024;
 const DELETE_DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 const PAGE_SEGMENTS: RangeInclusive<usize> = 2..=256;
 /// A hung mount delays each check of the settings by so long.
@@ -42,6 +47,12 @@ pub struct TierSettings {
     /// Memory for records that are read from the store; when it is full, those reads wait
     #[arg(id = "tier_read_bytes", long = "tier-read-bytes", value_name = "SIZE", value_parser = size::size_in_memory, default_value = "256MiB", help_heading = HEADING)]
     pub read_bytes: usize,
+    /// Rate of those reads while producers write, plus the rate at which tiered topics grow; default: 32MiB for each worker; 0: no limit
+    #[arg(id = "tier_read_bytes_per_second", long = "tier-read-bytes-per-second", value_name = "SIZE", value_parser = size::size, help_heading = HEADING)]
+    pub read_bytes_per_second: Option<u64>,
+    /// Rate of uploads while producers write, plus the rate at which tiered topics grow; default: 8MiB for each worker; 0: no limit
+    #[arg(id = "tier_upload_bytes_per_second", long = "tier-upload-bytes-per-second", value_name = "SIZE", value_parser = size::size, help_heading = HEADING)]
+    pub upload_bytes_per_second: Option<u64>,
     /// Number of segments that a page describes; only tests change it
     #[arg(
         id = "tier_page_segments",
@@ -102,7 +113,8 @@ impl TierSettings {
         Ok(())
     }
 
-    pub(crate) fn broker(&self, runtime: &Handle) -> Option<TierConfig> {
+    pub(crate) fn broker(&self, runtime: &Handle, workers: usize) -> Option<TierConfig> {
+        let workers = workers as u64;
         self.store.as_ref().map(|opened| TierConfig {
             store: Arc::clone(&opened.store),
             location: opened.location.clone(),
@@ -110,6 +122,10 @@ impl TierSettings {
             segment_bytes: self.segment_bytes,
             delete_delay: self.delete_delay,
             read_bytes: self.read_bytes,
+            read_bytes_per_second: self.read_bytes_per_second.unwrap_or(READ_RATE * workers),
+            upload_bytes_per_second: self
+                .upload_bytes_per_second
+                .unwrap_or(UPLOAD_RATE * workers),
             page_segments: self.page_segments,
         })
     }
@@ -130,6 +146,18 @@ impl Config {
             tier.read_bytes >= READ_BYTES_MIN,
             "--tier-read-bytes must be at least 1 MiB",
         );
+        for (flag, rate) in [
+            ("--tier-read-bytes-per-second", tier.read_bytes_per_second),
+            (
+                "--tier-upload-bytes-per-second",
+                tier.upload_bytes_per_second,
+            ),
+        ] {
+            require(
+                rate.is_none_or(|it| it == 0 || it >= RATE_MIN),
+                &format!("{flag} must be 0 or at least 1 KiB"),
+            );
+        }
         require(
             PAGE_SEGMENTS.contains(&tier.page_segments),
             "--tier-page-segments must be 2 to 256",

@@ -392,7 +392,11 @@ impl Start {
             },
             config: broker::Config {
                 kafka_address: self.kafka.as_ref().map(|it| it.advertised.clone()),
-                tier: tier.and_then(|it| self.config.tier.broker(it.handle())),
+                tier: tier.and_then(|it| {
+                    self.config
+                        .tier
+                        .broker(it.handle(), self.config.worker_count())
+                }),
                 ..self.config.broker()
             },
             authenticator: self.security.authenticator.clone(),

@@ -1,5 +1,7 @@
 //! Lets one queue give up the records of a deletion. `machine/consumer_group/retention.rs` has the rules.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use kelda_machine::consumer_group::{Act, Eviction, Judged, PartitionId};
 use kelda_proto::internal::v1::{Deletion, Hold};
@@ -56,7 +58,10 @@ async fn give_up(running: &Running, deletion: &mut Deletion) -> Option<i64> {
                 }),
                 Err(error) if error.is_loading() => {
                     let id = PartitionId::from(&*deletion);
-                    running.reader.load(&deletion.topic, id, from).await;
+                    running
+                        .reader
+                        .load(&deletion.topic, id, from, Duration::ZERO)
+                        .await;
                 }
                 Err(_) => return None,
             },

@@ -186,7 +186,7 @@ impl<'a> Feed<'a> {
             Outcome::Done => _ = self.reading.remove(&id),
             Outcome::Failed => self.retries.push(read_again(running, id).boxed()),
             Outcome::Cold(topic, from) => self.retries.push(Box::pin(async move {
-                running.reader.load(&topic, id, from).await;
+                running.reader.load(&topic, id, from, Duration::MAX).await;
                 (id, Outcome::Done)
             })),
         }

@@ -24,6 +24,7 @@ use self::{
     cache::{Cache, Key, Miss, WAIT, Want},
     fetch::{Fetch, Run},
 };
+use super::rate::RateLimit;
 use crate::{Error, ReadBatch, log::Log, timing::POLL_INTERVAL};
 
 /// With its index, a segment of 16 MiB takes five requests.
@@ -56,7 +57,16 @@ struct Caches {
 struct Lookup<'a> {
     log: &'a Log,
     caches: &'a Caches,
-    is_ahead: bool,
+    purpose: Purpose,
+}
+
+/// Why a value is needed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Read,
+    ReadAhead,
+    /// The caller has a deadline, and cannot wait for the rate limit.
+    Urgent,
 }
 
 impl Error {
@@ -87,11 +97,11 @@ impl Log {
         if !self.may_lead() {
             return Err(not_leader());
         }
-        let read = self.run_at(from).and_then(|(key, run)| {
+        let read = self.run_at(from, Purpose::Read).and_then(|(key, run)| {
             let batches = run.read(from, to, bytes_max)?;
             let next = batches.last().map_or(from, ReadBatch::end_offset);
             if !self.raft_group.view().is_cold(next) {
-                Lookup::new(self)?.caches.runs.reach_end(key);
+                Lookup::new(self, Purpose::Read)?.caches.runs.reach_end(key);
             }
             Ok(batches)
         });
@@ -105,11 +115,11 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::is_loading`] after a second, so that a call of another node stays short.
-    pub(crate) async fn load_cold(&self, at: Offset) -> Result<(), Error> {
+    pub(crate) async fn load_cold(&self, at: Offset, purpose: Purpose) -> Result<(), Error> {
         if !self.raft_group.view().is_cold(at) {
             return Ok(());
         }
-        match timeout(WAIT, when_loaded(|| self.run_at(at))).await {
+        match timeout(WAIT, when_loaded(|| self.run_at(at, purpose))).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::Overloaded { limit: LOADING }),
         }
@@ -126,7 +136,7 @@ impl Log {
         if !is_page(object) {
             return Ok(Arc::from([*object]));
         }
-        match when_loaded(|| Lookup::new(self)?.page(object)).await {
+        match when_loaded(|| Lookup::new(self, Purpose::Urgent)?.page(object)).await {
             Ok(segments) => Ok(segments),
             Err(miss) => {
                 let from = Offset(object.start_offset).max(self.bounds().log_start);
@@ -135,13 +145,13 @@ impl Log {
         }
     }
 
-    fn run_at(&self, at: Offset) -> Result<(Key, Arc<Run>), Miss> {
-        let lookup = Lookup::new(self)?;
+    fn run_at(&self, at: Offset, purpose: Purpose) -> Result<(Key, Arc<Run>), Miss> {
+        let lookup = Lookup::new(self, purpose)?;
         let (mut key, run) = lookup.run(&lookup.segment(at)?, at);
         let run = run.map(|run| (key, run));
         let found = run.is_ok().then_some(key);
         let ahead = Lookup {
-            is_ahead: true,
+            purpose: Purpose::ReadAhead,
             ..lookup
         };
         for _ in 0..lookup.caches.runs.pass(key.partition, at.0, found) {
@@ -195,22 +205,23 @@ impl Log {
 }
 
 impl<'a> Lookup<'a> {
-    fn new(log: &'a Log) -> Result<Self, Miss> {
+    fn new(log: &'a Log, purpose: Purpose) -> Result<Self, Miss> {
         let config = log.tier.config().ok_or(Miss::Outage)?;
+        let rate = || RateLimit::new(&log.tier.traffic, config.read_bytes_per_second);
         let caches = log.tier.cold.caches.get_or_init(|| Caches {
-            pages: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN),
-            indexes: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN),
-            runs: Cache::new(config.runtime.clone(), config.read_bytes, RUN_TURN),
+            pages: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN, rate()),
+            indexes: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN, rate()),
+            runs: Cache::new(config.runtime.clone(), config.read_bytes, RUN_TURN, rate()),
             run_bytes: (config.read_bytes / 2).clamp(1, RUN_BYTES) as u64,
         });
         Ok(Self {
             log,
             caches,
-            is_ahead: false,
+            purpose,
         })
     }
 
-    fn want(self, object: &TierObject, end: u64, bytes: usize) -> Want {
+    fn want(self, object: &TierObject, end: u64, bytes: usize, cost_bytes: u64) -> Want {
         let partition = PartitionId {
             topic: self.log.topic_id,
             number: self.log.number,
@@ -222,7 +233,12 @@ impl<'a> Lookup<'a> {
                 checksum: object.crc32c,
             },
             bytes,
-            is_ahead: self.is_ahead,
+            cost_bytes: if self.purpose == Purpose::Urgent {
+                0
+            } else {
+                cost_bytes
+            },
+            is_ahead: self.purpose == Purpose::ReadAhead,
         }
     }
 
@@ -231,7 +247,7 @@ impl<'a> Lookup<'a> {
         let load = || Fetch::new(self.log, page).page().boxed();
         self.caches
             .pages
-            .get(self.want(page, page.end_offset, bytes), load)
+            .get(self.want(page, page.end_offset, bytes, page.bytes), load)
     }
 
     fn segment(self, at: Offset) -> Result<TierObject, Miss> {
@@ -252,16 +268,18 @@ impl<'a> Lookup<'a> {
     /// The run that holds an offset of a segment, with its key; or the key of the segment, while its index is not at hand.
     fn run(self, segment: &TierObject, at: Offset) -> (Key, Result<Arc<Run>, Miss>) {
         let fetch = || Fetch::new(self.log, segment);
+        let size = run_size(segment.bytes, self.caches.run_bytes);
+        // An index costs as much as a run: it is of no use any sooner, and a store may read megabytes to serve it.
         let want = self.want(
             segment,
             segment.end_offset,
             2 * segment.index_bytes as usize,
+            size,
         );
         let index = match self.caches.indexes.get(want, || fetch().index().boxed()) {
             Ok(index) => index,
             Err(miss) => return (want.key, Err(miss)),
         };
-        let size = run_size(segment.bytes, self.caches.run_bytes);
         let mut runs = index
             .blocks()
             .chunk_by(|a, b| a.bytes.start / size == b.bytes.start / size);
@@ -273,7 +291,7 @@ impl<'a> Lookup<'a> {
             );
         };
         let bytes: u64 = blocks.iter().map(|it| it.bytes.end - it.bytes.start).sum();
-        let want = self.want(segment, end_of(blocks), bytes as usize);
+        let want = self.want(segment, end_of(blocks), bytes as usize, bytes);
         let load = || fetch().run(blocks.to_vec()).boxed();
         (want.key, self.caches.runs.get(want, load))
     }

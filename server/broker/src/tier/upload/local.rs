@@ -53,12 +53,14 @@ impl Pressure {
     }
 }
 
-pub(super) fn is_tight(storage: &Storage, segment_bytes: u64) -> bool {
+/// Whether the disk would be tight with `more_bytes` on it.
+pub(super) fn is_tight(storage: &Storage, segment_bytes: u64, more_bytes: u64) -> bool {
     storage.free_space().is_ok_and(|it| {
         let room = it
             .free_bytes
             .saturating_add(it.reusable_bytes)
-            .saturating_sub(it.floor_bytes);
+            .saturating_sub(it.floor_bytes)
+            .saturating_sub(more_bytes);
         room < it.floor_bytes.max(it.used_bytes / TIGHT_PART)
             || room / TIGHT_SEGMENTS < segment_bytes
     })

@@ -30,7 +30,7 @@ use self::{
     pace::{Budget, Job},
     status::Status,
 };
-use super::Tier;
+use super::{Tier, rate::RateLimit};
 use crate::{
     directory::{self, Directory},
     log::{Log, Stopped},
@@ -48,6 +48,8 @@ const RELEASES_AT_ONCE: usize = 64;
 const INTERVALS_PER_SHORT: u32 = 10;
 /// A tight disk does not wait for that with this part of a segment.
 const URGENT_PART: u64 = 16;
+/// Uploads keep to their rate only while the disk has room for so many times the bytes that this may hold back.
+const ROOM_FACTOR: f64 = 10.0;
 
 struct Uploader {
     raft_groups: Groups,
@@ -67,11 +69,12 @@ pub(crate) async fn run(
     retention_interval: Duration,
 ) {
     let segment_bytes = tier.config().map_or(1, |it| it.segment_bytes as u64);
+    let rate = tier.config().map_or(0, |it| it.upload_bytes_per_second);
     let mut uploader = Uploader {
         raft_groups: raft_groups.clone(),
         retention_interval,
         segment_bytes,
-        budget: Budget::new(segment_bytes),
+        budget: Budget::new(segment_bytes, RateLimit::new(&tier.traffic, rate)),
         releases: Arc::new(Semaphore::new(RELEASES_AT_ONCE)),
         jobs: JoinSet::new(),
     };
@@ -86,8 +89,14 @@ pub(crate) async fn run(
             listed = now;
         }
         let has_logs = !logs.is_empty();
-        let is_tight = has_logs && local::is_tight(&storage, segment_bytes);
-        let wait = uploader.check_all(&logs, is_tight).await;
+        let is_tight =
+            |more_bytes| has_logs && local::is_tight(&storage, segment_bytes, more_bytes);
+        let growth = logs.iter().map(|(log, _)| log.take_growth()).sum();
+        tier.traffic.note_growth(growth, Instant::now());
+        let margin = tier.traffic.recent_bytes(Instant::now()) * ROOM_FACTOR;
+        let is_urgent = is_tight(margin as u64) || !lacking.borrow().is_empty();
+        uploader.budget.rate.set_lifted(is_urgent);
+        let wait = uploader.check_all(&logs, is_urgent && is_tight(0)).await;
         let is_idle = uploader.jobs.is_empty() && !raft_groups.peers().rooms().lacks_here();
         let interval = INTERVAL * (1 + logs.len() / LOGS_PER_INTERVAL) as u32;
         // All only watch.

@@ -1,4 +1,4 @@
-//! The limits of uploads: their memory, their retries, and the rate of short segments.
+//! The limits of uploads: their memory and rate, their retries, and the rate of short segments.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,6 +6,8 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
+
+use crate::tier::rate::RateLimit;
 
 /// Memory of the segments that a node uploads at a time, unless two segments are larger.
 const BUDGET_BYTES: u64 = 128 << 20;
@@ -17,16 +19,18 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Short segments that may follow each other at once.
 const SHORT_BURST: u32 = 4;
 
-/// The memory of a node's uploads. Each partition waits with one segment, in the order of arrival, so they take turns.
+/// The memory and rate of a node's uploads. Each partition waits with one segment, in the order of arrival, so they take turns.
 #[derive(Clone)]
 pub(super) struct Budget {
     permits: Arc<Semaphore>,
     permit_bytes: u64,
+    pub(super) rate: Arc<RateLimit>,
 }
 
 impl Budget {
-    pub(super) fn new(segment_bytes: u64) -> Self {
+    pub(super) fn new(segment_bytes: u64, rate: RateLimit) -> Self {
         Self {
+            rate: Arc::new(rate),
             permits: Arc::new(Semaphore::new(PERMITS as usize)),
             permit_bytes: BUDGET_BYTES
                 .max(segment_bytes.saturating_mul(2))
@@ -118,6 +122,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
+    use crate::tier::rate::Traffic;
 
     #[test]
     fn short_segments_keep_their_distance_after_a_burst() {
@@ -153,7 +158,7 @@ mod tests {
     #[test]
     fn the_budget_limits_the_bytes_and_the_number_of_puts() {
         for (bytes, expected) in [(1, 64), (16 << 20, 8), (1 << 30, 2)] {
-            let budget = Budget::new(bytes);
+            let budget = Budget::new(bytes, RateLimit::new(&Traffic::new(Instant::now()), 0));
             let taken = Vec::from_iter(std::iter::from_fn(|| budget.take(bytes).now_or_never()));
             assert_eq!(taken.len(), expected, "{bytes}");
         }

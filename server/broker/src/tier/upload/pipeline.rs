@@ -86,11 +86,13 @@ async fn cut_all(
         if log.raft_group.with_state(|it| it.tier_objects().len()) >= OBJECTS_MAX {
             return Err(Failure::TooManyObjects);
         }
-        let permit = budget.take(bytes.min(segment_bytes as u64)).await;
+        let bytes = bytes.min(segment_bytes as u64);
+        let is_due = || log.may_lead() && log.uploads.locked().is_due();
+        budget.rate.take(log.topic_id, bytes, is_due).await;
+        let permit = budget.take(bytes).await;
         // The wait may have been long.
         next = next.max(log.raft_group.view().upload_from());
-        let is_due = log.uploads.locked().is_due();
-        if !is_due || !log.may_lead() || next >= view.end {
+        if !is_due() || next >= view.end {
             break;
         }
         let folder = Folder::for_put(log).await?;

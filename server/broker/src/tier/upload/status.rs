@@ -32,6 +32,8 @@ pub(crate) struct Status {
     pub(super) first_page: Option<Box<FirstPage>>,
     /// Since when an upload is due, and where the log ended then.
     due: Option<(Instant, Offset)>,
+    /// Where the log ended at the last check, if this node led it.
+    end_bytes: Option<u64>,
 }
 
 /// How far the uploads of a leader are behind.
@@ -93,6 +95,14 @@ impl Log {
             true => view.tier.bytes + view.end_bytes.saturating_sub(view.tier.uploaded_end_bytes),
             false => self.raft_group.stored_bytes(),
         }
+    }
+
+    /// The bytes that this node has appended as the leader since the last call.
+    pub(super) fn take_growth(&self) -> u64 {
+        let end = self.may_lead().then(|| self.raft_group.view().end_bytes);
+        let before = std::mem::replace(&mut self.uploads.locked().end_bytes, end);
+        end.zip(before)
+            .map_or(0, |(end, before)| end.saturating_sub(before))
     }
 
     pub(super) fn pending_bytes(&self) -> u64 {

@@ -21,12 +21,14 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::tier::rate::RateLimit;
+
 /// A caller waits so long for a load, and then asks again.
 pub(super) const WAIT: Duration = Duration::from_secs(1);
 /// The limit of running loads moves between these. On a slow link, many loads would share it until all time out.
 const LOADS_MIN: usize = 2;
 const LOADS_MAX: usize = 32;
-/// Loads that wait for their turn.
+/// Loads that wait for their turn. As many again may wait if the rate limit does not hold them.
 const QUEUED_MAX: usize = 1024;
 /// Each entry counts as at least this fraction of the budget, which bounds their number.
 const ENTRIES_MAX: usize = 2048;
@@ -61,6 +63,8 @@ pub(super) struct Want {
     pub(super) key: Key,
     /// The memory that it will take.
     pub(super) bytes: usize,
+    /// What its load counts for in the rate limit; 0: it does not wait for that, whoever has started it.
+    pub(super) cost_bytes: u64,
     /// Nobody needs it yet, so it is loaded only while half of the budget is spare.
     pub(super) is_ahead: bool,
 }
@@ -100,6 +104,7 @@ pub(super) struct Cache<V> {
     bytes_max: usize,
     /// For so long after its load, a value that is in use does not give way.
     turn_time: Duration,
+    rate: RateLimit,
     state: Mutex<State<V>>,
     /// Only tasks of the cache wait for it: a caller that is not polled would hold up all others.
     turn: tokio::sync::Mutex<()>,
@@ -121,6 +126,8 @@ struct State<V> {
 struct Entry<V> {
     value: Result<V, Miss>,
     bytes: usize,
+    /// Ends the wait of its load for the rate limit.
+    hurry: CancellationToken,
     /// When it was made, or its load ended.
     since: Instant,
     used: Instant,
@@ -159,6 +166,10 @@ impl<V: Value> State<V> {
         self.bytes -= self.entries.remove(&key).map_or(0, |it| it.bytes);
     }
 
+    fn wanted(&self, key: Key, now: Instant) -> Option<&Entry<V>> {
+        self.entries.get(&key).filter(|it| it.is_in_use(now))
+    }
+
     fn bytes_in_use(&self, now: Instant) -> usize {
         let used = self
             .entries
@@ -169,11 +180,17 @@ impl<V: Value> State<V> {
 }
 
 impl<V: Value> Cache<V> {
-    pub(super) fn new(runtime: Handle, bytes_max: usize, turn_time: Duration) -> Arc<Self> {
+    pub(super) fn new(
+        runtime: Handle,
+        bytes_max: usize,
+        turn_time: Duration,
+        rate: RateLimit,
+    ) -> Arc<Self> {
         Arc::new(Self {
             runtime,
             bytes_max,
             turn_time,
+            rate,
             state: Mutex::new(State {
                 entries: BTreeMap::new(),
                 bytes: 0,
@@ -200,6 +217,9 @@ impl<V: Value> Cache<V> {
             Some(entry) if entry.has_expired(now) => state.evict(want.key),
             Some(entry) => {
                 (entry.used, entry.is_passed, entry.is_at_end) = (now, false, false);
+                if want.cost_bytes == 0 {
+                    entry.hurry.cancel();
+                }
                 if is_silent && entry.is_loading() && now - entry.since >= WAIT {
                     return Err(Miss::Outage);
                 }
@@ -208,15 +228,17 @@ impl<V: Value> Cache<V> {
             None => {}
         }
         let bytes = want.bytes.max(self.bytes_max / ENTRIES_MAX);
-        if state.queued >= QUEUED_MAX
+        let queued_max = QUEUED_MAX * if want.cost_bytes == 0 { 2 } else { 1 };
+        if state.queued >= queued_max
             || (want.is_ahead && state.bytes_in_use(now) + bytes > self.bytes_max / 2)
         {
             return Err(if is_silent { Miss::Outage } else { Miss::Busy });
         }
-        let done = CancellationToken::new();
+        let (done, hurry) = (CancellationToken::new(), CancellationToken::new());
         let entry = Entry {
             value: Err(Miss::Loading(done.clone())),
             bytes,
+            hurry: hurry.clone(),
             since: now,
             used: now,
             is_passed: false,
@@ -231,7 +253,7 @@ impl<V: Value> Cache<V> {
             self.runtime.spawn(Arc::clone(self).sweep());
         }
         self.runtime
-            .spawn(Arc::clone(self).fill(want.key, load(), done.clone()));
+            .spawn(Arc::clone(self).fill(want, load(), hurry, done.clone()));
         Err(Miss::Loading(done))
     }
 
@@ -272,7 +294,19 @@ impl<V: Value> Cache<V> {
         }
     }
 
-    async fn fill(self: Arc<Self>, key: Key, load: Load<V>, done: CancellationToken) {
+    async fn fill(
+        self: Arc<Self>,
+        want: Want,
+        load: Load<V>,
+        hurry: CancellationToken,
+        done: CancellationToken,
+    ) {
+        let key = want.key;
+        let is_wanted = || self.state.locked().wanted(key, Instant::now()).is_some();
+        let turn = self
+            .rate
+            .take(key.partition.topic, want.cost_bytes, is_wanted);
+        hurry.run_until_cancelled(turn).await;
         if self.wait_for_room(key).await {
             let started = Instant::now();
             let value = timeout(LOAD_TIMEOUT, load).await;
@@ -296,8 +330,7 @@ impl<V: Value> Cache<V> {
     /// As [`Cache::wait_for_room`]; `None` if the load must wait.
     fn take_room(&self, key: Key) -> Option<bool> {
         let (mut state, now) = (self.state.locked(), Instant::now());
-        let wanted = state.entries.get(&key).filter(|it| it.is_in_use(now));
-        let Some(bytes) = wanted.map(|it| it.bytes) else {
+        let Some(bytes) = state.wanted(key, now).map(|it| it.bytes) else {
             state.entries.remove(&key);
             state.queued -= 1;
             return Some(false);

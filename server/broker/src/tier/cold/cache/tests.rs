@@ -9,12 +9,14 @@ use futures::{FutureExt as _, future::join_all};
 use tokio::task::yield_now;
 
 use super::*;
+use crate::tier::rate::Traffic;
 
 impl Value for u64 {}
 
 /// It has room for four values.
 fn cache() -> Arc<Cache<u64>> {
-    Cache::new(Handle::current(), 4, KEEP)
+    let rate = RateLimit::new(&Traffic::new(Instant::now()), 0);
+    Cache::new(Handle::current(), 4, KEEP, rate)
 }
 
 fn want(partition: i32, end: u64) -> Want {
@@ -26,6 +28,7 @@ fn want(partition: i32, end: u64) -> Want {
             checksum: 7,
         },
         bytes: 1,
+        cost_bytes: 1,
         is_ahead: false,
     }
 }
@@ -135,4 +138,22 @@ async fn slow_loads_lower_the_limit_of_loads_and_quick_ones_raise_it() {
         }
         assert_eq!(cache.state.locked().loading_max, limit);
     }
+}
+
+#[tokio::test]
+async fn an_urgent_caller_ends_the_wait_of_a_load_for_the_rate_limit() {
+    let (traffic, loads) = (Traffic::new(Instant::now()), &AtomicUsize::new(0));
+    traffic.note_produce(Instant::now() + Duration::from_secs(3600));
+    let cache = Cache::new(Handle::current(), 4, KEEP, RateLimit::new(&traffic, 1));
+    let costing = |end, cost_bytes| Want {
+        cost_bytes,
+        ..want(0, end)
+    };
+    read(&cache, costing(1, 3600), loads).await;
+    for _ in 0..10 {
+        assert_eq!(read(&cache, costing(2, 1), loads).now_or_never(), None);
+        yield_now().await;
+    }
+    assert_eq!(read(&cache, costing(2, 0), loads).await, 2);
+    assert_eq!(loads.load(Relaxed), 2);
 }
