@@ -1,6 +1,7 @@
 """The parts of the case `tiering`, and their goals."""
 
 import contextlib
+import itertools
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,8 @@ from tier_rig import SECONDS_MAX, Node, serve, tiered_node
 GIB_RECORDS = 1 << 20
 SEGMENT_BYTES = 16 << 20
 DELAY_SECONDS = 0.03
+# That of `kelda bench`.
+WARM_UP_SECONDS = 1
 MOVED_GIB = 10
 FEW_OBJECTS, MANY_OBJECTS = 1000, 100_000
 STARTS_PER_ROUND = 5
@@ -43,11 +46,14 @@ def ratio(row: str, runs: Runs, figure: str, pair: tuple[str, str], **goal: floa
 
 
 def produce(rig: Rig) -> Measures:
+    unlimited = "tiered without a limit"
+
     def turn(side: str, _: int) -> Figures:
-        with tiered_node(rig, store) as node:
-            node.run(f"topic create load {'--tiered' if side == 'tiered' else ''}")
+        flags = ["--tier-upload-bytes-per-second=0"] if side == unlimited else []
+        with tiered_node(rig, store, *flags) as node:
+            node.run(f"topic create load {'' if side == 'untiered' else '--tiered'}")
             figures = node.bench("produce --topic=load")
-            if side == "tiered":
+            if side != "untiered":
                 (partition,) = node.partitions("load")
                 figures["uploaded"] = 100 * partition["tier"]["uploaded_end_offset"] / partition["end_offset"]
                 if not figures["uploaded"]:
@@ -56,9 +62,10 @@ def produce(rig: Rig) -> Measures:
 
     pair = ("tiered", "untiered")
     with seaweed() as store:
-        runs = rig.in_turns(pair, turn)
+        runs = rig.in_turns((*pair, unlimited), turn)
     yield from sides("produce", "MB/s", runs, "megabytes")
     yield from ratio("produce", runs, "megabytes", pair, at_least=0.7)
+    yield from ratio("produce", runs, "megabytes", (unlimited, "untiered"))
     yield from sides("ack p99", "ms", runs, "p99")
     yield from ratio("ack p99", runs, "p99", pair, at_most=2)
     yield from sides("records uploaded by the last ack", "%", runs, "uploaded")
@@ -99,31 +106,45 @@ def read(rig: Rig) -> Measures:
     yield from sides("fetched from the store", "GiB a GiB", runs, "fetched")
 
 
+def deliver_beside(node: Node, delivery: str, topic: str) -> Figures:
+    with ThreadPoolExecutor() as pool:
+        backlog = pool.submit(node.bench, f"consume --topic={topic}", more_seconds=3)
+        delivered = pool.submit(node.bench, delivery)
+        # The other reader has no limit before the first live record, nor after the last.
+        time.sleep(WARM_UP_SECONDS / 2)
+        before, start = node.fetched_bytes(), time.monotonic()
+        figures = delivered.result()
+        fetched = (node.fetched_bytes() - before) / (time.monotonic() - start) / 1e6
+        if backlog.done():
+            raise Failure(f"the other reader has ended before the live one: {backlog.result()}")
+        read = backlog.result()["megabytes"]
+        return figures | {"backlog": fetched if topic == "cold" else read}
+
+
 def live(rig: Rig) -> Measures:
     cold, warm = "beside 100 cold partitions", "beside 100 warm partitions"
-    topics = {cold: "cold", warm: "warm"}
+    limits = {f"{cold} at 4 MiB/s": "4MiB", f"{cold} without a limit": "0"}
+    numbers = itertools.count()
 
-    def turn(side: str, round_number: int) -> Figures:
-        delivery = f"delivery --mode=log --create --topic=live-{topics.get(side, side)}-{round_number}"
-        if side == "alone":
-            return node.bench(delivery)
-        with ThreadPoolExecutor() as pool:
-            backlog = pool.submit(node.bench, f"consume --topic={topics[side]}", more_seconds=3)
-            figures = node.bench(delivery)
-            if backlog.done():
-                raise Failure(f"the other reader has ended before the live one: {backlog.result()}")
-            return figures | {"backlog": backlog.result()["megabytes"]}
+    def turn(side: str, _: int) -> Figures:
+        delivery = f"delivery --mode=log --create --topic=live-{next(numbers)}"
+        flags = [f"--tier-read-bytes-per-second={limits[side]}"] if side in limits else []
+        with tiered_node(rig, store, PROMPT, *flags, directory=directory) as node:
+            if side == "alone":
+                return node.bench(delivery)
+            return deliver_beside(node, delivery, "warm" if side == warm else "cold")
 
-    with seaweed() as store, tiered_node(rig, store, PROMPT) as node:
-        for topic in topics.values():
-            node.fill(topic, GIB_RECORDS, "-partitions=100", "-routing=turn")
-        node.make_cold("cold")
-        runs = rig.in_turns(("alone", cold, warm), turn)
+    with seaweed() as store, rig.directory() as directory:
+        with tiered_node(rig, store, PROMPT, directory=directory) as filled:
+            for topic in ("cold", "warm"):
+                filled.fill(topic, GIB_RECORDS, "-partitions=100", "-routing=turn")
+            filled.make_cold("cold")
+        runs = rig.in_turns(("alone", cold, warm, *limits), turn)
     yield from sides("delivery p99", "ms", runs, "p99")
     yield from ratio("delivery p99", runs, "p99", (cold, "alone"), at_most=2)
-    yield from ratio("delivery p99", runs, "p99", (warm, "alone"))
-    for side, topic in topics.items():
-        yield measure(f"read of those 100 partitions, {topic}", "MB/s", [it["backlog"] for it in runs[side]])
+    for side in (warm, *limits):
+        yield from ratio("delivery p99", runs, "p99", (side, "alone"))
+    yield from sides("rate of the other reader", "MB/s", runs, "backlog")
 
 
 def drain(target: Node, source: str) -> Figures:

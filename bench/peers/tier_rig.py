@@ -1,8 +1,10 @@
 """Nodes with a bucket, and the commands that the case `tiering` runs on them."""
 
 import contextlib
+import http.client
 import json
 import os
+import re
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -64,6 +66,12 @@ class Node:
             if time.monotonic() > deadline:
                 raise Failure(f"waited in vain for the uploads of {topic}: {late[0]}")
             time.sleep(POLL_SECONDS)
+
+    def fetched_bytes(self) -> float:
+        with contextlib.closing(http.client.HTTPConnection(self.server.address, timeout=60)) as connection:
+            connection.request("GET", "/metrics")
+            text = connection.getresponse().read().decode()
+        return sum(float(it) for it in re.findall(r'kelda_tier_transferred_bytes_total\{.*"get".*\} (\S+)', text))
 
     def cpu_seconds(self) -> float:
         fields = Path(f"/proc/{self.server.pid}/stat").read_text().rpartition(")")[2].split()
