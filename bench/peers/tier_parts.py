@@ -130,6 +130,7 @@ def live(rig: Rig) -> Measures:
         delivery = f"delivery --mode=log --create --topic=live-{next(numbers)}"
         flags = [f"--tier-read-bytes-per-second={limits[side]}"] if side in limits else []
         with tiered_node(rig, store, PROMPT, *flags, directory=directory) as node:
+            node.settle()
             if side == "alone":
                 return node.bench(delivery)
             return deliver_beside(node, delivery, "warm" if side == warm else "cold")

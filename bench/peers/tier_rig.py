@@ -22,6 +22,8 @@ from table_rig import Rig
 # Enough for 10 GiB at 10 MB/s.
 SECONDS_MAX = 1100
 POLL_SECONDS = 0.25
+# A node is idle once it has used less than this share of a core for so long.
+IDLE_SHARE, IDLE_SECONDS = 0.02, 3
 
 
 @dataclass(frozen=True)
@@ -66,6 +68,16 @@ class Node:
             if time.monotonic() > deadline:
                 raise Failure(f"waited in vain for the uploads of {topic}: {late[0]}")
             time.sleep(POLL_SECONDS)
+
+    def settle(self) -> None:
+        """Waits until the work that follows a start is done."""
+
+        def is_idle() -> bool:
+            before = self.cpu_seconds()
+            time.sleep(IDLE_SECONDS)
+            return self.cpu_seconds() - before < IDLE_SHARE * IDLE_SECONDS
+
+        wait_until(is_idle, "the node is idle")
 
     def fetched_bytes(self) -> float:
         with contextlib.closing(http.client.HTTPConnection(self.server.address, timeout=60)) as connection:
