@@ -94,7 +94,7 @@ impl OffsetFinder {
                     }));
                 }
                 Err(error) if error.is_loading() => {
-                    self.reader.load_within(offset(from), Duration::ZERO).await
+                    self.reader.load_within(offset(from), Duration::ZERO).await;
                 }
                 // Retention has overtaken the search. The caller has named no offset, and may simply ask again.
                 Err(Error::OffsetOutOfRange { .. }) => return Err(Error::NotReady),

@@ -26,7 +26,7 @@ impl Reader {
             let outcome = picking.await;
             match (outcome, offsets.get(picked.len())) {
                 (Err(error), Some(at)) if error.is_loading() => {
-                    self.load(topic, id, *at, Duration::ZERO).await
+                    self.load(topic, id, *at, Duration::ZERO).await;
                 }
                 (outcome, _) => return outcome.map(|()| picked),
             }

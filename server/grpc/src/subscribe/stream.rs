@@ -64,7 +64,7 @@ pub(super) struct Stream {
 
 enum Feed {
     Log(Box<LogFeed>),
-    Queue(QueueFeed),
+    Queue(Box<QueueFeed>),
 }
 
 /// Why a stream ends.
@@ -108,7 +108,7 @@ impl Stream {
                 share,
                 Filtering::new(&joined.filter, joined.is_filter_hidden),
             ))),
-            _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
+            _ => Feed::Queue(Box::new(QueueFeed::new(joined.last_lease_id))),
         };
         let mut outbox = Outbox::default();
         outbox.add(Event::Welcome(joined.welcome));
