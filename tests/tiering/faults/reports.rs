@@ -226,7 +226,17 @@ async fn a_hundred_cold_partitions_wait_side_by_side_and_hold_up_no_live_reader(
     // No put succeeds either, so new records stay local.
     bucket.inject(&Operation::ALL, Fault::Freeze);
     let before = bucket.count(Operation::Get);
-    let history = join_all((0..COLD).map(|partition| assert_reads(channel, partition, 0..4)));
+    let history = join_all((0..COLD).map(|partition| async move {
+        // They back off as a library does. Otherwise their retries would take this thread from the live reader.
+        while fetch(channel, partition, 0)
+            .await
+            .is_err_and(|it| it.code() == tonic::Code::Unavailable)
+        {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
+        assert_reads(channel, partition, 0..4).await;
+    }));
+    let history = soon("the cold readers are done", history);
     let live = async {
         let look = || ready((bucket.count(Operation::Get) >= before + 16).then_some(()));
         eventually("many gets are under way", look).await;
