@@ -230,9 +230,9 @@ async fn a_hundred_cold_partitions_wait_side_by_side_and_hold_up_no_live_reader(
         // They back off as a library does. Otherwise their retries would take this thread from the live reader.
         while fetch(channel, partition, 0)
             .await
-            .is_err_and(|it| it.code() == tonic::Code::Unavailable)
+            .is_err_and(|it| it.code() == Code::Unavailable)
         {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_reads(channel, partition, 0..4).await;
     }));
