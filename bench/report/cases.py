@@ -112,10 +112,9 @@ COMPARISONS = (
         "Tiered topics beside untiered ones, with values of 1 KiB. The store is SeaweedFS on loopback, which shares "
         "the cores with the node and the client. [README.md](README.md#tiering) has the method.",
         "the two cores. The node and the store both hash each upload, with MD5 and SHA-256, and this processor has no "
-        "instructions for either. A reader at full speed keeps the cores busy, so even warm reads delay a live one "
-        "by more than the goal. A lower priority of the tier's thread, smaller segments and a smaller "
-        "`--tier-read-bytes` reach none of the goals. With the store at idle priority, the producer reaches its rate, "
-        "but fewer records are uploaded, and both p99 still miss.",
+        "instructions for either. The rate limits space the requests, but each one still takes both cores for some "
+        "milliseconds. The store alone, serving 32 MiB/s to another program, raises the live p99 to about 4 ms, which "
+        "is above the goal. A lower priority of the tier's thread and shorter reads reach neither goal.",
         also=".",
     ),
     Case(

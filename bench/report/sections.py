@@ -110,10 +110,13 @@ STORAGE = (
         "Tiered topics with one replica. The store is SeaweedFS on the same cores, without TLS. Cold records are only "
         "in the store, and warm ones are in the page cache.",
         {
-            "Rate of one producer during uploads, relative to an untiered topic": "produce, tiered / untiered",
+            "Peak rate of one producer during uploads, relative to an untiered topic": "produce, tiered / untiered",
+            "The same with uploads at full speed, as under a lasting load": "limit / untiered",
             "Rate of a cold read, relative to a warm one": "read, cold / warm",
             "The rate with 30 ms of delay, relative to none": "30 ms / cold",
             "Live delivery (p99) beside a read of 100 cold partitions, relative to none": "cold partitions / alone",
+            "The same with cold reads limited to 4 MiB/s": "MiB/s / alone",
+            "The same without a limit": "limit / alone",
             "The same beside 100 warm partitions": "warm partitions / alone",
             "Move of 10 GiB, tiered": r"GiB, tiered \[",
             "The same untiered": r"GiB, untiered \[",
