@@ -23,7 +23,12 @@ const STORED: [&str; 5] = [
 
 /// The checksum of the lines of each version that is final. Stored data and older nodes depend on them, so no line may come, go or
 /// change there.
-const RELEASED: [(u32, u32); 3] = [(0, 0x269c7672), (1, 0x2ac8be5b), (2, 0xbe49f185)];
+const RELEASED: [(u32, u32); 4] = [
+    (0, 0x269c7672),
+    (1, 0x2ac8be5b),
+    (2, 0xbe49f185),
+    (3, 0x653ba664),
+];
 
 /// The lines that the list must have, without their versions.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use super::*;
 use crate::FORMAT_VERSION;
 
 /// The formats of all releases.
-const RELEASED: [u32; 2] = [2, 6];
+const RELEASED: [u32; 3] = [2, 6, 7];
 
 #[test]
 fn steps_lead_from_every_released_format_to_the_present_one() {
