@@ -1,4 +1,4 @@
-// The types that the JSDoc of web/ names. tests/console/check.sh generates `v1` and `Methods` from
+// The types that the JSDoc of web/ names. tests/outside/console/check.sh generates `v1` and `Methods` from
 // the protos.
 
 type Child = Node | string | number | bigint | boolean | null | undefined | Child[];

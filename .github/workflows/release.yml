@@ -44,7 +44,7 @@ jobs:
       - run: rustup toolchain install
       - run: apt-get update && apt-get install --yes --no-install-recommends adduser lintian systemd
       - run: make package
-      - run: tests/install/packages.sh target/pgo/kelda
+      - run: tests/outside/install/packages.sh target/pgo/kelda
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ runner.arch }}
@@ -60,7 +60,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: tests/install/git.sh release
+      - run: tests/outside/install/git.sh release
 
   draft:
     if: github.ref_type == 'tag'

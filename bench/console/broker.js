@@ -9,7 +9,7 @@ import {
   program,
   start,
   temporaryFolder,
-} from "../../tests/console/harness/processes.js";
+} from "../../tests/outside/console/harness/processes.js";
 
 const AT_ONCE = 64;
 const RECORD = { value: btoa(JSON.stringify({ note: "x".repeat(89) })) };

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, statSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { launch, newTab } from "../../tests/console/harness/browser.js";
+import { launch, newTab } from "../../tests/outside/console/harness/browser.js";
 import { fill, startBroker } from "./broker.js";
 import { measureIdle } from "./idle.js";
 import { Report } from "./report.js";

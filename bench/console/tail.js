@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../tests/console/harness/processes.js";
+import { eventually } from "../../tests/outside/console/harness/processes.js";
 
 const TOPIC = "flood";
 const RECORDS_PER_SECOND = 50_000;

@@ -1,6 +1,6 @@
 //! What must hold of every input, whatever its bytes. Each function takes any bytes and panics if it does not hold.
 //!
-//! The fuzz targets call them with inputs that they search for, `tests/repository/decoders.rs` with random
+//! The fuzz targets call them with inputs that they search for, `tests/system/repository/decoders.rs` with random
 //! ones.
 
 mod batch;

@@ -1,4 +1,4 @@
-//! An OIDC issuer on loopback that signs any claims, and fails on demand. `tests/oidc` runs a real one.
+//! An OIDC issuer on loopback that signs any claims, and fails on demand. `tests/outside/oidc` runs a real one.
 
 use std::{
     io,

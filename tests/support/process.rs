@@ -113,7 +113,12 @@ pub async fn start_with<const N: usize>(
     let log = tempfile::tempfile().expect("a file");
     let mut command = Command::new(std::env::current_exe().expect("this binary"));
     command
-        .args(["node_process", "--exact", "--ignored", "--nocapture"])
+        .args([
+            "faults::node_process",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
         .env(DATA_DIR, data_dir)
         .env(FLOOR_BYTES, floor_bytes.to_string())
         .envs(environment)

@@ -30,7 +30,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
     r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
-    | ^tests/cluster/backup/format-\d+/.*\.(group|segment)$
+    | ^tests/system/cluster/backup/format-\d+/.*\.(group|segment)$
     | ^server/tier/samples/format-\d+/.*\.(page|segment)$
     | ^\.ci/last-whole-run$
     | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
@@ -42,12 +42,12 @@ GENERATED = re.compile(
 )
 # The programs, data and protos of releases never change, so no newer linter may judge them. `make buf` guards them.
 FROZEN = re.compile(r"tests/releases/\w+/(clients|data)/.*|server/legacy/proto/.*\.proto")
-# What `make buf`, `make kubernetes` and the Makefiles of the clients and tests/ecosystem check, besides the Go modules.
+# What `make buf`, `make kubernetes` and the Makefiles of the clients and tests/outside/ecosystem check, besides the Go modules.
 CHECKED_ELSEWHERE = re.compile(
     r"""proto/.*\.proto
     | deploy/helm/kelda/templates/\w+\.tpl
     | clients/java/(src/(main|test)/java/.*|driver/\w+|examples/\w+)\.java
-    | tests/ecosystem/java/\w+\.java
+    | tests/outside/ecosystem/java/\w+\.java
     | clients/node/((src|test|driver|examples)/.*\.ts|.*\.(js|html))
     | clients/python/(src|tests|examples|conformance|scripts)/.*\.pyi?""",
     re.VERBOSE,

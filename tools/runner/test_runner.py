@@ -81,7 +81,7 @@ class Selection(unittest.TestCase):
             self.assertEqual(features(*packages) - compiled, set(), "add these to the dev-dependencies of cli/")
 
     def test_a_test_with_nodes_gets_its_binary_and_the_broker(self):
-        selected = discovery.selection(["tests/cluster/quiet.rs"])
+        selected = discovery.selection(["tests/system/cluster/quiet.rs"])
         self.assertEqual(selected, ["--workspace", "--test=cluster", "--test=cli"])
 
     def test_a_name_that_may_be_anywhere_builds_all_tests(self):

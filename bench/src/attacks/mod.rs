@@ -1,5 +1,5 @@
 //! Clients that take all they can get, or make a node work for nothing. `kelda-bench overload` measures what an honest client
-//! beside them has to bear; `tests/faults` sees that it gets what it asks for.
+//! beside them has to bear; `tests/system/faults` sees that it gets what it asks for.
 
 pub(crate) mod raw;
 

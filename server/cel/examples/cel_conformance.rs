@@ -1,4 +1,4 @@
-//! Evaluates rules for `tests/oracles/cel`: reads a request as JSON, and writes an answer for each case.
+//! Evaluates rules for `tests/outside/oracles/cel`: reads a request as JSON, and writes an answer for each case.
 
 use std::error::Error;
 

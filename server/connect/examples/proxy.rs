@@ -1,6 +1,6 @@
 //! Puts the Connect layer in front of any gRPC server, on a free loopback port whose address it prints.
 //!
-//! `tests/connect/conformance.sh` runs Connect's conformance suite through it. It has none of a broker's budgets.
+//! `tests/outside/connect/conformance.sh` runs Connect's conformance suite through it. It has none of a broker's budgets.
 
 use std::{convert::Infallible, env, error::Error, fs, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Kelda's side of `tests/oracles/kafka`.
+//! Kelda's side of `tests/outside/oracles/kafka`.
 //!
 //! Each line of input has a command, numbers, and bytes in hex. The response has the bytes encoded anew, in another
 //! version or with another codec, and then the `Debug` text of the decoded value.

@@ -1,4 +1,4 @@
-//! Frames and messages. `tests/oracles/kafka` compares their bytes with another implementation.
+//! Frames and messages. `tests/outside/oracles/kafka` compares their bytes with another implementation.
 
 use std::io::IoSlice;
 

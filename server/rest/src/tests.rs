@@ -1,4 +1,4 @@
-//! From a URL to the request of the contract. `tests/web/rest` has the routes with real nodes.
+//! From a URL to the request of the contract. `tests/system/web/rest` has the routes with real nodes.
 
 use http::Request;
 use kelda_proto::v1::{GroupMode, SettleAction, StartPosition};

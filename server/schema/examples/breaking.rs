@@ -1,4 +1,4 @@
-//! Kelda's side of `tests/oracles/buf`: `breaking OLD_IMAGE NEW_IMAGE`.
+//! Kelda's side of `tests/outside/oracles/buf`: `breaking OLD_IMAGE NEW_IMAGE`.
 //!
 //! Each line of the input names an old and a new root. Each line of the output has their breaches as JSON.
 

@@ -1,4 +1,4 @@
-//! Converts lines for `tests/oracles/protojson`: `protojson encode|decode DESCRIPTOR_SET MESSAGE`. Bytes are base64, and an error
+//! Converts lines for `tests/outside/oracles/protojson`: `protojson encode|decode DESCRIPTOR_SET MESSAGE`. Bytes are base64, and an error
 //! starts with `!`.
 
 use std::{env, error::Error, fs, io};

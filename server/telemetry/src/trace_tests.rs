@@ -1,4 +1,4 @@
-//! [`Trace`] and [`StreamTrace`]. `tests/operate` looks at the spans that they make.
+//! [`Trace`] and [`StreamTrace`]. `tests/system/operate` looks at the spans that they make.
 
 use std::{
     fmt,

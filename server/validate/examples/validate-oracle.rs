@@ -1,4 +1,4 @@
-//! Answers the requests of `tests/oracles/protovalidate`, one line for each.
+//! Answers the requests of `tests/outside/oracles/protovalidate`, one line for each.
 //!
 //! The first line of the output is the descriptor set of our `validate.proto`, in hex. A request is `schema HEX` or `value HEX`. Its
 //! answer is `ok`, or the rule, field and message of a refusal with tabs between them. `root HEX` names the message of later schemas, and

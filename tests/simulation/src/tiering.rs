@@ -1,6 +1,6 @@
 //! Uploads segments to a bucket in memory, lets the replicas purge their records, and reads them from there.
 //!
-//! Every replica sweeps by its own state, however old that is. Pages are left to the model in `tests/tiering/model/`.
+//! Every replica sweeps by its own state, however old that is. Pages are left to the model in `tests/system/tiering/model/`.
 
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 //! Data directories and backups that releases really wrote, each with the answers that its release gave on it.
 //!
-//! `tests/releases/record_data.rs` records them, and `tests/cluster/releases/` asks this build the same questions.
+//! `tests/releases/record_data.rs` records them, and `tests/system/cluster/releases/` asks this build the same questions.
 
 mod answers;
 mod expiring;

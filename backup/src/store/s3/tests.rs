@@ -1,4 +1,4 @@
-//! What the variables, the shared files and the documents mean. `tests/cluster/backup/bucket/` sends the requests.
+//! What the variables, the shared files and the documents mean. `tests/system/cluster/backup/bucket/` sends the requests.
 
 use super::{identity::Source, *};
 

@@ -1,4 +1,4 @@
-//! The language through the public API. `tests/oracles/cel` adds CEL's own conformance cases.
+//! The language through the public API. `tests/outside/oracles/cel` adds CEL's own conformance cases.
 
 mod errors;
 mod expressions;

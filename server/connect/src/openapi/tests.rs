@@ -1,4 +1,4 @@
-//! `tests/connect` validates the whole document, and a broker's responses against it.
+//! `tests/outside/connect` validates the whole document, and a broker's responses against it.
 
 use std::sync::LazyLock;
 

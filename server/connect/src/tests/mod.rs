@@ -1,4 +1,4 @@
-//! The translation without a broker. `tests/web/connect` has the tests with one.
+//! The translation without a broker. `tests/system/web/connect` has the tests with one.
 
 mod bodies;
 mod calls;

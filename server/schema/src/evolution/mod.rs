@@ -2,7 +2,7 @@
 //!
 //! The rules are those of buf's category `WIRE_JSON`, and carry its ids. They apply to the types that both roots reach, also
 //! through an `Any`. `warnings` has the changes that these rules allow, but that values or senders notice.
-//! `docs/use/typed-topics.md` lists the differences from buf, and `tests/oracles/buf` checks that there are no others.
+//! `docs/use/typed-topics.md` lists the differences from buf, and `tests/outside/oracles/buf` checks that there are no others.
 
 mod enums;
 mod messages;

@@ -1,4 +1,4 @@
-//! The steps and their commit point. `tests/cluster/releases/` upgrades real directories.
+//! The steps and their commit point. `tests/system/cluster/releases/` upgrades real directories.
 
 use kelda_types::NodeId;
 

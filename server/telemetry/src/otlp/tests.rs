@@ -1,4 +1,4 @@
-//! The settings. `tests/operate` and `tests/collector` have the export itself.
+//! The settings. `tests/system/operate` and `tests/outside/collector` have the export itself.
 
 use opentelemetry_sdk::metrics::Temporality;
 

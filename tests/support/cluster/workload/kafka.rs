@@ -1,4 +1,4 @@
-//! An idempotent producer and a member of a consumer group on the Kafka port: franz-go, in `tests/ecosystem/go/faults`.
+//! An idempotent producer and a member of a consumer group on the Kafka port: franz-go, in `tests/outside/ecosystem/go/faults`.
 
 use std::{
     collections::HashMap,
@@ -29,7 +29,7 @@ pub(super) const PROBES_PER_PARTITION: usize = 2;
 const PAUSE: Duration = Duration::from_millis(5);
 
 static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
-    let ecosystem = crate::root().join("tests/ecosystem");
+    let ecosystem = crate::root().join("tests/outside/ecosystem");
     let mut go = Command::new("go");
     go.args(["build", "-buildvcs=false", "-o", "../target/", "./faults"]);
     let built = go.current_dir(ecosystem.join("go")).status();

@@ -1,4 +1,4 @@
-//! Examples of the rules. `tests/tiering/model/` runs them at random, with real objects.
+//! Examples of the rules. `tests/system/tiering/model/` runs them at random, with real objects.
 
 use kelda_proto::internal::v1::{
     BatchHeader, PartitionCommand, PartitionState, StageGuard, TierCommand, TransactionId,

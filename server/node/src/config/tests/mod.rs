@@ -70,7 +70,7 @@ fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
             ("cluster-port" | "gossip-key-file" | "seeds" | "bootstrap-expect", _) => continue,
             ("advertise-cluster-address" | "advertise-kafka-address", _) => continue,
             ("kafka-compression", _) => "lz4",
-            // These need each other: see tests/security/settings.rs.
+            // These need each other: see tests/system/security/settings.rs.
             _ if name.starts_with("tls-") || name.starts_with("oidc-") => continue,
             ("kubernetes-audience" | "kubernetes-account-dir", _) => continue,
             ("auth-stale-timeout", _) => "1m",

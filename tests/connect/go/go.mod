@@ -1,8 +1,0 @@
-module github.com/kelda-io/kelda/tests/connect/go
-
-go 1.25.0
-
-require (
-	connectrpc.com/connect v1.19.1
-	google.golang.org/protobuf v1.36.12
-)

@@ -1,0 +1,10 @@
+//! Compacted topics, and reading and writing by key.
+
+mod backup;
+mod cli;
+mod compaction;
+mod faults;
+mod fixtures;
+mod holes;
+mod http;
+mod keys;

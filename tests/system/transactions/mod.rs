@@ -1,0 +1,10 @@
+//! Transactions, and the jobs that stand on them.
+
+mod api;
+mod commands;
+mod faults;
+mod fixtures;
+mod jobs;
+mod kafka;
+mod shares;
+mod stored;

@@ -1,8 +1,0 @@
-//! What a node offers without a gRPC library: Connect, the HTTP routes, and the console with the calls that it needs.
-
-mod budgets;
-mod client;
-mod connect;
-mod idempotency;
-mod rest;
-mod stats;
