@@ -17,7 +17,7 @@ import (
 
 const (
 	modulePath    = "github.com/kelda-io/kelda/clients/go"
-	clientVersion = "kelda-go/0.4.0"
+	clientVersion = "kelda-go/0.5.0"
 )
 
 // Client holds the connections to a cluster. It is safe for concurrent use; a program needs only one.

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.kelda</groupId>
   <artifactId>kelda-client</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <name>Kelda client</name>
   <description>Client of Kelda, a partitioned, replicated log</description>
   <url>https://github.com/kelda-io/kelda</url>
