@@ -14,7 +14,7 @@ use kelda_proto::{
 };
 use kelda_schema::Schema;
 use kelda_server::{
-    machine::topic_config::Effective,
+    machine::topic_config::{Effective, Kind, SETTINGS},
     types::{
         access::{Operation, Permission, Resource, Scope, is_internal_topic},
         quota::Subject,
@@ -300,7 +300,7 @@ fn is_worth_writing(topic: &v1::Topic, cluster: &Cluster) -> bool {
 }
 
 fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
-    let config = v1::TopicConfig::from(Effective::of(&stored.config.unwrap_or_default()));
+    let mut config = v1::TopicConfig::from(Effective::of(&stored.config.unwrap_or_default()));
     // The default of the retention depends on these two.
     let kind = v1::TopicConfig {
         compact: config.compact,
@@ -308,6 +308,11 @@ fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
         ..Default::default()
     };
     let default = v1::TopicConfig::from(effective(&stored.name, kind));
+    for setting in SETTINGS.iter().filter(|it| it.kind != Kind::Switch) {
+        if setting.value(&config) == setting.value(&default) {
+            (setting.set)(&mut config, None);
+        }
+    }
     let schema = stored
         .schema
         .as_ref()
@@ -319,30 +324,11 @@ fn topic(stored: &v1::Topic, source: Option<spec::TopicSchema>) -> spec::Topic {
             allow_unknown_fields: summary.allow_unknown_fields.then_some(Flag(true)),
             ..source
         });
-    fn other<T: Copy + PartialEq>(value: Option<T>, default: Option<T>) -> Option<T> {
-        value.filter(|it| Some(*it) != default)
-    }
     spec::Topic {
         partitions: Some(values::Partitions(stored.partition_count)),
         replication_factor: Some(values::Replicas(stored.replication_factor))
             .filter(|it| [1, 3, 5].contains(&it.0)),
-        retention: other(config.retention_ms, default.retention_ms).map(values::Retention),
-        retention_bytes: other(config.retention_bytes, default.retention_bytes)
-            .map(values::RetentionBytes),
-        record_bytes_max: other(config.record_bytes_max, default.record_bytes_max)
-            .map(values::RecordBytes),
-        batch_bytes_max: other(config.batch_bytes_max, default.batch_bytes_max)
-            .map(values::BatchBytes),
-        keep_until_settled: config.keep_until_settled.map(Flag),
-        idempotency_window: config.idempotency_window_ms.map(values::Window),
-        compact: config.compact.map(Flag),
-        key_index: config.key_index.map(Flag),
-        tombstone_retention: config.tombstone_retention_ms.map(values::Age),
-        compact_after: config.compact_after_ms.map(values::Age),
-        compact_within: config.compact_within_ms.map(values::Age),
-        tiered: config.tiered.map(Flag),
-        local_retention: config.local_retention_ms.map(values::Retention),
-        local_retention_bytes: config.local_retention_bytes.map(values::RetentionBytes),
+        config,
         schema,
     }
 }

@@ -2,10 +2,11 @@
 
 use clap::Args;
 use kelda_proto::v1::{TablePartition, Topic, UpdateTopicRequest};
+use kelda_server::machine::topic_config::SETTINGS;
 use prost_types::FieldMask;
 
 use super::{
-    config::{ConfigOptions, Field},
+    config::{ConfigOptions, path_parser},
     table, tier, view,
 };
 use crate::{
@@ -24,8 +25,8 @@ pub(crate) struct Alter {
     #[command(flatten)]
     config: ConfigOptions,
     /// Reset a field to its default; may be repeated
-    #[arg(long, value_enum, value_name = "FIELD")]
-    reset: Vec<Field>,
+    #[arg(long, value_parser = path_parser(), value_name = "FIELD")]
+    reset: Vec<&'static str>,
     /// New number of partitions, not less than now; keys may map to other partitions afterwards
     #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
@@ -40,7 +41,7 @@ impl Alter {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let fields = self.fields()?;
         let client = options.connect().await?;
-        let paths = fields.iter().map(|field| field.path().to_owned()).collect();
+        let paths = fields.into_iter().map(str::to_owned).collect();
         let partitions = self.partitions.unwrap_or_default();
         // One request: a change that is refused must not leave the others behind.
         let request = UpdateTopicRequest {
@@ -86,13 +87,12 @@ impl Alter {
     }
 
     /// The fields to change: those with a new value and those to reset.
-    fn fields(&self) -> Result<Vec<Field>, Failure> {
-        let mut fields = self.config.fields();
+    fn fields(&self) -> Result<Vec<&'static str>, Failure> {
+        let config = self.config.config();
+        let given = SETTINGS.iter().filter(|it| (it.get)(&config).is_some());
+        let mut fields = Vec::from_iter(given.map(|it| it.path));
         if let Some(field) = self.reset.iter().find(|field| fields.contains(field)) {
-            let message = format!(
-                "{} is both set and reset: leave out one of the two",
-                field.path()
-            );
+            let message = format!("{field} is both set and reset: leave out one of the two");
             return Err(Failure::new(Exit::Usage, message));
         }
         fields.extend(&self.reset);

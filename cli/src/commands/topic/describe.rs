@@ -6,7 +6,7 @@ use kelda_proto::v1::{GetSchemaRequest, TablePartition, Topic, ValidationStats};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{table, view};
+use super::{config::with_paths, table, view};
 use crate::{
     client::ClientOptions,
     commands::{node_names::NodeNames, schema::view::stats_json},
@@ -15,19 +15,16 @@ use crate::{
 };
 
 /// Show a topic's configuration and partitions
-///
-/// JSON: name, id, partition_count, replication_factor, config {retention_ms, retention_bytes, record_bytes_max,
-/// batch_bytes_max, keep_until_settled, idempotency_window_ms, compact, key_index, tombstone_retention_ms, compact_after_ms,
-/// compact_within_ms, tiered, local_retention_ms, local_retention_bytes} with -1 for no limit and null for a default,
-/// create_time, partitions [{partition, leader_id, replicas
-/// [{node_id, state, behind_bytes, behind_ms}], log_start_offset, end_offset, size_bytes}]. Unknown values are null. The
-/// state is in_sync, behind, closed, damaged, silent or unspecified. For a topic from a backup, restore_state is restoring,
-/// held or released. A typed topic has schema {version, message_name, validation, allow_unknown_fields}, and here also
-/// validation_stats {checked_records, counted_records, refused_records, last_violation {field, rule, cause, time_ms}, incomplete}.
-/// A topic with compaction or a key index has table_partitions, as `kelda topic compact` prints them.
-/// The partitions of a tiered topic have tier {local_start_offset, uploaded_end_offset, local_bytes, uploaded_bytes, pending_bytes,
-/// upload_lag_ms}, and their size_bytes counts both tiers.
 #[derive(Debug, Args)]
+#[command(long_about = with_paths("Show a topic's configuration and partitions\n\n\
+    JSON: name, id, partition_count, replication_factor, config {PATHS} with -1 for no limit and null for a default, \
+    create_time, partitions [{partition, leader_id, replicas [{node_id, state, behind_bytes, behind_ms}], log_start_offset, \
+    end_offset, size_bytes}]. Unknown values are null. The state is in_sync, behind, closed, damaged, silent or unspecified. For \
+    a topic from a backup, restore_state is restoring, held or released. A typed topic has schema {version, message_name, \
+    validation, allow_unknown_fields}, and here also validation_stats {checked_records, counted_records, refused_records, \
+    last_violation {field, rule, cause, time_ms}, incomplete}. A topic with compaction or a key index has table_partitions, as \
+    `kelda topic compact` prints them. The partitions of a tiered topic have tier {local_start_offset, uploaded_end_offset, \
+    local_bytes, uploaded_bytes, pending_bytes, upload_lag_ms}, and their size_bytes counts both tiers."))]
 pub(crate) struct Describe {
     /// Name of the topic
     name: String,

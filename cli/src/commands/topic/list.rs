@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::view;
+use super::{config::with_paths, view};
 use crate::{
     client::{ClientOptions, token::explain_empty_list},
     failure::Failure,
@@ -10,12 +10,10 @@ use crate::{
 };
 
 /// List topics, sorted by name
-///
-/// JSON: an array of objects with name, id, partition_count, replication_factor, config {retention_ms, retention_bytes,
-/// record_bytes_max, batch_bytes_max, keep_until_settled, idempotency_window_ms, compact, key_index, tombstone_retention_ms,
-/// compact_after_ms, compact_within_ms, tiered, local_retention_ms, local_retention_bytes} with -1 for no limit, create_time,
-/// and for a typed topic schema as in `kelda topic describe`.
 #[derive(Debug, Args)]
+#[command(long_about = with_paths("List topics, sorted by name\n\n\
+    JSON: an array of objects with name, id, partition_count, replication_factor, config {PATHS} with -1 for no limit, \
+    create_time, and for a typed topic schema as in `kelda topic describe`."))]
 pub(crate) struct List {
     /// List only topics whose name starts with this
     #[arg(long, default_value = "", hide_default_value = true)]

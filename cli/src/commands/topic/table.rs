@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use kelda_client::{Client, Error};
 use kelda_proto::v1::{CompactionHold, DescribeTableRequest, TablePartition, Topic};
-use kelda_server::machine::topic_config::Effective;
+use kelda_server::machine::topic_config::{Effective, Feature};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
+use super::view;
 use crate::{
     output::{counted, write_stderr},
-    parse::{duration, size},
+    parse::size,
 };
 
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(200);
@@ -79,15 +80,7 @@ pub(super) fn facts(topic: &Topic, partitions: &[TablePartition]) -> Vec<(&'stat
     let config = Effective::of(&topic.config.unwrap_or_default());
     let mut facts = Vec::new();
     if config.compact {
-        facts.extend([
-            ("compact", "true".to_owned()),
-            ("compact after", duration::human(config.compact_after_ms)),
-            ("compact within", duration::human(config.compact_within_ms)),
-            (
-                "tombstone retention",
-                duration::human(config.tombstone_retention_ms),
-            ),
-        ]);
+        facts.extend(view::settings(topic, Feature::Compaction));
         facts.extend(progress(partitions).map(|it| ("compacting", it)));
         let holds = holds(&topic.name, partitions).into_iter();
         facts.extend(holds.map(|it| ("hold", it)));

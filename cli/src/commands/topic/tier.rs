@@ -1,8 +1,9 @@
 //! How commands show the two tiers of a topic, and the nodes' view of the store.
 
 use kelda_proto::v1::{PartitionTier, TierState, TierStatus, Topic, TopicConfig};
-use kelda_server::machine::topic_config::Effective;
+use kelda_server::machine::topic_config::{Effective, Feature};
 
+use super::view;
 use crate::{
     output::write_stderr,
     parse::{duration, size},
@@ -61,20 +62,9 @@ pub(super) fn facts(topic: &Topic) -> Vec<(&'static str, String)> {
         let sum: Option<i64> = tiers().map(|it| it.map(bytes)).sum();
         sum.map_or_else(|| "-".to_owned(), size::human)
     };
-    let limit = match config.local_retention_bytes {
-        Some(bytes) => size::human(bytes.cast_signed()),
-        None => "unlimited".to_owned(),
-    };
-    let mut facts = vec![
-        ("tiered", config.tiered.to_string()),
-        (
-            "local retention",
-            duration::human(config.local_retention_ms.unwrap_or(-1)),
-        ),
-        ("local bytes limit", limit),
-        ("on disk", sum(|it| it.local_bytes)),
-        ("uploaded", sum(|it| it.uploaded_bytes)),
-    ];
+    let mut facts = view::settings(topic, Feature::Tiering);
+    facts.push(("on disk", sum(|it| it.local_bytes)));
+    facts.push(("uploaded", sum(|it| it.uploaded_bytes)));
     if config.tiered {
         facts.push(("not uploaded", sum(|it| it.pending_bytes)));
     }

@@ -4,9 +4,9 @@ use std::array;
 
 use kelda_proto::{
     GROUPS_TOPIC, TRANSACTIONS_TOPIC,
-    limits::IDEMPOTENCY_WINDOW_MS,
     v1::{PartitionInfo, RestoreState, TablePartition, Topic, TopicConfig, ValidationStats},
 };
+use kelda_server::machine::topic_config::{Feature, Kind, SETTINGS, Setting};
 
 use super::{table, tier};
 use crate::{
@@ -35,33 +35,20 @@ pub(super) fn description(
     state: &[TablePartition],
     names: &NodeNames,
 ) -> String {
-    let config = config(topic);
-    let window_ms = i64::from(config.idempotency_window_ms()).max(IDEMPOTENCY_WINDOW_MS);
     let mut facts = vec![
         ("topic", topic.name.clone()),
         ("id", topic.id.to_string()),
         ("partitions", topic.partition_count.to_string()),
         ("replication factor", topic.replication_factor.to_string()),
-        ("retention", retention(topic)),
-        (
-            "retention bytes",
-            bytes_or_unlimited(config.retention_bytes),
-        ),
-        (
-            "largest record",
-            bytes_or_unlimited(config.record_bytes_max.map(i64::from)),
-        ),
-        (
-            "largest batch",
-            bytes_or_unlimited(config.batch_bytes_max.map(i64::from)),
-        ),
-        ("created", created(topic)),
-        (
-            "keep until settled",
-            config.keep_until_settled().to_string(),
-        ),
-        ("idempotency window", duration::human(window_ms)),
     ];
+    for (title, value) in settings(topic, Feature::General) {
+        match title {
+            "retention" => facts.push((title, retention(topic))),
+            // Released lines keep their places.
+            "largest batch" => facts.extend([(title, value), ("created", created(topic))]),
+            _ => facts.push((title, value)),
+        }
+    }
     facts.extend(table::facts(topic, state));
     facts.extend(tier::facts(topic));
     facts.extend(restore(topic).map(|it| ("restore", it)));
@@ -76,6 +63,20 @@ pub(super) fn description(
         false => partitions::<7>(topic, state, names),
     };
     format!("{}\n{partitions}", pairs(&facts))
+}
+
+/// The lines of `topic describe` for the settings of a feature.
+pub(super) fn settings(topic: &Topic, feature: Feature) -> Vec<(&'static str, String)> {
+    let mut settings = Vec::from_iter(SETTINGS.iter().filter(|it| it.feature == feature));
+    if feature != Feature::General {
+        settings.sort_by_key(|it| (it.kind != Kind::Switch, it.key));
+    }
+    let text = |it: &Setting| match (it.kind, it.value(&config(topic))) {
+        (Kind::Switch, value) => (value != 0).to_string(),
+        (Kind::Size(_) | Kind::SizeLimit, bytes) => bytes_or_unlimited(Some(bytes)),
+        (Kind::Age | Kind::Period | Kind::Window | Kind::AgeLimit, ms) => duration::human(ms),
+    };
+    settings.iter().map(|it| (it.title, text(it))).collect()
 }
 
 /// The table of partitions with its first `N` columns.

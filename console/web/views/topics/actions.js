@@ -2,7 +2,7 @@
 
 import { call, formDialog, h, kelda, navigate, notice } from "../../kit.js";
 import { operand } from "./input.js";
-import { COMPACTION, changes, keepsLess, LIMITS, TIERING, valuesOf } from "./settings.js";
+import { COMPACTION, changes, keepsLess, LIMITS, SWITCHES, TIERING, valuesOf } from "./settings.js";
 import { readersAndLosses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
@@ -116,6 +116,12 @@ async function silentReplicas(partitions, signal) {
   return names && notice("warn", `Silent nodes have replicas: ${names}`, h("p", DANGER));
 }
 
+/** @param {string} feature @param {boolean} half @returns {Field[]} */
+function checkboxes(feature, half) {
+  const switches = SWITCHES.filter((it) => it.feature === feature);
+  return switches.map(({ name, label, hint }) => ({ name, label, hint, half, type: "checkbox" }));
+}
+
 /** @param {Values} values @returns {Field[]} */
 function fields(values) {
   const replicas = ["1", "3", "5"].map((it) => [it, it]);
@@ -130,38 +136,16 @@ function fields(values) {
       placeholder: name === "retentionMs" ? `${preset}; for a table, forever` : preset,
       hint: endless && `Such as ${name === "retentionMs" ? "12h" : "10GiB"}, or ${endless}.`,
     })),
-    {
-      name: "keep",
-      label: "Keep until settled",
-      type: "checkbox",
-      half: false,
-      hint: "Keep each record until all consumer groups have passed it, and no longer.",
-    },
-    {
-      name: "compact",
-      label: "Compact",
-      type: "checkbox",
-      hint: "Delete the older records of each key.",
-    },
-    {
-      name: "keyIndex",
-      label: "Key index",
-      type: "checkbox",
-      hint: "Read and write by key. Fixes the number of partitions.",
-    },
+    ...checkboxes("General", false),
+    ...checkboxes("Compaction", true),
+    ...checkboxes("KeyIndex", true),
     ...COMPACTION.map(({ name, label, preset }) => ({
       name,
       label,
       placeholder: preset,
       when: (/** @type {Values} */ it) => it.compact,
     })),
-    {
-      name: "tiered",
-      label: "Tiered",
-      type: "checkbox",
-      half: false,
-      hint: "Move older records to the nodes' bucket. The topic can never become a table.",
-    },
+    ...checkboxes("Tiering", false),
     ...TIERING.map(({ name, label, preset }) => ({
       name,
       label,

@@ -24,7 +24,7 @@ import {
 import { alterTopic, deleteTopic } from "./actions.js";
 import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
 import { measure, ratesOf } from "./rates.js";
-import { amountOf, COMPACTION, WINDOW } from "./settings.js";
+import { COMPACTION, fact, LIMITS } from "./settings.js";
 import { tierCard } from "./tier.js";
 import { trimTopic } from "./trim.js";
 
@@ -160,12 +160,8 @@ function settingsCard({ id, name, createTime, config = {} }) {
     { title: "Settings" },
     facts([
       ["Retention", retention({ name, config })],
-      ["Largest record", format.bytes(config.recordBytesMax)],
-      ["Largest batch", format.bytes(config.batchBytesMax)],
-      ...[WINDOW, ...(config.compact ? COMPACTION : [])].map((it) => [
-        it.label,
-        format.duration(amountOf(it, config)),
-      ]),
+      ...LIMITS.filter((it) => !it.name.startsWith("retention")).map((it) => fact(it, config)),
+      ...(config.compact ? COMPACTION : []).map((it) => fact(it, config)),
       createTime && ["Created", format.time(Date.parse(createTime))],
       ["Topic id", id],
     ]),

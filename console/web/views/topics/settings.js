@@ -1,80 +1,43 @@
 // The settings of a topic as the texts of a form, and back.
 
-import { big, parseBytes, parseDuration } from "../../core/parse.js";
+import { bytes, duration } from "../../core/format.js";
+import { parseBytes, parseDuration } from "../../core/parse.js";
 import { exactBytes, exactDuration, parseWhole } from "./input.js";
+import { ROWS } from "./rows.js";
 
-/**
- * `preset` is the default, and `endless` the word for -1.
- * @typedef {Exclude<keyof v1.TopicConfigJson, (typeof SWITCHES)[number]["path"]>} Name
- * @typedef {{name: Name, flag: string, label: string, preset: string, endless?: string}} Setting
- */
+/** `preset` is the default, and `endless` the word for -1. @typedef {(typeof ALL)[number]} Setting */
+const ALL = ROWS.map(([path, flag, kind, amount, feature, label, hint]) => {
+  const camel = path.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+  const name = /** @type {keyof v1.TopicConfigJson} */ (camel);
+  const endless = { AgeLimit: "forever", SizeLimit: "unlimited" }[kind];
+  const preset = amount ? write({ name, endless }, amount) : "0s";
+  return { name, flag, kind, amount, feature, label, hint, endless, preset };
+});
+const SETTINGS = ALL.filter((it) => it.kind !== "Switch");
+const SORTED = [...SETTINGS].sort((a, b) => (a.flag < b.flag ? -1 : 1));
 
-/** @type {Setting} */
-export const WINDOW = {
-  name: "idempotencyWindowMs",
-  flag: "idempotency-window",
-  label: "Idempotency window",
-  preset: "2m",
-};
-
-/** @type {Setting[]} */
-export const LIMITS = [
-  { name: "retentionMs", flag: "retention", label: "Retention", preset: "7d", endless: "forever" },
-  {
-    name: "retentionBytes",
-    flag: "retention-bytes",
-    label: "Size per partition",
-    preset: "unlimited",
-    endless: "unlimited",
-  },
-  { name: "recordBytesMax", flag: "record-bytes-max", label: "Largest record", preset: "1MiB" },
-  { name: "batchBytesMax", flag: "batch-bytes-max", label: "Largest batch", preset: "1088KiB" },
-  WINDOW,
-];
-
-/** They apply only to a compacted topic. @type {Setting[]} */
-export const COMPACTION = [
-  { name: "compactAfterMs", flag: "compact-after", label: "Compact after", preset: "0s" },
-  { name: "compactWithinMs", flag: "compact-within", label: "Compact within", preset: "7d" },
-  {
-    name: "tombstoneRetentionMs",
-    flag: "tombstone-retention",
-    label: "Keep tombstones",
-    preset: "1d",
-  },
-];
-
-/** They apply only to a tiered topic, and delete no record. @type {Setting[]} */
-export const TIERING = [
-  {
-    name: "localRetentionMs",
-    flag: "local-retention",
-    label: "Local retention",
-    preset: "1h",
-    endless: "forever",
-  },
-  {
-    name: "localRetentionBytes",
-    flag: "local-retention-bytes",
-    label: "Local size limit",
-    preset: "unlimited",
-    endless: "unlimited",
-  },
-];
-
-const SETTINGS = [...LIMITS, ...COMPACTION, ...TIERING];
-const SWITCHES = /** @type {const} */ ([
-  { name: "keep", path: "keepUntilSettled", flag: "keep-until-settled" },
-  { name: "compact", path: "compact", flag: "compact" },
-  { name: "keyIndex", path: "keyIndex", flag: "key-index" },
-  { name: "tiered", path: "tiered", flag: "tiered" },
-]);
+export const LIMITS = SETTINGS.filter((it) => it.feature === "General");
+/** They apply only to a compacted topic. */
+export const COMPACTION = SORTED.filter((it) => it.feature === "Compaction");
+/** They apply only to a tiered topic, and delete no record. */
+export const TIERING = SORTED.filter((it) => it.feature === "Tiering");
+export const SWITCHES = ALL.filter((it) => it.kind === "Switch").map((it) => ({
+  ...it,
+  path: it.name,
+  name: it.name === "keepUntilSettled" ? "keep" : it.name,
+}));
 
 /** The broker leaves some defaults out. @param {Setting} setting @param {v1.TopicConfigJson} config */
-export const amountOf = (setting, config) =>
-  big(config[setting.name] ?? read(setting, setting.preset));
+const amountOf = ({ name, amount }, config) => BigInt(config[name] ?? amount);
 
-/** @param {Setting} setting @param {bigint} amount */
+/** A line of a card. @param {Setting} setting @param {v1.TopicConfigJson} config */
+export function fact(setting, config) {
+  const amount = amountOf(setting, config);
+  const show = setting.name.endsWith("Ms") ? duration : bytes;
+  return [setting.label, amount < 0n ? setting.endless : show(amount)];
+}
+
+/** @param {{name: string, endless?: string}} setting @param {bigint} amount */
 function write({ name, endless = "" }, amount) {
   return amount < 0n ? endless : name.endsWith("Ms") ? exactDuration(amount) : exactBytes(amount);
 }
@@ -125,7 +88,7 @@ export function changes(before, values) {
     } else flags.push("--reset", setting.flag);
   }
   for (const { name, path, flag } of SWITCHES.filter((it) => isChanged(it.name))) {
-    request.config[path] = Boolean(values[name]);
+    Object.assign(request.config, { [path]: Boolean(values[name]) });
     paths.push(path);
     flags.push(`--${flag}=${Boolean(values[name])}`);
   }

@@ -1,7 +1,7 @@
 // The two tiers of a topic that is or was tiered.
 
 import { badge, card, facts, format } from "../../kit.js";
-import { amountOf, TIERING } from "./settings.js";
+import { fact, TIERING } from "./settings.js";
 
 /** An upload that is due takes seconds. */
 const BEHIND_MS = 60_000;
@@ -10,11 +10,6 @@ const BEHIND_MS = 60_000;
 export function tierCard({ config = {} }, tier) {
   const lagMs = Number(tier.uploadLagMs ?? 0);
   const lag = lagMs ? format.duration(lagMs) : "none";
-  const limits = TIERING.map((it) => {
-    const amount = amountOf(it, config);
-    const show = it.name.endsWith("Ms") ? format.duration : format.bytes;
-    return [it.label, amount < 0n ? it.endless : show(amount)];
-  });
   return card(
     { title: "Tiers", hint: config.tiered ? "Recent records are in both" : "Uploads are off" },
     facts([
@@ -22,7 +17,7 @@ export function tierCard({ config = {} }, tier) {
       ["Uploaded", format.bytes(tier.uploadedBytes)],
       ["Not uploaded", format.bytes(tier.pendingBytes)],
       ["Upload lag", lagMs > BEHIND_MS ? badge(lag, "warn") : lag],
-      ...(config.tiered ? limits : []),
+      ...(config.tiered ? TIERING.map((it) => fact(it, config)) : []),
     ]),
   );
 }

@@ -13,6 +13,7 @@ use kelda_machine::partition::tier::OBJECTS_MAX;
 use kelda_machine::protocol::PROTOCOL;
 use kelda_machine::recovery::RECOVERIES_MAX;
 use kelda_machine::table::{self, Table};
+use kelda_machine::topic_config::SETTINGS;
 use kelda_proto::{
     internal::v1::{
         CatalogNode, CatalogPartition, CatalogState, CatalogTopic, IdempotencyStamp,
@@ -70,25 +71,14 @@ fn topic(number: usize) -> CatalogTopic {
             start_offset: 1 << 54,
         }),
     };
+    let mut config = TopicConfig::default();
+    for setting in SETTINGS {
+        (setting.set)(&mut config, Some(i64::MAX));
+    }
     CatalogTopic {
         id,
         name: format!("{number:0>TOPIC_NAME_BYTES_MAX$}"),
-        config: Some(TopicConfig {
-            keep_until_settled: Some(true),
-            retention_ms: Some(i64::MAX),
-            retention_bytes: Some(i64::MAX),
-            record_bytes_max: Some(i32::MAX),
-            batch_bytes_max: Some(i32::MAX),
-            idempotency_window_ms: Some(i32::MAX),
-            compact: Some(true),
-            key_index: Some(true),
-            tombstone_retention_ms: Some(i64::MAX),
-            compact_after_ms: Some(i64::MAX),
-            compact_within_ms: Some(i64::MAX),
-            tiered: Some(true),
-            local_retention_ms: Some(i64::MAX),
-            local_retention_bytes: Some(i64::MAX),
-        }),
+        config: Some(config),
         create_time_ms: i64::MAX,
         partitions: (0..each).map(partition).collect(),
         replication_factor: 5,

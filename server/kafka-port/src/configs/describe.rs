@@ -15,7 +15,7 @@ use tokio::task::coop::consume_budget;
 
 use super::{
     BROKER, TOPIC,
-    mapped::{NUMBERS, POLICY, Settings, TIERED},
+    mapped::{POLICY, Settings, TIERED, numbers},
 };
 use crate::{
     Call, Failure,
@@ -58,8 +58,6 @@ const FIXED: &[(&str, &str, i8, &str)] = &[
     ),
 ];
 
-/// The number of settings that a topic lists.
-pub(crate) const LISTED: usize = NUMBERS.len() + FIXED.len() + 3;
 /// A request may list the settings of so many resources more than the cluster has topics.
 const FURTHER_RESOURCES_MAX: usize = 2_000;
 
@@ -68,7 +66,7 @@ pub(crate) async fn describe_configs(
     request: DescribeConfigsRequest,
 ) -> Result<DescribeConfigsResponse, Failure> {
     check_listed(call, request.resources.len())?;
-    wait_to_list(call, request.resources.len() * LISTED).await;
+    wait_to_list(call, request.resources.len() * listed()).await;
     let lookup = Lookup::new(call);
     // Tools read back what they have changed through another node. If this fails, the last known settings must do.
     let _ = lookup.catch_up().await;
@@ -100,6 +98,11 @@ pub(crate) async fn describe_configs(
         resources,
         ..Default::default()
     })
+}
+
+/// The number of settings that a topic lists.
+pub(crate) fn listed() -> usize {
+    numbers().count() + FIXED.len() + 3
 }
 
 /// Bounds a response that lists the settings of so many resources, each of which takes only a few bytes to ask for.
@@ -154,11 +157,11 @@ pub(crate) fn of_topic(stored: &TopicConfig, replicas: u32) -> Vec<Entry> {
             ..entry(TIERED, BOOLEAN, &stored.tiered())
         },
     ];
-    entries.extend(NUMBERS.iter().map(|it| {
-        let value = (it.get)(&settings.config);
+    entries.extend(numbers().map(|it| {
+        let value = (it.setting.get)(&settings.config);
         Entry {
             config_source: source(value.is_some()),
-            ..entry(it.name, LONG, &value.unwrap_or(it.default))
+            ..entry(it.name, LONG, &it.shown(value))
         }
     }));
     entries.extend(
@@ -198,11 +201,7 @@ fn of_broker(call: &Call, id: &str) -> Result<Vec<Entry>, Failure> {
         entry("log.cleanup.policy", LIST, &"delete"),
         majority(replicas.unsigned_abs()),
     ];
-    entries.extend(
-        NUMBERS
-            .iter()
-            .map(|it| entry(it.broker_name, LONG, &it.default)),
-    );
+    entries.extend(numbers().map(|it| entry(it.broker_name, LONG, &it.shown(None))));
     entries.extend(
         FIXED
             .iter()

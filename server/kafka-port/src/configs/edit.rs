@@ -1,12 +1,12 @@
 //! Applies a client's list of settings to those of a topic.
 
 use kelda_kafka::ErrorCode;
-use kelda_machine::topic_config::{COMPACT_WITHIN_MS_DEFAULT, RETENTION_MS_DEFAULT};
+use kelda_machine::topic_config::{COMPACT_WITHIN_MS_DEFAULT, RETENTION_MS_DEFAULT, UNLIMITED};
 use kelda_proto::v1::TopicConfig;
 
 use super::{
     ignored,
-    mapped::{NUMBERS, POLICY, Settings, TIERED, UNLIMITED},
+    mapped::{Number, POLICY, Settings, TIERED, numbers},
 };
 use crate::{Call, Failure};
 
@@ -104,7 +104,7 @@ pub(crate) fn audited(edits: &[Edit<'_>]) -> String {
 }
 
 fn mapped_names() -> impl Iterator<Item = &'static str> {
-    NUMBERS.iter().map(|it| it.name).chain([POLICY, TIERED])
+    numbers().map(|it| it.name).chain([POLICY, TIERED])
 }
 
 impl<'a> Edit<'a> {
@@ -135,12 +135,14 @@ impl<'a> Edit<'a> {
             settings.config.tiered = is_on.map_err(|_| "must be true or false")?.then_some(true);
             return Ok(());
         }
-        let Some(number) = NUMBERS.iter().find(|it| it.name == self.name) else {
+        let Some(Number { min, setting, .. }) = numbers().find(|it| it.name == self.name) else {
             // MirrorMaker deletes every setting that its source has not set, also those of newer versions.
             return value.map_or(Ok(()), |it| ignored::check(self.name, it));
         };
-        let value = value.map(|it| ignored::number(it, number.min, number.max));
-        (number.set)(&mut settings.config, value.transpose()?);
+        let value = value.map(|it| ignored::number(it, min, setting.kind.bounds().1));
+        // As a limit, Kafka takes 0, and any negative number for none.
+        let value = value.transpose()?.map(|it| setting.kind.nearest(it));
+        (setting.set)(&mut settings.config, value);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ mod mapped;
 mod tests;
 
 pub(crate) use alter::{alter_configs, incremental_alter_configs};
-pub(crate) use describe::{LISTED, check_listed, describe_configs, of_topic};
+pub(crate) use describe::{check_listed, describe_configs, listed, of_topic};
 pub(crate) use edit::{Edit, audited, edited};
 pub(crate) use mapped::only_compacts;
 

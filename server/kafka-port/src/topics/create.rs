@@ -29,7 +29,7 @@ pub(crate) async fn create_topics(
     request: CreateTopicsRequest,
 ) -> Result<CreateTopicsResponse, Failure> {
     configs::check_listed(call, request.topics.len())?;
-    wait_to_list(call, request.topics.len() * configs::LISTED).await;
+    wait_to_list(call, request.topics.len() * configs::listed()).await;
     let outcomes = apply_all(call, &request.topics, request.validate_only).await;
     let topics = request
         .topics

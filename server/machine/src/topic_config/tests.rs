@@ -1,6 +1,11 @@
 //! Defaults, rules and updates of the settings of a topic.
 
+use kelda_proto::limits::{BATCH_BYTES_MAX, IDEMPOTENCY_WINDOW_MS_MAX, RECORD_BYTES_MAX};
+use prost::Message;
+use prost_types::{FileDescriptorSet, field_descriptor_proto::Type};
+
 use super::*;
+use crate::protocol::THIRD;
 
 fn fields(violations: &[Violation]) -> Vec<&str> {
     violations
@@ -162,44 +167,57 @@ fn not_every_path_of_an_absurd_mask_is_listed() {
 
 #[test]
 fn every_field_of_the_contract_can_be_updated_alone() {
-    let update = TopicConfig {
-        retention_ms: Some(1),
-        retention_bytes: Some(2),
-        record_bytes_max: Some(3),
-        batch_bytes_max: Some(4),
-        keep_until_settled: Some(true),
-        idempotency_window_ms: Some(IDEMPOTENCY_WINDOW_MS as i32),
-        compact: Some(false),
-        key_index: Some(false),
-        tombstone_retention_ms: Some(5),
-        compact_after_ms: Some(6),
-        compact_within_ms: Some(7),
-        tiered: Some(true),
-        local_retention_ms: Some(8),
-        local_retention_bytes: Some(9),
-    };
-    let mut merged = TopicConfig::default();
-    for (field, count) in FIELDS.iter().zip(1..) {
-        merged = merge(&merged, &update, &[(*field).to_owned()]).unwrap();
-        let set = [
-            merged.retention_ms,
-            merged.retention_bytes,
-            merged.record_bytes_max.map(i64::from),
-            merged.batch_bytes_max.map(i64::from),
-            merged.keep_until_settled.map(i64::from),
-            merged.idempotency_window_ms.map(i64::from),
-            merged.compact.map(i64::from),
-            merged.key_index.map(i64::from),
-            merged.tombstone_retention_ms,
-            merged.compact_after_ms,
-            merged.compact_within_ms,
-            merged.tiered.map(i64::from),
-            merged.local_retention_ms,
-            merged.local_retention_bytes,
-        ];
-        assert_eq!(set.iter().flatten().count(), count, "{field}");
+    let (mut update, mut merged) = <(TopicConfig, TopicConfig)>::default();
+    for (setting, value) in SETTINGS.iter().zip(1..) {
+        (setting.set)(&mut update, Some(setting.kind.nearest(value)));
+    }
+    (update.compact, update.key_index) = (Some(false), Some(false));
+    for (Setting { path, .. }, count) in SETTINGS.iter().zip(1..) {
+        merged = merge(&merged, &update, &[(*path).to_owned()]).unwrap();
+        let set = SETTINGS.iter().filter_map(|it| (it.get)(&merged));
+        assert_eq!(set.count(), count, "{path}");
     }
     assert_eq!(merged, update);
+}
+
+#[test]
+fn the_table_has_the_fields_of_the_descriptor() {
+    let set = FileDescriptorSet::decode(kelda_proto::DESCRIPTORS).unwrap();
+    let mut messages = set.file.iter().flat_map(|it| &it.message_type);
+    let message = messages.find(|it| it.name() == "TopicConfig").unwrap();
+    assert_eq!(message.field.len(), SETTINGS.len());
+    for (field, it) in message.field.iter().zip(SETTINGS) {
+        let (unit, r#type) = match it.kind {
+            Kind::Switch => ("", Type::Bool),
+            Kind::Age | Kind::Period | Kind::AgeLimit => ("_ms", Type::Int64),
+            Kind::Window => ("_ms", Type::Int32),
+            Kind::Size(_) => ("", Type::Int32),
+            Kind::SizeLimit => ("", Type::Int64),
+        };
+        assert_eq!((field.name(), field.r#type()), (it.path, r#type));
+        assert_eq!(it.key.replace('-', "_") + unit, it.path);
+        assert_eq!(it.kind.nearest(it.default), it.default, "{}", it.path);
+        let line = format!("\n{} kelda.v1.TopicConfig.{} =", it.since, it.path);
+        let is_listed = include_str!("../protocol/fields.txt").contains(&line);
+        assert!(is_listed || cfg!(feature = "tomorrow"), "{line}");
+    }
+}
+
+/// The console has no build step, so it keeps a copy of its columns.
+#[test]
+fn the_console_has_the_rows_of_the_table() {
+    let row = |it: &Setting| {
+        let (key, label, feature, default) = (it.key, it.label, it.feature, it.default);
+        let (kind, hint) = (format!("{:?}", it.kind), it.hint.unwrap_or_default());
+        let kind = kind.split('(').next().unwrap();
+        format!(
+            "  [{:?}, {key:?}, {kind:?}, {default}n, \"{feature:?}\", {label:?}, {hint:?}],\n",
+            it.path
+        )
+    };
+    let rows = format!("= [\n{}];\n", String::from_iter(SETTINGS.iter().map(row)));
+    let file = include_str!("../../../../console/web/views/topics/rows.js");
+    assert!(file.ends_with(&rows), "rows.js must end with {rows}");
 }
 
 #[test]
@@ -219,7 +237,7 @@ fn an_update_of_an_older_program_keeps_the_tiering() {
         ),
         (None, None, None)
     );
-    let all = Vec::from_iter(FIELDS[..5].iter().map(ToString::to_string));
+    let all = Vec::from_iter(SETTINGS[..5].iter().map(|it| it.path.to_owned()));
     for mask in [Vec::new(), all] {
         let merged = merge(&current, &known, &mask).unwrap();
         assert_eq!(merged, TopicConfig::from(Effective::of(&current)));

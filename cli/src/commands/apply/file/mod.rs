@@ -6,6 +6,7 @@ mod schedule;
 pub(super) mod spec;
 #[cfg(test)]
 mod tests;
+mod topic;
 mod tree;
 pub(super) mod values;
 

@@ -9,12 +9,12 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
     limits::GROUP_TOPIC_NAMES_MAX,
-    v1::{self, GroupMode, GroupTopics, TopicConfig, ValidationMode},
+    v1::{self, GroupMode, GroupTopics, ValidationMode},
 };
 use kelda_schema::Schema;
 use kelda_server::{
     config::quota,
-    machine::topic_config::validate_name,
+    machine::topic_config::{Kind, SETTINGS, validate_name},
     types::{
         access::{Grant, Operation, Permission, Resource, is_internal_topic},
         quota::{KINDS, Key},
@@ -105,29 +105,14 @@ impl Resolver {
         if given.schema.is_some() && name.ends_with(DEAD_LETTER_SUFFIX) {
             return Err(("schema", "a dead-letter topic takes no schema".to_owned()));
         }
-        if given.compact_within.as_ref().is_some_and(|it| it.0 == 0) {
-            let cause = "compact-within must be more than 0".to_owned();
-            return Err(("compact-within", cause));
+        let mut periods = SETTINGS.iter().filter(|it| it.kind == Kind::Period);
+        if let Some(zero) = periods.find(|it| (it.get)(&given.config) == Some(0)) {
+            return Err((zero.key, format!("{} must be more than 0", zero.key)));
         }
         Ok(Topic {
             partitions: given.partitions.map(|it| it.0),
             replicas: given.replication_factor.map(|it| it.0),
-            config: TopicConfig {
-                retention_ms: given.retention.map(|it| it.0),
-                retention_bytes: given.retention_bytes.map(|it| it.0),
-                record_bytes_max: given.record_bytes_max.map(|it| it.0),
-                batch_bytes_max: given.batch_bytes_max.map(|it| it.0),
-                keep_until_settled: given.keep_until_settled.map(|it| it.0),
-                idempotency_window_ms: given.idempotency_window.map(|it| it.0),
-                compact: given.compact.map(|it| it.0),
-                key_index: given.key_index.map(|it| it.0),
-                tombstone_retention_ms: given.tombstone_retention.map(|it| it.0),
-                compact_after_ms: given.compact_after.map(|it| it.0),
-                compact_within_ms: given.compact_within.map(|it| it.0),
-                tiered: given.tiered.map(|it| it.0),
-                local_retention_ms: given.local_retention.map(|it| it.0),
-                local_retention_bytes: given.local_retention_bytes.map(|it| it.0),
-            },
+            config: given.config,
             typed: given.schema.map(|it| self.typed(it)).transpose()?,
         })
     }

@@ -7,10 +7,10 @@ use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::Recursiv
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
+pub(in crate::commands::apply) use super::topic::Topic;
 use super::values::{
-    Age, Attempts, BatchBytes, Delay, Filter, Flag, KeyInterval, Lease, Missed, Mode, Names,
-    Partitions, Percent, Period, Rank, Rate, RecordBytes, Replicas, Retention, RetentionBytes,
-    Start, Text, Validation, Verbatim, Weight, Window, WindowRecords,
+    Age, Attempts, Delay, Filter, Flag, KeyInterval, Lease, Missed, Mode, Names, Percent, Period,
+    Rank, Rate, Start, Text, Validation, Verbatim, Weight, WindowRecords,
 };
 use crate::commands::apply::model::Settings;
 
@@ -100,46 +100,6 @@ section! {
         grants: BTreeMap<String, Permissions>,
         /// Limits per second by subject: node, address, address/IP, topic, topic/NAME, principal or principal/NAME.
         quotas: BTreeMap<String, Rates>,
-    }
-}
-
-section! {
-    /// A topic.
-    Topic {
-        /// Number of partitions, which can only grow. Default for a new topic: 1.
-        partitions: Partitions,
-        /// Replicas of each partition. Default for a new topic: 3, or 1 with fewer than 3 nodes.
-        replication_factor: Replicas,
-        /// Age at which records may be deleted, or forever. Default: 7d, or forever with compact or key-index; a longer retention stays.
-        retention: Retention,
-        /// Size of a partition above which its oldest records may be deleted. Default: unlimited.
-        retention_bytes: RetentionBytes,
-        /// Largest record. Default: 1MiB.
-        record_bytes_max: RecordBytes,
-        /// Largest batch. Default: 1088KiB.
-        batch_bytes_max: BatchBytes,
-        /// Keep each record until all consumer groups have passed it, and no longer. Default for a new topic: false.
-        keep_until_settled: Flag,
-        /// How long a repeat with an idempotency key is recognised, from 2m to 7d. Default: 2m.
-        idempotency_window: Window,
-        /// Delete the records that a later one with the same key replaces. Default: false.
-        compact: Flag,
-        /// Serve reads and writes by key. The number of partitions is then fixed. Default: false.
-        key_index: Flag,
-        /// With compact: how long a tombstone stays. Default: 1d, but a longer time stays.
-        tombstone_retention: Age,
-        /// With compact: keep all records that are younger than this. Default: 0s, but a longer time stays.
-        compact_after: Age,
-        /// With compact: start a pass at the latest when a record has this age. Default: 7d.
-        compact_within: Age,
-        /// Upload records to the nodes' --tier. Retention counts both tiers. Default for a new topic: false.
-        tiered: Flag,
-        /// With tiered: age at which uploaded records leave the disks, or forever. Default: 1h.
-        local_retention: Retention,
-        /// With tiered: size of a replica above which its oldest uploaded records leave the disk. Default: unlimited.
-        local_retention_bytes: RetentionBytes,
-        /// The protobuf type of its values.
-        schema: TopicSchema,
     }
 }
 

@@ -3,21 +3,22 @@
 use std::{borrow::Cow, fmt, ops::RangeInclusive};
 
 use kelda_proto::{
-    limits::{
-        BATCH_BYTES_MAX, IDEMPOTENCY_WINDOW_MS, IDEMPOTENCY_WINDOW_MS_MAX, PARTITIONS_MAX,
-        RECORD_BYTES_MAX,
-    },
+    limits::PARTITIONS_MAX,
     v1::{GroupMode, MissedTicks, StartPosition, ValidationMode},
 };
-use kelda_server::config::{
-    number::whole,
-    text::{clean, list, word},
+use kelda_server::{
+    config::{
+        number::whole,
+        text::{clean, list, word},
+    },
+    machine::topic_config::Kind,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
-    de::{self, SeqAccess, Visitor},
+    de::{self, DeserializeSeed, SeqAccess, Visitor},
 };
+use serde_json::{Value, json};
 
 use crate::{
     client::nearest,
@@ -94,17 +95,6 @@ macro_rules! milliseconds {
     };
 }
 
-macro_rules! bytes {
-    ($name:ident, $max:expr) => {
-        value!(
-            $name(i32),
-            |it| within(size::size(it)?.into(), 1..=$max as i64, exact_size),
-            |it| exact_size(it.into()),
-            {"type": ["string", "integer"], "examples": ["64KiB", "1MiB"]}
-        );
-    };
-}
-
 count!(Partitions, 1, PARTITIONS_MAX as i64);
 count!(Attempts, 1, 1_000_000);
 count!(WindowRecords, 1, 100_000);
@@ -114,22 +104,7 @@ count!(Weight, 1, 1000);
 milliseconds!(KeyInterval, 0..=86_400_000);
 milliseconds!(Lease, 100..=43_200_000);
 milliseconds!(Delay, 0..=i32::MAX.into());
-milliseconds!(Window, IDEMPOTENCY_WINDOW_MS..=IDEMPOTENCY_WINDOW_MS_MAX);
-bytes!(RecordBytes, RECORD_BYTES_MAX);
-bytes!(BatchBytes, BATCH_BYTES_MAX);
 value!(Replicas(i32), replicas, |it| it, {"enum": [1, 3, 5]});
-value!(
-    Retention(i64),
-    |it| not_zero(duration::duration_or_forever(it)?, "forever"),
-    duration::human,
-    {"type": ["string", "integer"], "maximum": -1, "examples": ["12h", "7d", "forever"]}
-);
-value!(
-    RetentionBytes(i64),
-    |it| not_zero(size::size_or_unlimited(it)?, "unlimited"),
-    exact_size,
-    {"type": ["string", "integer"], "examples": ["1GiB", "unlimited"]}
-);
 value!(
     Age(i64),
     options::milliseconds,
@@ -166,6 +141,54 @@ value!(Missed(MissedTicks), schedule::missed_ticks, schedule::missed_name, {"enu
 value!(Verbatim(String), |it| Ok(it.to_owned()), |it| it, {"type": ["string", "number", "boolean"]});
 value!(Rate(String), |it| Ok(it.to_owned()), |it| it, {"type": ["string", "integer"]});
 value!(Text(String), |it| name(it).map(str::to_owned), |it| it, {"type": ["string", "number"]});
+
+/// The values of a topic's setting.
+pub(in crate::commands::apply) struct OfKind(pub(in crate::commands::apply) Kind);
+
+impl OfKind {
+    fn read(&self, typed: &str) -> Result<i64, String> {
+        let (min, max) = self.0.bounds();
+        let within = |value, show| within(value, min..=max, show).map(i64::from);
+        match self.0 {
+            Kind::Switch => flag(typed).map(i64::from),
+            Kind::Age | Kind::Period => options::milliseconds(typed),
+            Kind::Window => within(options::milliseconds(typed)?, duration::human),
+            Kind::AgeLimit => not_zero(duration::duration_or_forever(typed)?, "forever"),
+            Kind::Size(_) => within(size::size(typed)?.into(), exact_size),
+            Kind::SizeLimit => not_zero(size::size_or_unlimited(typed)?, "unlimited"),
+        }
+    }
+
+    pub(in crate::commands::apply) fn text(&self, value: i64) -> String {
+        match self.0 {
+            Kind::Switch => (value != 0).to_string(),
+            Kind::Age | Kind::Period | Kind::Window | Kind::AgeLimit => duration::human(value),
+            Kind::Size(_) | Kind::SizeLimit => exact_size(value),
+        }
+    }
+
+    pub(super) fn schema(&self) -> Value {
+        let mut schema = match self.0 {
+            Kind::Switch => return json!({"type": ["boolean", "null"]}),
+            Kind::Age | Kind::Period => json!({"maximum": 0, "examples": ["0s", "1h", "7d"]}),
+            Kind::Window => json!({"maximum": 0, "examples": ["30s", "5m"]}),
+            Kind::AgeLimit => json!({"maximum": -1, "examples": ["12h", "7d", "forever"]}),
+            Kind::Size(_) => json!({"examples": ["64KiB", "1MiB"]}),
+            Kind::SizeLimit => json!({"examples": ["1GiB", "unlimited"]}),
+        };
+        schema["type"] = json!(["string", "integer", "null"]);
+        schema
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for OfKind {
+    type Value = i64;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<i64, D::Error> {
+        self.read(&String::deserialize(from)?)
+            .map_err(de::Error::custom)
+    }
+}
 
 impl Start {
     pub(super) fn position(&self) -> Option<StartPosition> {

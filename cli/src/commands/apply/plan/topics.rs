@@ -7,7 +7,7 @@ use kelda_proto::{
     v1::{self, CreateTopicRequest, TopicConfig, UpdateTopicRequest},
 };
 use kelda_server::{
-    machine::topic_config::{Effective, check_tiering},
+    machine::topic_config::{Effective, SETTINGS, Setting, check_tiering},
     types::access::is_internal_topic,
 };
 use prost_types::FieldMask;
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     commands::{
         apply::{
-            file::values::exact_size,
+            file::values::OfKind,
             model::{Topic, effective, is_waiting, reads, waiting},
         },
         group::selects,
@@ -30,77 +30,22 @@ use crate::{
     parse::duration::human,
 };
 
-/// Each setting with its key in the file, its path in an update mask, and its value as the file would have it.
-fn settings(it: Effective) -> [(&'static str, &'static str, String); 14] {
-    let size = |bytes: usize| exact_size(bytes as i64);
-    let retention_bytes = it.retention_bytes.map_or(-1, u64::cast_signed);
-    [
-        (
-            "retention",
-            "retention_ms",
-            human(it.retention_ms.unwrap_or(-1)),
-        ),
-        (
-            "retention-bytes",
-            "retention_bytes",
-            exact_size(retention_bytes),
-        ),
-        (
-            "record-bytes-max",
-            "record_bytes_max",
-            size(it.record_bytes_max),
-        ),
-        (
-            "batch-bytes-max",
-            "batch_bytes_max",
-            size(it.batch_bytes_max),
-        ),
-        (
-            "keep-until-settled",
-            "keep_until_settled",
-            it.keep_until_settled.to_string(),
-        ),
-        (
-            "idempotency-window",
-            "idempotency_window_ms",
-            human(it.idempotency_window_ms),
-        ),
-        ("compact", "compact", it.compact.to_string()),
-        ("key-index", "key_index", it.key_index.to_string()),
-        (
-            "tombstone-retention",
-            "tombstone_retention_ms",
-            human(it.tombstone_retention_ms),
-        ),
-        (
-            "compact-after",
-            "compact_after_ms",
-            human(it.compact_after_ms),
-        ),
-        (
-            "compact-within",
-            "compact_within_ms",
-            human(it.compact_within_ms),
-        ),
-        ("tiered", "tiered", it.tiered.to_string()),
-        (
-            "local-retention",
-            "local_retention_ms",
-            human(it.local_retention_ms.unwrap_or(-1)),
-        ),
-        (
-            "local-retention-bytes",
-            "local_retention_bytes",
-            exact_size(it.local_retention_bytes.map_or(-1, u64::cast_signed)),
-        ),
-    ]
+/// The settings that differ, each with both values as the file would have them.
+fn changes(
+    old: Effective,
+    new: Effective,
+) -> impl Iterator<Item = (&'static Setting, [String; 2])> {
+    let both = [old, new].map(TopicConfig::from);
+    SETTINGS.iter().filter_map(move |setting| {
+        let values = both.map(|it| OfKind(setting.kind).text(setting.value(&it)));
+        (values[0] != values[1]).then_some((setting, values))
+    })
 }
 
 /// The settings that differ, each with its path.
 fn differences(old: Effective, new: Effective) -> impl Iterator<Item = (String, Detail)> {
-    let both = settings(old).into_iter().zip(settings(new));
-    both.filter(|(old, new)| old != new)
-        .map(|((key, path, old), (_, _, new))| (path.to_owned(), Detail::changed(key, old, new)))
+    changes(old, new)
+        .map(|(it, [old, new])| (it.path.to_owned(), Detail::changed(it.key, old, new)))
 }
 
 impl Planner<'_> {
@@ -312,12 +257,10 @@ impl Planner<'_> {
         if new.compact && given.compact_after_ms.is_none() {
             new.compact_after_ms = old.compact_after_ms;
         }
-        for ((key, _, kept), (_, _, default)) in settings(new).into_iter().zip(settings(default)) {
-            if kept != default {
-                self.plan.notes.push(format!(
-                    "topic {name} keeps {key}: {kept}, since the default may delete records: write that into the file, or {key}: {default}"
-                ));
-            }
+        for (Setting { key, .. }, [kept, default]) in changes(new, default) {
+            self.plan.notes.push(format!(
+                "topic {name} keeps {key}: {kept}, since the default may delete records: write that into the file, or {key}: {default}"
+            ));
         }
         if old.tiered && given.tiered.is_none() {
             new.tiered = true;
