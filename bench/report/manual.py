@@ -5,9 +5,8 @@ import re
 import cases
 from results import OLDEST_FORMAT, Figure, Result, current
 from sections import CHAPTERS, SECTIONS, SYSTEMS, Section
-from tables import Machines, origin, table, wrap
+from tables import machines, origin, table, wrap
 
-NOT_MEASURED = f"not yet measured on storage format {OLDEST_FORMAT}"
 INTRODUCTION = """\
 <!-- Generated from bench/results by `python3 -B bench/report`; the text is in its manual.py and sections.py. -->
 # Benchmarks
@@ -19,6 +18,7 @@ kelda bench produce --create --topic load --seconds 10
 kelda bench consume --topic load
 ```
 
+`kelda bench` first warns if it or the node is not optimised. Nodes before 0.5 do not tell.
 To repeat a measurement of this page, run its case from a clone of the repository.
 Each small heading below is the name of a case.
 
@@ -47,14 +47,12 @@ def render(results: dict[str, Result]) -> str:
     """The whole page."""
     results = current(results)
     runs = [run for it in SECTIONS if it.case in results for run in results[it.case].runs]
-    machines = Machines(run["machine"] for run in runs if "machine" in run)
     formats = sorted({run["storage_format"] for run in runs}) or [OLDEST_FORMAT]
     blocks = [INTRODUCTION.format(formats=" or ".join(map(str, formats)))]
     for title, chapter in CHAPTERS.items():
-        blocks.append(f"## {title}")
-        for it in chapter:
-            blocks += _section(it, results.get(it.case), machines)
-    return "\n\n".join([*blocks, "## Machines", machines.table()]) + "\n"
+        if measured := [block for it in chapter if it.case in results for block in _section(it, results[it.case])]:
+            blocks += [f"## {title}", *measured]
+    return "\n\n".join([*blocks, "## Machines", machines(runs)]) + "\n"
 
 
 def amount(figure: Figure, unit: str = "") -> str:
@@ -63,11 +61,8 @@ def amount(figure: Figure, unit: str = "") -> str:
     return f"{figure.value}x" if re.match(r"x\b", unit) else f"{figure.value} {UNITS.get(unit, unit)}".strip()
 
 
-def _section(section: Section, result: Result | None, machines: Machines) -> list[str]:
-    heading = f"### {section.case}"
-    if result is None:
-        return [heading, wrap(section.text), f"*{NOT_MEASURED.capitalize()}.*"]
-    blocks = [heading, wrap(section.text)]
+def _section(section: Section, result: Result) -> list[str]:
+    blocks = [f"### {section.case}", wrap(section.text)]
     if section.comparison:
         blocks.append(_comparison(section, result))
     rows = [_row(label, pattern, result) for label, pattern in section.rows.items()]
@@ -75,7 +70,7 @@ def _section(section: Section, result: Result | None, machines: Machines) -> lis
     if len(result.runs) > 1 and not any(run.get("faults") for run in result.runs):
         link = f"[The full tables](../../bench/results.md#{section.case})"
         return [*blocks, f"{link} name the command, machine and build of each part."]
-    origins = [origin(CASES[section.case], run, machines) for run in result.runs]
+    origins = [origin(CASES[section.case], run) for run in result.runs]
     # The page shows no comparison with an earlier build, but bench/peers refuses some parts without one.
     origins = [it if "bench/peers" in it else it.replace(" --earlier BINARY", "") for it in origins]
     return [*blocks, wrap(" ".join(origins))]

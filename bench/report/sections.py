@@ -82,7 +82,7 @@ ONE_NODE = (
     Section(
         "idle",
         "A node with one topic and no clients. A scrub is the daily check of the stored data.",
-        {"Memory": r"\d s, memory", "CPU": r"\d s, CPU", "Memory during a scrub of 1 GiB": "scrub, memory"},
+        {"CPU": r"\d s, CPU", "Memory during a scrub of 1 GiB": "scrub, memory"},
     ),
 )
 
@@ -155,6 +155,7 @@ MANY_PARTITIONS = (
         "memory",
         "The resident memory of a lone node, 30 seconds after its last call.",
         {
+            "Empty": "empty: resident",
             "With 1,000 new partitions": "fresh: resident",
             "After {} writes to each": r"after (\d+) entries each: resident",
         },

@@ -28,38 +28,26 @@ def render(results: dict[str, Result]) -> str:
     if odd := set(results) - {case.name for case in cases}:
         raise ReportError(f"cases.py lacks these cases of bench/results: {', '.join(sorted(odd))}")
     runs = [run for case in cases if case.name in results for run in results[case.name].runs]
-    machines = Machines(run["machine"] for run in runs if "machine" in run)
     blocks = [INTRODUCTION, _contents(results)]
     for title, chapter in CHAPTERS.items():
         blocks.append(f"## {title}")
         for case in chapter:
-            blocks += section(case, results.get(case.name), machines)
-    blocks += ["## Machines", machines.table()]
+            blocks += section(case, results.get(case.name))
+    blocks += ["## Machines", machines(runs)]
     return "\n\n".join(blocks) + "\n"
 
 
-class Machines:
-    """Gives each kind of machine a letter, so that it is described once."""
-
-    def __init__(self, machines: Iterable[Json]) -> None:
-        self.kinds: list[Json] = []
-        # The longest descriptions first: bench/peers does not describe the disk.
-        for machine in sorted(machines, key=len, reverse=True):
-            if not any(machine.items() <= kind.items() for kind in self.kinds):
-                self.kinds.append(machine)
-
-    def letter(self, machine: Json) -> str:
-        """The letter of its kind."""
-        fits = [machine.items() <= kind.items() for kind in self.kinds]
-        return chr(ord("A") + fits.index(True))
-
-    def table(self) -> str:
-        """All kinds."""
-        fields = ("cores", "processor", "memory_gib", "kernel", "disk", "file_system")
-        head = ["", "cores", "processor", "GiB", "kernel", "disk", "file system"]
-        rows = [[self.letter(kind), *(str(kind.get(field, "")) for field in fields)] for kind in self.kinds]
-        note = "A letter is a kind of machine. Two machines of a kind differ in speed."
-        return f"{note}\n\n{table(head, rows)}"
+def machines(runs: Iterable[Json]) -> str:
+    """Describes each kind of machine once."""
+    kinds: list[Json] = []
+    # The longest descriptions first: bench/peers does not describe the disk.
+    for machine in sorted((run["machine"] for run in runs if "machine" in run), key=len, reverse=True):
+        if not any(machine.items() <= kind.items() for kind in kinds):
+            kinds.append(machine)
+    fields = ("processor", "cores", "memory_gib", "kernel", "disk", "file_system")
+    head = ["processor", "cores", "GiB", "kernel", "disk", "file system"]
+    rows = [[str(kind.get(field, "")) for field in fields] for kind in kinds]
+    return f"Two machines of a kind differ in speed.\n\n{table(head, rows)}"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -74,13 +62,13 @@ def wrap(text: str) -> str:
     return textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
 
 
-def section(case: Case, result: Result | None, machines: Machines) -> list[str]:
+def section(case: Case, result: Result | None) -> list[str]:
     """The paragraphs and tables of a case."""
     blocks = [f"### {case.name}", wrap(case.measures)]
     if result is None:
         return [*blocks, "This case has no result."]
     for run in result.runs:
-        sentences = [origin(case, run, machines)]
+        sentences = [origin(case, run)]
         if "earlier_build" in run:
             sentences.append(f"The earlier build is that of {run['earlier_build']}.")
         if run["storage_format"] < OLDEST_FORMAT:
@@ -116,7 +104,7 @@ def _contents(results: dict[str, Result]) -> str:
     return table(["cases", "no goal missed", "a goal missed"], rows)
 
 
-def origin(case: Case, run: Json, machines: Machines) -> str:
+def origin(case: Case, run: Json) -> str:
     """The command, machine and circumstances of a run."""
     command = run["command"].replace("cargo run --release -p kelda-bench --", "kelda-bench")
     for option in RARE_OPTIONS:
@@ -124,7 +112,8 @@ def origin(case: Case, run: Json, machines: Machines) -> str:
             command = re.sub(rf" {option} \S+", "", command)
     text = f"`{command}`"
     if "machine" in run:
-        text += f" on machine [{machines.letter(run['machine'])}](#machines)"
+        processor = re.sub(r"\(R\)| Processor.*", "", run["machine"]["processor"])
+        text += f" on [{processor}](#machines)"
     if "date" in run:
         text += f", {run['date']}"
     if parts := [it["part"] for it in run.get("measures", []) if "part" in it]:

@@ -24,7 +24,7 @@ def measure(name: str, runs: list[float], goal: Json | None = None) -> Json:
 
 def section(case: Case, whole: Json) -> str:
     """The section of a case whose file has this content."""
-    return "\n".join(tables.section(case, parse(case.name, CURRENT | whole), tables.Machines([])))
+    return "\n".join(tables.section(case, parse(case.name, CURRENT | whole)))
 
 
 def on_format(storage_format: int) -> dict[str, Result]:
@@ -126,9 +126,9 @@ class Manual(unittest.TestCase):
     def test_no_figure_of_an_old_format_appears(self) -> None:
         old = on_format(OLDEST_FORMAT - 1)
         text = manual.render(old)
-        self.assertEqual(text.lower().count(manual.NOT_MEASURED), len(SECTIONS))
+        self.assertNotIn("###", text)
         self.assertNotIn("| result |", text)
-        self.assertEqual(readme.render(readme.START + readme.END, old).count(manual.NOT_MEASURED), 5)
+        self.assertEqual(readme.render(readme.START + readme.END, old).count(readme.NOT_MEASURED), 5)
         self.assertIn("**Out of date:**", tables.render(old))
 
     def test_a_new_run_of_one_part_does_not_bring_the_old_parts_along(self) -> None:
@@ -179,8 +179,7 @@ class StoredResults(unittest.TestCase):
                 continue
             runs = [whole, *whole.get("earlier", [])]
             verdicts = [it["met"] for run in runs for it in run["measures"]]
-            machines = tables.Machines(run["machine"] for run in runs)
-            text = "\n".join(tables.section(case, parse(case.name, whole), machines))
+            text = "\n".join(tables.section(case, parse(case.name, whole)))
             with self.subTest(case.name):
                 self.assertEqual(text.count(": met |"), verdicts.count(True))
                 self.assertEqual(text.count(": **missed** |"), verdicts.count(False))
