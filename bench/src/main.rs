@@ -149,7 +149,7 @@ fn main() -> Result<()> {
         if arguments.results.as_os_str() != "-" {
             let settings = arguments.settings(case);
             let report = Report::new(
-                case.name(),
+                &case.name(),
                 machine.clone(),
                 storage_format,
                 &settings,

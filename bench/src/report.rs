@@ -11,7 +11,7 @@ use crate::machine::Machine;
 /// A run of one case with everything that is needed to judge and repeat it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    name: &'static str,
+    name: String,
     date: String,
     command: String,
     machine: Machine,
@@ -157,14 +157,14 @@ impl Measure {
 impl Report {
     /// What a case has measured today; `settings` are the arguments that repeat it.
     pub(crate) fn new(
-        name: &'static str,
+        name: &str,
         machine: Machine,
         storage_format: u64,
         settings: &str,
         measures: Vec<Measure>,
     ) -> Result<Self> {
         Ok(Self {
-            name,
+            name: name.to_owned(),
             date: today()?,
             command: format!("cargo run --release -p kelda-bench -- {settings}"),
             machine,

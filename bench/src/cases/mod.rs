@@ -120,41 +120,9 @@ pub(crate) enum Case {
 
 impl Case {
     /// Its name on the command line.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Raw => "raw",
-            Self::Batches => "batches",
-            Self::Unary => "unary",
-            Self::Latency => "latency",
-            Self::Consume => "consume",
-            Self::Idle => "idle",
-            Self::Memory => "memory",
-            Self::Soak => "soak",
-            Self::Start => "start",
-            Self::Restart => "restart",
-            Self::Space => "space",
-            Self::Size => "size",
-            Self::Volumes => "volumes",
-            Self::Backup => "backup",
-            Self::ClusterIdle => "cluster-idle",
-            Self::Failover => "failover",
-            Self::Replicas => "replicas",
-            Self::CpuStudy => "cpu-study",
-            Self::Storm => "storm",
-            Self::Overload => "overload",
-            Self::Tenants => "tenants",
-            Self::Telemetry => "telemetry",
-            Self::Security => "security",
-            Self::Typed => "typed",
-            Self::Http => "http",
-            Self::Delay => "delay",
-            Self::Groups => "groups",
-            Self::Scaling => "scaling",
-            Self::Nodes => "nodes",
-            Self::Regression => "regression",
-            Self::Rates => "rates",
-        }
+    pub(crate) fn name(self) -> String {
+        let value = self.to_possible_value().expect("no case is skipped");
+        value.get_name().to_owned()
     }
 
     /// The cases that it stands for.
