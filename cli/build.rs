@@ -1,4 +1,4 @@
-//! Finds the commit that `kelda --version` names.
+//! Finds the commit that `kelda --version` names, and passes the level of optimisation on to `kelda bench`.
 //!
 //! It reads the files of git by itself: `cargo install --git` and the image build on machines without that program. Cargo
 //! watches only the files that were read, so a new commit rebuilds this crate alone, and nothing else runs this script again.
@@ -22,6 +22,8 @@ fn main() {
     let commit = commit.as_deref().unwrap_or("unknown commit");
     let version = env!("CARGO_PKG_VERSION");
     println!("cargo::rustc-env=VERSION_WITH_COMMIT={version} ({commit})");
+    let level = env::var("OPT_LEVEL").unwrap_or_default();
+    println!("cargo::rustc-env=OPT_LEVEL={level}");
 }
 
 fn commit() -> Option<String> {

@@ -120,6 +120,22 @@ fn single_records_are_measured() {
     }
 }
 
+#[test]
+fn every_measurement_first_names_the_sides_that_are_not_optimised() {
+    let broker = Broker::ephemeral();
+    let is_slow = matches!(env!("OPT_LEVEL"), "0" | "1");
+    for command in ["produce", "consume", "latency", "delivery", "queue"] {
+        let ended = broker.kelda(&["bench", command, "--topic", "absent", "-o", "json"]);
+        let mut lines = ended.stderr.lines();
+        let mut names = |side| {
+            let warning = format!("warning: {side} is not optimised");
+            lines.next().is_some_and(|it| it.starts_with(&warning))
+        };
+        assert_eq!(names("this program"), is_slow, "{ended:?}");
+        assert!(!ended.stdout.contains("optimised"), "{ended:?}");
+    }
+}
+
 fn json(broker: &Broker, line: &str) -> Value {
     let words = line.split(' ').chain(["-o", "json", "--timeout", "2m"]);
     broker.kelda(&Vec::from_iter(words)).json()

@@ -14,6 +14,7 @@ use super::{
     threads::{self, SharedTally},
 };
 use crate::{
+    arguments::block_on,
     client::{ClientOptions, refused},
     commands::options::partition,
     failure::Failure,
@@ -53,6 +54,7 @@ pub(crate) struct Consume {
 
 impl Consume {
     pub(super) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        block_on(async { super::connect(options).await.map(drop) })?;
         let request = self.request();
         let started = Instant::now();
         let seconds = self.seconds.filter(|_| !self.to_end);

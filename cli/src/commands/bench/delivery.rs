@@ -71,7 +71,7 @@ impl Delivery {
             Mode::Log => GroupMode::Log,
         };
         block_on(async {
-            let client = options.connect().await?;
+            let client = super::connect(options).await?;
             self.topic.prepare(&client).await?;
             let producer =
                 Box::pin(client.producer(&self.topic.topic, ProducerOptions::default())).await?;

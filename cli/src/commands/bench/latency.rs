@@ -50,7 +50,7 @@ pub(crate) struct Latency {
 impl Latency {
     pub(super) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         block_on(async {
-            let client = options.connect().await?;
+            let client = super::connect(options).await?;
             self.topic.prepare(&client).await?;
             let mut tally = Tally::new();
             let mut sender = self.sender(&client).await?;

@@ -18,8 +18,11 @@ mod unary;
 mod workers;
 
 use clap::Subcommand;
+use kelda_client::Client;
+use kelda_proto::v1::GetStatusRequest;
+use tokio::time::timeout;
 
-use crate::{client::ClientOptions, failure::Failure};
+use crate::{client::ClientOptions, failure::Failure, output::write_stderr};
 
 /// Measurements.
 #[derive(Debug, Subcommand)]
@@ -42,4 +45,24 @@ impl Bench {
             Self::Queue(command) => command.run(options),
         }
     }
+}
+
+/// Connects, and warns of each side whose build would distort the figures.
+async fn connect(options: &ClientOptions) -> Result<Client, Failure> {
+    let client = options.connect().await?;
+    let warn = |side| {
+        write_stderr(&format!(
+            "warning: {side} is not optimised, so the figures understate Kelda's speed: use a release build"
+        ));
+    };
+    if matches!(env!("OPT_LEVEL"), "0" | "1") {
+        warn("this program");
+    }
+    let mut service = client.cluster_service();
+    let status = timeout(options.timeout, service.get_status(GetStatusRequest {})).await;
+    // Nodes before 0.5 do not tell. The measurement itself reports a node that fails.
+    if matches!(status, Ok(Ok(it)) if it.metadata().contains_key("kelda-unoptimised")) {
+        warn("the node");
+    }
+    Ok(client)
 }

@@ -85,7 +85,7 @@ impl Produce {
         if self.keys.is_some() && self.mode != Mode::Unary {
             return Err(Failure::usage("--keys needs --mode unary"));
         }
-        block_on(async { self.topic.prepare(&options.connect().await?).await })?;
+        block_on(async { self.topic.prepare(&super::connect(options).await?).await })?;
         let window = Window::after(self.warm_up, Duration::from_secs_f64(self.seconds));
         let tally = match self.mode {
             Mode::Batch => self.batches(options, window)?,

@@ -46,7 +46,7 @@ pub(crate) struct Queue {
 impl Queue {
     pub(super) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         block_on(async {
-            let client = options.connect().await?;
+            let client = super::connect(options).await?;
             self.topic.prepare(&client).await?;
             let producer =
                 Box::pin(client.producer(&self.topic.topic, ProducerOptions::default())).await?;
