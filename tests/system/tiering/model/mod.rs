@@ -86,12 +86,15 @@ fn step() -> impl Strategy<Value = (Step, usize, u64)> {
 type Steps = Vec<(Step, usize, u64)>;
 
 fn run(mistake: Mistake) -> Result<(), TestError<Steps>> {
-    let config = ProptestConfig {
+    let mut config = ProptestConfig {
         failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1),
-        max_shrink_iters: if mistake == Mistake::None { 4096 } else { 0 },
+        max_shrink_iters: 4096,
         ..ProptestConfig::default()
     };
+    if mistake != Mistake::None {
+        // Another seed may miss the mistake, or find another symptom first.
+        (config.rng_seed, config.max_shrink_iters) = (RngSeed::Fixed(1), 0);
+    }
     TestRunner::new(config).run(&vec(step(), 0..250), |steps| {
         World::run(mistake, &steps).map_err(TestCaseError::fail)
     })

@@ -279,12 +279,15 @@ impl World {
 }
 
 fn run(mistake: Mistake) -> Result<(), TestError<Vec<Step>>> {
-    let config = ProptestConfig {
+    let mut config = ProptestConfig {
         failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1),
-        max_shrink_iters: if mistake == Mistake::None { 4096 } else { 0 },
+        max_shrink_iters: 4096,
         ..ProptestConfig::default()
     };
+    if mistake != Mistake::None {
+        // Another seed may miss the mistake, or find another symptom first.
+        (config.rng_seed, config.max_shrink_iters) = (RngSeed::Fixed(1), 0);
+    }
     TestRunner::new(config).run(&vec(step(), 0..150), |steps| {
         let mut world = World {
             mistake,
