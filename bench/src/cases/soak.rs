@@ -41,7 +41,13 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let secrets = directory.path().join("secrets");
     let mut init = Command::new(workspace.kelda());
     succeed(init.args(["init", "--no-context"]).arg(&secrets))?;
+    let tier = directory.path().join("tier");
+    std::fs::create_dir(&tier)?;
     let settings = [
+        ("KELDA_KAFKA_PORT", "0".to_owned()),
+        ("KELDA_TIER", tier.display().to_string()),
+        ("KELDA_TIER_DELETE_DELAY", "1s".to_owned()),
+        ("KELDA_RETENTION_INTERVAL", "5s".to_owned()),
         ("KELDA_SECRETS", secrets.display().to_string()),
         ("KELDA_CLUSTER_PORT", free_address()?.port().to_string()),
         ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url()),
@@ -88,12 +94,13 @@ fn lowest(values: &[f64]) -> f64 {
 fn rest_and_sample(broker: &Broker, directory: &Path) -> Result<[f64; 5]> {
     let after_round = broker.memory()?.anonymous as f64 / 1e6;
     thread::sleep(REST);
+    let bytes = |name| occupied_bytes(&directory.join(name));
     Ok([
         after_round,
         broker.memory()?.anonymous as f64 / 1e6,
         process::count(broker.pid(), "fd")? as f64,
         process::count(broker.pid(), "task")? as f64,
-        occupied_bytes(&directory.join("data"))? as f64 / 1e6,
+        (bytes("data")? + bytes("tier")?) as f64 / 1e6,
     ])
 }
 
