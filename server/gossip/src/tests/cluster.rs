@@ -162,30 +162,34 @@ async fn what_a_node_tells_of_itself_is_sent_only_when_it_changed_and_not_too_of
     let here = Handle::current();
     let a = Gossip::start(slow, announcement("c"), Arc::clone(&metrics), &here);
     let a = a.await.expect("a free port");
-    let b = start(config("b", &[a.address()])).await;
+    let mut hourly = config("b", &[a.address()]);
+    hourly.metadata_interval = Duration::from_secs(3600);
+    let b = start(hourly).await;
     until(&b, |view| alive(view) == ["a", "b"]).await;
     let rack = |rack: &str| Announcement {
         rack: rack.to_owned(),
         ..announcement("c")
     };
-    let is_in = |rack: &'static str| {
+    let is_in = |name: &'static str, rack: &'static str| {
         move |view: &View| {
-            view.node("a")
+            view.node(name)
                 .is_some_and(|node| node.announcement.rack == rack)
         }
     };
+    // The first change does not wait for the interval.
+    b.announce(rack("r1")).expect("short");
+    until(&a, is_in("b", "r1")).await;
     a.announce(announcement("c")).expect("short");
     let began = tokio::time::Instant::now();
     a.announce(rack("r1")).expect("short");
-    until(&b, is_in("r1")).await;
-    assert!(began.elapsed() < interval, "the first one is sent at once");
+    until(&b, is_in("a", "r1")).await;
     assert_eq!(count(), 1);
     for number in 0..100 {
         a.announce(rack(&format!("x{number}"))).expect("short");
     }
     a.announce(rack("r2")).expect("short");
-    until(&b, is_in("r2")).await;
-    assert!(began.elapsed() >= interval, "the next one is not");
+    until(&b, is_in("a", "r2")).await;
+    assert!(began.elapsed() >= interval, "the next one waits");
     assert_eq!(count(), 2, "of many the last one is sent");
 }
 

@@ -164,15 +164,16 @@ async fn an_idle_stream_tells_its_positions_at_every_heartbeat() {
     let mut reader = opened.expect("opened");
     assert_eq!(reader.values().await, ["a"]);
     for at in 1..3 {
-        for _ in 0..2 {
-            let started = std::time::Instant::now();
-            let Some(Event::Heartbeat(heartbeat)) = reader.event().await.expect("open") else {
-                panic!("nothing but heartbeats is to come");
-            };
-            // Far below the interval of a stream that does not say, with room for a busy machine.
-            assert!(started.elapsed().as_secs() < 5);
-            assert_eq!(positions(&heartbeat.positions), [(0, at, at)]);
-        }
+        // At the default interval, so many would outlast the wait.
+        let heartbeats = async {
+            for _ in 0..6 {
+                let Some(Event::Heartbeat(heartbeat)) = reader.event().await.expect("open") else {
+                    panic!("nothing but heartbeats is to come");
+                };
+                assert_eq!(positions(&heartbeat.positions), [(0, at, at)]);
+            }
+        };
+        soon("the heartbeats", heartbeats).await;
         node.produce_values("orders", &["b"]).await;
         assert_eq!(reader.values().await, ["b"]);
     }
