@@ -139,7 +139,7 @@ fn the_commands_that_a_cluster_of_two_prints_work_as_they_are() {
     reader.wait().expect("it ends");
     assert_eq!((read.ok(), &*line), (Some(6), "hello\n"), "{follow}");
     if Command::new("grpcurl").arg("-version").output().is_err() {
-        eprintln!("grpcurl is not installed: {grpcurl} is not tried");
+        println!("skipped: the last command needs grpcurl");
         return;
     }
     let consumed = wait(paste(grpcurl));

@@ -18,17 +18,13 @@ use crate::tiering::fixtures::{
 /// The records of eight segments.
 const END: i64 = 512;
 
-/// Produces until `work` ends. Returns nothing if a slow machine has made a pause that lifts the limits.
-async fn beside_a_producer<T>(channel: &Channel, work: impl Future<Output = T>) -> Option<T> {
-    let (mut work, mut last, mut is_steady) = (pin!(work), Instant::now(), true);
+/// Produces until `work` ends.
+async fn beside_a_producer<T>(channel: &Channel, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
     loop {
-        let started = Instant::now();
         append(channel, batch(1, [Bytes::new()])).await.unwrap();
-        let ended = work.as_mut().now_or_never();
-        is_steady &= last.elapsed() < Duration::from_secs(1);
-        last = started;
-        if ended.is_some() {
-            return ended.filter(|_| is_steady);
+        if let Some(ended) = work.as_mut().now_or_never() {
+            return ended;
         }
     }
 }
@@ -51,7 +47,7 @@ async fn uploads_and_cold_reads_keep_to_their_rates_until_the_producer_stops() {
         bucket.segments().len()
     };
     let segments = beside_a_producer(channel, Box::pin(uploading)).await;
-    assert!(segments.is_none_or(|it| it < 8), "{segments:?}");
+    assert!(segments < 8, "{segments}");
     cold(channel, 0, END).await;
 
     // The turn of the second segment comes after the deadline of its fetch, which therefore stops waiting.
@@ -61,8 +57,5 @@ async fn uploads_and_cold_reads_keep_to_their_rates_until_the_producer_stops() {
         started.elapsed()
     };
     let took = beside_a_producer(channel, Box::pin(reading)).await;
-    assert!(
-        took.is_none_or(|it| it >= Duration::from_secs(2)),
-        "{took:?}"
-    );
+    assert!(took >= Duration::from_secs(2), "{took:?}");
 }

@@ -181,14 +181,18 @@ async fn rows_that_turn_up_under_another_group_are_noticed() {
 async fn cut_files_are_refused_or_give_errors() {
     let image = make().await;
     let mut random = Random::new(1);
+    // A mirror or the write-ahead log can make up for the others, and `noticed` then compares all data.
+    let only_copies = ["kelda.wal", "volume-00000001.redb", "volume-00000002.redb"];
+    assert!(only_copies.iter().all(|it| image.contains_key(*it)));
     for name in image.keys() {
+        let has_copy = !only_copies.contains(&name.as_str());
         for round in 0..8 {
             let mut image = image.clone();
             let file = image.get_mut(name).unwrap();
             file.truncate(random.below(file.len() as u64) as usize * round.min(1));
             // `open_on` would take it for a new one; a data directory is refused.
             if name != "kelda.redb" || round > 0 {
-                noticed(image).await;
+                assert!(noticed(image).await || has_copy, "{name}, round {round}");
             }
         }
     }

@@ -101,10 +101,8 @@ async fn the_first_token_of_a_new_key_waits_for_that_key() {
     issuer.rotate();
     // Without a key id, only the signature shows that the key is new.
     let token = issuer.sign_with_header(&json!({"alg": "ES256"}), &issuer.claims("ada"));
-    let started = Instant::now();
     let refusal = refusal(&verifier, &token).await;
-    let has_timed_out = started.elapsed().as_secs() >= 3;
-    assert!(refusal.is_none() || has_timed_out, "{refusal:?}");
+    assert!(refusal.is_none(), "{refusal:?}");
 }
 
 #[tokio::test]
