@@ -49,7 +49,15 @@ fn record(commit: &str, binary: &Binary) {
     let lines = observe(binary, &candidates);
     let untried = scenario::untried_commands(&lines);
     assert!(untried.is_empty(), "the scenario must run {untried:?}");
-    Release::write(&file, &lines);
+    Release::write(&file, &lines.into_iter().map(without_chance).collect());
+}
+
+/// A replica's lag is null until its first report, and only the steps with `topic describe` wait for that.
+fn without_chance(line: String) -> String {
+    match line.contains(".behind_") && !line.contains("topic describe") {
+        true => line.replace(" integer", " null"),
+        false => line,
+    }
 }
 
 #[test]
@@ -71,7 +79,7 @@ fn every_release_is_recorded() {
     let unrecorded = Release::unrecorded();
     assert!(unrecorded.is_empty(), "no surface.txt: {unrecorded:?}");
     let commits = Vec::from_iter(Release::all().into_iter().map(|it| it.commit));
-    for first in ["302415a", "0388e2d", "c5468ae"] {
+    for first in ["302415a", "0388e2d", "c5468ae", "d052bfb"] {
         assert!(commits.iter().any(|it| it == first), "{commits:?}");
     }
 }

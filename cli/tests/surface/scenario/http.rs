@@ -80,3 +80,43 @@ fn queue(session: &mut Session<'_>) {
         session.exchange_as(&step, &request, "", "");
     }
 }
+
+pub(super) fn keys(session: &mut Session<'_>) {
+    session.steps("topic create stock --compact --key-index");
+    for (method, query, condition) in [
+        ("PUT", "", "if-none-match: *"),
+        ("PUT", "?ttl=1h&header=name=value", "if-match: 0"),
+        ("PUT", "", "if-match: 9"),
+        ("GET", "", "if-none-match: *"),
+    ] {
+        let request = format!("{method} /topics/stock/keys/tea{query}");
+        let (step, header) = (
+            format!("{request}, {condition}"),
+            format!("{condition}\r\n"),
+        );
+        session.exchange_as(&step, &request, &header, "");
+    }
+    for request in [
+        "GET /topics/stock/keys/tea",
+        "HEAD /topics/stock/keys/tea",
+        "GET /topics/stock/keys/missing",
+        "GET /topics/stock/keys",
+        "GET /topics/stock/keys?prefix=t&keys_only",
+        "GET /topics/stock/revisions/tea?after=0",
+        "GET /topics/stock/watch?key=tea&max=1",
+        "DELETE /topics/stock/keys/tea",
+    ] {
+        session.exchange(request, "", "");
+    }
+    session.steps("topic compact stock");
+    session.until("topic describe stock -o json", &[".behind_ms integer"]);
+}
+
+pub(super) fn events(session: &mut Session<'_>) {
+    session.steps("topic create events");
+    let origin = "webhook-request-origin: example.com\r\n";
+    session.exchange("OPTIONS /topics/events", origin, "");
+    let event = r#"{"specversion":"1.0","id":"1","source":"/hall","type":"opened","data":1}"#;
+    let structured = "content-type: application/cloudevents+json\r\n";
+    session.exchange("POST /topics/events?unwrap", structured, event);
+}

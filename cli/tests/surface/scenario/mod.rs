@@ -14,6 +14,7 @@
 
 mod alone;
 mod cluster;
+mod features;
 mod http;
 mod pages;
 mod secure;
@@ -29,7 +30,13 @@ pub(crate) fn run(binary: &Binary) -> Lines {
     thread::scope(|scope| {
         // It mostly waits for a node to count as lost.
         let loss = scope.spawn(|| cluster::run_with_loss(binary));
-        let others = [alone::run, cluster::run, secure::run, stopped::run];
+        let others = [
+            alone::run,
+            cluster::run,
+            features::run,
+            secure::run,
+            stopped::run,
+        ];
         let mut lines: Lines = others.iter().flat_map(|run| run(binary)).collect();
         lines.extend(loss.join().expect("no panic"));
         lines
