@@ -37,7 +37,7 @@ KELDA ?= target/debug/kelda
 override KELDA := $(abspath $(KELDA))
 export KELDA
 # The release that the rolling upgrade starts from; tests/support/releases/mod.rs names it too.
-export LATEST_RELEASE = c5468ae
+export LATEST_RELEASE = d052bfb
 # With --workspace, the dependencies have the features of the tests, and cargo finds them compiled.
 export SIMULATION = --workspace --locked --features kelda-simulation/simulated --bin kelda-simulation
 

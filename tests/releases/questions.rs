@@ -86,7 +86,7 @@ pub(crate) fn access(node: &Node, secrets: &[String], answers: &mut ExpiringAnsw
     answers.callers.extend(callers);
 }
 
-fn asked(node: &Node, command: &str) -> (String, Vec<Value>) {
+pub(crate) fn asked(node: &Node, command: &str) -> (String, Vec<Value>) {
     let answer = ask(node, command).expect("the release answers");
     assert!(
         !answer.is_empty() || command == "consume emptied",

@@ -2,6 +2,7 @@
 //! It never replaces an archive. See docs/internals/testing.md.
 
 mod backups;
+mod features;
 mod questions;
 mod writes;
 
@@ -10,8 +11,8 @@ use std::{fs, net::Ipv4Addr, time::Duration};
 use support::{
     cluster::{Build, Clock, Cluster, Node, Options, Ports},
     releases::{
-        ANSWERS_FILE, Append, BACKUPS, append, archive, authentication, now_seconds, run, run_with,
-        tar,
+        ANSWERS_FILE, Answers, Append, BACKUPS, TIER, append, archive, authentication,
+        enable_features, now_seconds, resume, run, run_with, tar,
     },
     wait::eventually,
 };
@@ -30,11 +31,16 @@ struct Case {
     is_killed: bool,
 }
 
-const CASES: [Case; 4] = [
+/// With these flags, a few records fill segments and pages of the tier.
+const FEATURES: &[&str] = &["--tier-segment-bytes=1KiB", "--tier-page-segments=4"];
+
+const CASES: [Case; 6] = [
     Case::new("stopped", 1, &[], false),
     Case::new("killed", 1, &[], true),
     Case::new("three-nodes", 3, &[], false),
     Case::new("writers", 1, &["--storage-writers", "3"], true),
+    Case::new("features-killed", 1, FEATURES, true),
+    Case::new("features-three-nodes", 3, FEATURES, false),
 ];
 
 impl Case {
@@ -51,6 +57,10 @@ impl Case {
             is_killed,
         }
     }
+
+    fn has_features(&self) -> bool {
+        self.arguments == FEATURES
+    }
 }
 
 #[tokio::main]
@@ -64,7 +74,10 @@ async fn main() {
         if archive.exists() {
             println!("kept {}", archive.display());
         } else {
-            record(release, case).await;
+            match case.has_features() {
+                true => record_features(release, case).await,
+                false => record(release, case).await,
+            }
             println!("wrote {}", archive.display());
         }
     }
@@ -99,6 +112,44 @@ async fn record(release: &'static str, case: &Case) {
     tokio::time::sleep(PURGE_TIME).await;
     writes::idempotency_keys(&cluster[0]).await;
     produce(&cluster[0], "last", "acknowledged just before the end\n");
+    keep(release, case, cluster, async |node, time_seconds| {
+        questions::all(node, &secrets, time_seconds).await
+    })
+    .await;
+}
+
+async fn record_features(release: &'static str, case: &Case) {
+    let clock = Clock::make().expect("a C compiler");
+    let cluster = start(release, case, &clock).await;
+    let clients = features::write(&cluster[0]).await;
+    // The catalog of a stopped node then has these topics in its applied state.
+    for change in 1..=if case.is_killed { 0 } else { 70 } {
+        run(
+            &cluster[0],
+            &format!("topic alter ticks --retention {change}d"),
+        );
+    }
+    keep(release, case, cluster, async |node, time_seconds| {
+        run(node, "cluster health --wait");
+        resume(node, &clients).await;
+        let mut answers = Answers {
+            kafka: Some(clients),
+            ..Answers::default()
+        };
+        answers.expiring.time_seconds = time_seconds;
+        features::ask_all(node, &mut answers);
+        answers
+    })
+    .await;
+}
+
+/// Ends the nodes, and archives their directories with the answers that they give after a restart.
+async fn keep(
+    release: &str,
+    case: &Case,
+    mut cluster: Cluster,
+    ask: impl AsyncFnOnce(&Node, i64) -> Answers,
+) {
     for node in cluster.nodes() {
         if case.is_killed {
             node.kill();
@@ -114,12 +165,13 @@ async fn record(release: &'static str, case: &Case) {
         .iter()
         .map(|it| it.options.name.clone())
         .collect();
+    members.extend(case.has_features().then(|| TIER.to_owned()));
     let untouched = copy.path().join("nodes.tar");
     tar(cluster.directory(), "-cSf", &untouched, &members);
     tar(copy.path(), "-xf", &untouched, &[]);
     cluster.nodes().iter_mut().for_each(Node::start);
     cluster.ready().await;
-    let answers = questions::all(&cluster[0], &secrets, time_seconds).await;
+    let answers = ask(&cluster[0], time_seconds).await;
     let answers = serde_json::to_vec(&answers).expect("JSON");
     fs::write(copy.path().join(ANSWERS_FILE), answers).expect("written");
     members.push(ANSWERS_FILE.to_owned());
@@ -139,7 +191,7 @@ async fn start(release: &'static str, case: &Case, clock: &Clock) -> Cluster {
         } else {
             Ports::client()
         };
-        Options {
+        let mut options = Options {
             build: Build::Release(release),
             host: HOST,
             arguments: common
@@ -149,9 +201,14 @@ async fn start(release: &'static str, case: &Case, clock: &Clock) -> Cluster {
                 .collect(),
             environment: environment.clone(),
             ..Options::new(&format!("node{number}"), &ports)
+        };
+        if case.has_features() {
+            enable_features(&mut options, cluster.directory());
         }
+        options
     });
-    cluster.found(nodes.collect()).await;
+    let nodes = nodes.collect();
+    cluster.found(nodes).await;
     cluster
 }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
-use super::ExpiringAnswers;
+use super::{ExpiringAnswers, KafkaClients};
 use crate::{
     cluster::{Cluster, Node, channel},
     wait::eventually,
@@ -44,11 +44,13 @@ pub struct Answers {
     pub reads: Vec<(String, Vec<Value>)>,
     /// Appends of producer sessions, and their outcomes.
     pub appends: Vec<(Append, String)>,
-    /// Commands that read on in consumer groups.
+    /// Commands that change something, such as the position of a consumer group.
     pub takes: Vec<(String, Vec<Value>)>,
     /// These need nodes of their own. Releases before 0.3 have none.
     #[serde(default)]
     pub expiring: ExpiringAnswers,
+    /// Only in the archives of features.
+    pub kafka: Option<KafkaClients>,
 }
 
 /// The id, epoch and sequence of an append.

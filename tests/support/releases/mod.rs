@@ -4,11 +4,15 @@
 
 mod answers;
 mod expiring;
+mod features;
+mod kafka;
 
 pub use answers::{Answers, Append, SESSIONS_TOPIC, append, ask, run, run_with};
 pub use expiring::{
     ExpiringAnswers, KEYED_TOPIC, authentication, now_seconds, principal, produce_once,
 };
+pub use features::{resume, transact_once};
+pub use kafka::{KafkaClients, assert_policy};
 
 use std::{
     fs,
@@ -22,13 +26,25 @@ use crate::cluster::{Build, Clock, Cluster, Options, Ports};
 
 /// The first release. It has no consumer groups, quotas or further writers.
 pub const FIRST: &str = "302415a";
+/// Release 0.3, the last without tables, transactions, tiering and Kafka's port. Only whole runs build it.
+pub const THIRD: &str = "c5468ae";
 /// The release that a rolling upgrade starts from.
-pub const LATEST: &str = "c5468ae";
+pub const LATEST: &str = "d052bfb";
 
 /// In an archive, beside the directories of the nodes.
 pub const ANSWERS_FILE: &str = "answers.json";
 /// The name of the archive with a release's backups, and of their location in it.
 pub const BACKUPS: &str = "backups";
+/// The folder with the tiered objects, beside the directories of the nodes.
+pub const TIER: &str = "tier";
+
+/// Gives a node Kafka's port, and the tier in the directory of its cluster.
+pub fn enable_features(options: &mut Options, directory: &Path) {
+    let tier = directory.join(TIER);
+    fs::create_dir_all(&tier).expect("created");
+    options.arguments.push(format!("--tier={}", tier.display()));
+    options.ports = options.ports.clone().with_kafka();
+}
 
 /// The archive with the directories of one cluster.
 pub fn archive(release: &str, name: &str) -> PathBuf {
@@ -69,11 +85,15 @@ pub fn unpack(archive: &Path, build: Build) -> (Cluster, Answers) {
     let seeds = ports.iter().filter_map(|it| it.cluster);
     let seeds: Vec<_> = seeds.map(|port| format!("127.0.0.1:{port}")).collect();
     for (name, ports) in names.iter().zip(&ports) {
-        cluster.add(Options {
+        let mut options = Options {
             build,
             seeds: seeds.clone(),
             ..Options::new(name, ports)
-        });
+        };
+        if parent.join(TIER).exists() {
+            enable_features(&mut options, &parent);
+        }
+        cluster.add(options);
     }
     let answers = fs::read(parent.join(ANSWERS_FILE)).expect("it is in the archive");
     (cluster, serde_json::from_slice(&answers).expect("JSON"))
@@ -100,10 +120,12 @@ pub async fn restore(
     expiring: &ExpiringAnswers,
 ) -> (Cluster, Clock) {
     let mut cluster = Cluster::empty();
-    cluster.add(Options {
+    let mut options = Options {
         build,
         ..Options::new("node1", &Ports::client())
-    });
+    };
+    enable_features(&mut options, cluster.directory());
+    cluster.add(options);
     let clock = expiring.prepare(&mut cluster);
     cluster[0].start();
     cluster.ready().await;

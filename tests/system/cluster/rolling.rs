@@ -14,7 +14,7 @@ use support::{
     faults::Stage,
     group_faults::{Kind, Plan, run},
     record,
-    releases::LATEST,
+    releases::{LATEST, THIRD},
     wait::eventually,
 };
 
@@ -42,10 +42,10 @@ async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_l
     assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn keys_hold_throughout_the_upgrade_and_a_longer_window_is_refused_until_its_end() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 2).await;
     cluster.create_topic("orders", 4, 1).await;
     let produce = async |cluster: &Cluster, key: usize| {
         let request = ProduceRequest {
@@ -86,10 +86,10 @@ async fn keys_hold_throughout_the_upgrade_and_a_longer_window_is_refused_until_i
     }
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn a_reset_of_the_window_is_refused_as_too_new_also_under_an_old_leader() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 3).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 3).await;
     cluster.create_topic("orders", 1, 1).await;
     restart(&mut cluster, 2, Build::This).await;
     let mut reset = UpdateTopicRequest {

@@ -2,11 +2,11 @@
 
 use support::{
     cluster::Build,
-    releases::{ask, restore, run, unpack_backups},
+    releases::{THIRD, ask, assert_policy, restore, run, unpack_backups},
 };
 
 /// The releases that make backups.
-pub(super) const RELEASES: [&str; 1] = ["c5468ae"];
+pub(super) const RELEASES: [&str; 2] = [THIRD, "d052bfb"];
 
 #[tokio::test]
 async fn the_full_and_the_incremental_backup_of_each_release_verify_and_restore() {
@@ -18,6 +18,9 @@ async fn the_full_and_the_incremental_backup_of_each_release_verify_and_restore(
                 restore(Build::This, &location, id, &answers.expiring).await;
             answers.expiring.assert_given_by(&cluster[0]).await;
             answers.assert_given_by(&mut cluster).await;
+            if release != THIRD {
+                assert_policy(&cluster[0]).await;
+            }
             let location = location.display();
             run(
                 &cluster[0],

@@ -3,16 +3,17 @@
 mod backups;
 mod format_2;
 mod format_6;
+mod workarounds;
 
 use support::{
     cluster::{Build, Cluster, Node},
-    releases::{BACKUPS, FIRST, LATEST, archive, ask, run, run_with, unpack},
+    releases::{BACKUPS, FIRST, LATEST, archive, ask, resume, run, run_with, unpack},
 };
 
 async fn start(cluster: &mut Cluster) {
     cluster.nodes().iter_mut().for_each(Node::start);
     cluster.ready().await;
-    run(&cluster[0], "cluster health --wait");
+    run(&cluster[0], "cluster health --wait --timeout 1m");
 }
 
 async fn opens_whole(release: &str, name: &str) {
@@ -56,6 +57,26 @@ archives! {
     a_killed_node_of_c5468ae_opens_whole: "c5468ae", "killed";
     three_nodes_of_c5468ae_open_whole: "c5468ae", "three-nodes";
     three_writers_of_c5468ae_open_whole: "c5468ae", "writers";
+    a_stopped_node_of_d052bfb_opens_whole: "d052bfb", "stopped";
+    a_killed_node_of_d052bfb_opens_whole: "d052bfb", "killed";
+    three_nodes_of_d052bfb_open_whole: "d052bfb", "three-nodes";
+    three_writers_of_d052bfb_open_whole: "d052bfb", "writers";
+}
+
+const FEATURES: [(&str, &str); 2] = [
+    ("d052bfb", "features-killed"),
+    ("d052bfb", "features-three-nodes"),
+];
+
+#[tokio::test]
+async fn tables_jobs_tiers_open_transactions_and_kafka_members_outlast_the_upgrade() {
+    for (release, name) in FEATURES {
+        let (mut cluster, answers) = unpack(&archive(release, name), Build::This);
+        let _clock = answers.expiring.prepare(&mut cluster);
+        start(&mut cluster).await;
+        resume(&cluster[0], answers.kafka.as_ref().unwrap()).await;
+        answers.assert_given_by(&mut cluster).await;
+    }
 }
 
 #[tokio::test]
@@ -86,6 +107,7 @@ fn every_release_has_archives_and_every_archive_has_a_test() {
     }
     let mut tested: Vec<_> = ARCHIVES.iter().map(|it| archive(it.0, it.1)).collect();
     tested.extend(backups::RELEASES.map(|release| archive(release, BACKUPS)));
+    tested.extend(FEATURES.map(|it| archive(it.0, it.1)));
     found.sort();
     tested.sort();
     assert_eq!(found, tested);

@@ -3,7 +3,7 @@
 use support::{
     cluster::{Build, Cluster, operator},
     kafka::{Kafka, addresses},
-    releases::LATEST,
+    releases::THIRD,
 };
 
 use super::{
@@ -11,10 +11,10 @@ use super::{
     served_by,
 };
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn a_node_names_only_itself_until_the_last_old_node_is_upgraded() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 2).await;
     cluster.create_topic("t", 4, 1).await;
     for (at, published) in [(0, 0), (1, 2)] {
         assert!(cluster[at].terminate().await.success());

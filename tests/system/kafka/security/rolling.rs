@@ -1,6 +1,6 @@
 //! Tokens during a rolling upgrade.
 
-use support::releases::LATEST;
+use support::releases::THIRD;
 
 use super::{sasl::*, *};
 
@@ -13,10 +13,10 @@ async fn upgrade(nodes: &mut SecureCluster, at: usize) {
     nodes.ready().await;
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn a_token_works_beside_an_old_node_and_those_after_the_upgrade_have_scram() {
-    let mut nodes = two_nodes(Build::Release(LATEST), Ports::cluster).await;
+    let mut nodes = two_nodes(Build::Release(THIRD), Ports::cluster).await;
     upgrade(&mut nodes, 0).await;
     let early = nodes.token("app", vec![]).await;
     upgrade(&mut nodes, 1).await;

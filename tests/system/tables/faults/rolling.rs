@@ -1,9 +1,9 @@
-//! Tables during a rolling upgrade from the latest release.
+//! Tables during a rolling upgrade from release 0.3.
 
 use kelda_proto::v1::{self, ErrorReason, TopicConfig, topic_service_client::TopicServiceClient};
 use support::{
     cluster::{Build, Cluster},
-    releases::LATEST,
+    releases::THIRD,
     wait::eventually,
 };
 use tonic::{Code, Status, transport::Channel};
@@ -78,10 +78,10 @@ fn wrong_writes() -> [Call; 2] {
     ]
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn tables_are_refused_until_all_nodes_have_them_and_no_old_node_ignores_a_condition() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 3).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     let nodes = channels(&cluster);
     // The first node has founded the catalog, so an old node leads it for long.

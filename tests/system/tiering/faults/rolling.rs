@@ -1,9 +1,9 @@
-//! Tiering during a rolling upgrade from the latest release.
+//! Tiering during a rolling upgrade from release 0.3.
 
 use kelda_proto::v1::TopicConfig;
 use support::{
     cluster::{Build, Cluster, channel},
-    releases::LATEST,
+    releases::THIRD,
     wait::eventually,
 };
 use tonic::{Code, transport::Channel};
@@ -26,11 +26,11 @@ async fn assert_settings_refused(node: &Channel) {
     }
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn tiering_is_refused_until_all_nodes_have_it_and_then_takes_the_records_of_the_release() {
     let bucket = Bucket::new();
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 3).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     let addresses = cluster.addresses();
     let node = |at: usize| channel(addresses[at]);

@@ -1,4 +1,4 @@
-//! Transactions during a rolling upgrade from the latest release.
+//! Transactions during a rolling upgrade from release 0.3.
 
 use kelda_proto::{
     TRANSACTIONS_TOPIC,
@@ -9,7 +9,7 @@ use kelda_proto::{
 };
 use support::{
     cluster::{Build, Cluster, channel, operator},
-    releases::LATEST,
+    releases::THIRD,
     wait::eventually,
 };
 use tonic::{Code, Status, transport::Channel};
@@ -63,10 +63,10 @@ async fn assert_refused(node: &Channel) {
     .await;
 }
 
-#[ignore = "needs the latest release: make rolling"]
+#[ignore = "needs release 0.3: make rolling-old"]
 #[tokio::test]
 async fn transactions_are_refused_until_all_nodes_have_them() {
-    let mut cluster = Cluster::start_as(Build::Release(LATEST), 3).await;
+    let mut cluster = Cluster::start_as(Build::Release(THIRD), 3).await;
     cluster.create_topic(TOPIC, 2, 3).await;
     let nodes = Vec::from_iter(cluster.addresses().into_iter().map(channel));
     for at in [2, 1, 0] {

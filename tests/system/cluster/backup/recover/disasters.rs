@@ -210,6 +210,7 @@ async fn a_survivor_and_a_replacement_say_why_they_wait_and_running_old_nodes_st
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_directories_of_the_last_release_are_recovered_without_an_upgrade() {
+    recover_the_directories_of(releases::THIRD).await;
     recover_the_directories_of(releases::LATEST).await;
 }
 
