@@ -21,6 +21,11 @@ pub struct Header {
 }
 
 impl Header {
+    /// A header whose value is not null.
+    pub fn new(key: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        Self::nullable(key.into(), Some(value.into()))
+    }
+
     /// A header whose value may be null, as in Kafka.
     pub fn nullable(key: String, value: Option<Bytes>) -> Self {
         Self {

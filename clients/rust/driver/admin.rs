@@ -18,10 +18,7 @@ pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
         return Client::connect(options).await;
     }
     let files = request.cert_file.zip(request.key_file);
-    let identity = files.map(|(certificate_file, key_file)| Identity {
-        certificate_file,
-        key_file,
-    });
+    let identity = files.map(|(certificate, key)| Identity::new(certificate, key));
     let options = Options {
         servers: request.servers,
         tls: request.ca_file.map(|file| Tls {

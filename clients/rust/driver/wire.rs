@@ -143,11 +143,7 @@ impl Request {
     }
 
     pub(crate) fn headers(&self) -> Vec<Header> {
-        let header = |it: &RecordHeader| Header {
-            key: it.key.clone(),
-            value: it.value.0.clone(),
-            null_value: false,
-        };
+        let header = |it: &RecordHeader| Header::new(&it.key, it.value.0.clone());
         self.headers.iter().flatten().map(header).collect()
     }
 

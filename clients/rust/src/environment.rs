@@ -65,10 +65,9 @@ fn read(variables: Variables<'_>) -> Result<Options, Error> {
 fn identity(variables: Variables<'_>) -> Result<Option<Identity>, Error> {
     let certificate_file = file(variables, "KELDA_CERT_FILE")?;
     match (certificate_file, file(variables, "KELDA_KEY_FILE")?) {
-        (Some(certificate_file), Some(key_file)) => Ok(Some(Identity {
-            certificate_file,
-            key_file,
-        })),
+        (Some(certificate_file), Some(key_file)) => {
+            Ok(Some(Identity::new(certificate_file, key_file)))
+        }
         (None, None) => Ok(None),
         _ => Err(unusable(
             "a client certificate needs both KELDA_CERT_FILE and KELDA_KEY_FILE",

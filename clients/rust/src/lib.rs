@@ -39,11 +39,11 @@
 //!
 //! # Compatibility
 //!
-//! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
+//! - The generated messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
 //!   a struct pattern with `..`, and give a `match` a `_` arm.
 //! - [`Error`], [`Notice`], [`StopReason`], [`Condition`] and [`KeyEvent`] may gain variants. A variant gains no fields.
 //!   [`Violation`], [`Appended`] and [`Entry`] may gain fields.
-//! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
+//! - All other structs with public fields and all other enums, such as [`v1::Header`], [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
 mod append;

@@ -32,6 +32,12 @@ pub struct Checkpoint {
 }
 
 impl Position {
+    /// A position from pairs of a partition and its next offset.
+    pub fn new(topic_id: u64, offsets: impl IntoIterator<Item = (u32, u64)>) -> Self {
+        let offsets = offsets.into_iter().collect();
+        Self { topic_id, offsets }
+    }
+
     /// A request that reads `topic` from here. It reads the partitions that the position does not name from their first
     /// record, since they may be new; clear `all_partitions` to leave them out.
     pub fn request(&self, topic: &str) -> ConsumeRequest {

@@ -53,6 +53,16 @@ struct Contents {
     key: Option<String>,
 }
 
+impl Identity {
+    /// The certificate and the key in these PEM files.
+    pub fn new(certificate_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
+        Self {
+            certificate_file: certificate_file.into(),
+            key_file: key_file.into(),
+        }
+    }
+}
+
 impl TlsFiles {
     pub(crate) fn new(tls: &Tls) -> Result<TlsFiles, Error> {
         let current = Mutex::new(Current {

@@ -185,10 +185,8 @@ impl Consumer {
     /// The position after the last event.
     pub fn position(&self) -> Position {
         let positions = self.positions().into_iter();
-        Position {
-            topic_id: self.progress.topic_id(),
-            offsets: positions.map(|it| (it.partition, it.next_offset)).collect(),
-        }
+        let offsets = positions.map(|it| (it.partition, it.next_offset));
+        Position::new(self.progress.topic_id(), offsets)
     }
 
     /// The same with its tombstone horizons, which a compacted topic needs.

@@ -120,6 +120,28 @@ pub enum Notice {
     },
 }
 
+impl Job {
+    /// A job for a test of a handler.
+    pub fn new(topic: impl Into<String>, partition: u32, records: Vec<JobRecord>) -> Self {
+        Self {
+            topic: topic.into(),
+            partition,
+            records,
+        }
+    }
+}
+
+impl JobRecord {
+    /// A record at its first attempt.
+    pub fn new(offset: u64, record: LogRecord) -> Self {
+        Self {
+            offset,
+            attempt: 1,
+            record,
+        }
+    }
+}
+
 impl Verdict {
     /// A nack with the retry delay of the consumer group.
     pub fn nack(detail: impl Into<String>) -> Self {

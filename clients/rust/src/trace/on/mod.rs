@@ -33,11 +33,8 @@ impl Sending {
             .start(&global::tracer(TRACER));
         let mut record = record.clone();
         if header(&record).is_none() {
-            record.headers.push(Header {
-                key: TRACEPARENT.to_owned(),
-                value: format(span.span_context()).into(),
-                null_value: false,
-            });
+            let parent = format(span.span_context());
+            record.headers.push(Header::new(TRACEPARENT, parent));
         }
         Some((Sending(span), record))
     }

@@ -50,16 +50,7 @@ async fn a_trace_goes_from_the_sender_through_the_record_to_the_handler() {
     assert_eq!(again, record, "its own header stays");
     drop(current);
 
-    let records = vec![JobRecord {
-        offset: 0,
-        attempt: 1,
-        record,
-    }];
-    let job = Job {
-        topic: "orders".to_owned(),
-        partition: 0,
-        records,
-    };
+    let job = Job::new("orders", 0, vec![JobRecord::new(0, record)]);
     let span_id = || Context::current().span().span_context().span_id();
     let work = async { Verdict::nack(span_id().to_string()) };
     let verdict = Processing::start("billing", &job).around(work).await;
