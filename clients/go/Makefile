@@ -33,3 +33,13 @@ smoke:
 # Not a part of `check`: it compiles all dependencies a second time.
 race:
 	go test -race ./...
+
+include ../release.mk
+
+APIDIFF := go run golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
+
+# apidiff only reports. The interfaces of the stubs may gain methods.
+api: | $(RELEASED)
+	cd $(RELEASED)/clients/go && $(APIDIFF) -m -w $(RELEASED)/exports $(MODULE)
+	$(APIDIFF) -m -incompatible $(RELEASED)/exports $(MODULE) >$(RELEASED)/changes
+	! grep -Ev '^- \./keldav1\.[A-Za-z]+Service(Client|Server)\.[A-Za-z]+: added$$' $(RELEASED)/changes

@@ -40,3 +40,19 @@ build/driver: build/package $(wildcard driver/*)
 	rm -rf build/classes
 	$(JAVAC) -cp 'build/kelda-client.jar:target/lib/*' -d build/classes driver/*.java
 	install -m 755 driver/driver.sh $@
+
+include ../release.mk
+
+JAPICMP := java $(QUICK) -cp "target/tools/japicmp.jar:target/tools/javassist.jar:$$libraries" japicmp.JApiCmp \
+	--old $(KEPT)/kelda-client.jar --new build/kelda-client.jar \
+	--old-classpath "$$libraries" --new-classpath "$$libraries" --error-on-binary-incompatibility
+
+# The interfaces of the stubs gain methods with each field, which counts as a break of sources. --only-incompatible hides such breaks.
+api: build/package $(KEPT)/kelda-client.jar
+	libraries=$$(echo target/lib/*.jar | tr ' ' :) && \
+		$(JAPICMP) --exclude io.kelda.v1 --only-modified --error-on-source-incompatibility && \
+		$(JAPICMP) --include io.kelda.v1 --only-incompatible
+
+$(KEPT)/kelda-client.jar: | $(RELEASED)
+	$(MVN) --quiet --file $(RELEASED)/clients/java compile jar:jar
+	cp $(RELEASED)/clients/java/target/kelda-client-*.jar $@

@@ -204,7 +204,7 @@
   </build>
 
   <profiles>
-    <!-- For the Makefile: the jars that the driver and the formatter run on. -->
+    <!-- For the Makefile: the jars that the driver, the formatter and the comparison of APIs run on. -->
     <profile>
       <id>tools</id>
       <build>
@@ -225,7 +225,7 @@
                 </configuration>
               </execution>
               <execution>
-                <id>formatter</id>
+                <id>tools</id>
                 <phase>compile</phase>
                 <goals>
                   <goal>copy</goal>
@@ -238,6 +238,18 @@
                       <version>1.28.0</version>
                       <classifier>all-deps</classifier>
                       <destFileName>format.jar</destFileName>
+                    </artifactItem>
+                    <artifactItem>
+                      <groupId>com.github.siom79.japicmp</groupId>
+                      <artifactId>japicmp</artifactId>
+                      <version>0.27.0</version>
+                      <destFileName>japicmp.jar</destFileName>
+                    </artifactItem>
+                    <artifactItem>
+                      <groupId>org.javassist</groupId>
+                      <artifactId>javassist</artifactId>
+                      <version>3.30.2-GA</version>
+                      <destFileName>javassist.jar</destFileName>
                     </artifactItem>
                   </artifactItems>
                   <outputDirectory>target/tools</outputDirectory>

@@ -51,3 +51,12 @@ page: dist
 
 browser: page
 	node scripts/browser.js
+
+include ../release.mk
+
+api: dist $(RELEASED)/clients/node/dist
+	node scripts/api.js $(RELEASED)/clients/node .
+
+$(RELEASED)/clients/node/dist: | $(INSTALLED) $(RELEASED)
+	ln -sfn $(CURDIR)/node_modules $(@D)/node_modules
+	$(BIN)/tsc -p $(@D)/tsconfig.dist.json --noCheck --emitDeclarationOnly --outDir $@/esm

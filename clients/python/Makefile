@@ -47,3 +47,8 @@ $(INSTALLED): requirements-dev.txt
 	$(PYTHON) -m venv --clear build/venv
 	$(PIP) install --no-compile --requirement $<
 	touch $@
+
+include ../release.mk
+
+api: $(INSTALLED) | $(RELEASED)
+	$(BIN)/python scripts/api.py $(RELEASED)/clients/python/src src

@@ -22,3 +22,25 @@ check:
 
 smoke:
 	python3 -B smoke.py $(TARGET)
+
+include ../release.mk
+
+# The JSON of rustdoc is unstable. RUSTC_BOOTSTRAP unlocks it, and would make cargo build the crates of a shared folder anew.
+API := $(ROOT)/target/api
+CARGO := RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Z unstable-options --output-format json' CARGO_TARGET_DIR=$(API) \
+	CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 cargo --quiet --locked
+CRATES := -p kelda-proto -p kelda-client
+FEATURES := --features json,opentelemetry,tls
+RELEASED_JSON := $(KEPT)/rustdoc-$(word 2,$(shell rustc --version))
+
+api: $(RELEASED_JSON)
+	$(CARGO) doc --no-deps $(CRATES) $(FEATURES)
+	cargo fmt --manifest-path api/Cargo.toml --check
+	RUSTC_WORKSPACE_WRAPPER=clippy-driver $(CARGO) run --manifest-path api/Cargo.toml -- $< $(API)/doc
+
+# While their versions are equal, cargo would take the released crates and today's for the same.
+$(RELEASED_JSON): | $(RELEASED)
+	$(CARGO) clean $(CRATES)
+	$(CARGO) doc --no-deps $(CRATES) $(FEATURES) --manifest-path $(RELEASED)/Cargo.toml
+	mv $(API)/doc $@
+	$(CARGO) clean $(CRATES)

@@ -10,8 +10,8 @@ from pathlib import Path
 
 EXEMPT = Path("tools/linting/exempt.txt")
 
-# `make lint` and `make fuzz` run clippy in them.
-RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml"]
+# `make lint`, `make fuzz` and `make rust-api` run clippy in them.
+RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml", "clients/rust/api/Cargo.toml"]
 # The `make check` of the Go client vets these.
 CLIENT_GO_MODULES = [Path("clients/go"), Path("clients/go/tools")]
 
@@ -29,7 +29,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
-    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
+    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|mk|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
     | ^tests/system/cluster/backup/format-\d+/.*\.(group|segment)$
     | ^server/tier/samples/format-\d+/.*\.(page|segment)$
     | ^\.ci/last-whole-run$
