@@ -1,8 +1,5 @@
 //! Compiles `proto/` with protox, so a fresh machine needs no protoc.
 
-#[path = "proto/build_handlers.rs"]
-mod handlers;
-
 use std::{
     collections::BTreeSet,
     env,
@@ -65,9 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptors.bin"), encoded)?;
     fs::write(out.join("guards.rs"), guards(&descriptors))?;
     fs::write(out.join("requests.rs"), requests(&descriptors))?;
-    fs::write(out.join("shapes.rs"), shapes(&compiler.descriptor_pool()))?;
-    let traits = handlers::traits(&compiler.descriptor_pool());
-    fs::write(out.join("handlers.rs"), traits)?;
+    fs::write(out.join("methods.rs"), methods(&compiler.descriptor_pool()))?;
     let errors = errors(&compiler.descriptor_pool());
     fs::write(
         out.join("errors.rs"),
@@ -263,39 +258,17 @@ fn camel(name: &str) -> String {
     name.split('_').map(word).collect()
 }
 
-/// Messages whose guard is written by hand, in `proto/codec/mod.rs`.
-const GUARDED: [&str; 30] = [
-    "v1.BatchGetKeysRequest",
-    "v1.PutKeyRequest",
-    "v1.DecodeValuesRequest",
-    "v1.GetTopicStatsRequest",
-    "v1.GetGroupStatsRequest",
-    "v1.CreateTokenRequest",
-    "v1.AddGrantsRequest",
-    "v1.RemoveGrantsRequest",
-    "v1.CheckPermissionRequest",
-    "v1.ImportAccessRequest",
-    "v1.PreviewTrimRequest",
-    "v1.CommitOffsetsRequest",
-    "v1.ReceiveRequest",
-    "v1.ResetOffsetsRequest",
-    "v1.SettleRequest",
-    "v1.SubscribeRequest",
-    "v1.UpdateGroupRequest",
-    "v1.CreateGroupRequest",
-    "v1.ConsumeRequest",
-    "v1.DeleteRecordsRequest",
-    "v1.ProduceRequest",
-    "v1.ProduceStreamRequest",
-    "v1.UpdateTopicRequest",
-    "v1.BeginRestoreRequest",
-    "v1.RestoreRecordsRequest",
-    "v1.ImportGroupRequest",
-    "v1.FinishRestoreRequest",
-    "v1.TransactRequest",
-    "v1.AddJobRequest",
-    "v1.PutScheduleRequest",
-];
+/// `CreateTopic` as `create_topic`.
+fn snake(name: &str) -> String {
+    let mut words = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && !words.is_empty() {
+            words.push('_');
+        }
+        words.push(letter.to_ascii_lowercase());
+    }
+    words
+}
 
 /// A macro that is given the types of all requests of clients, for tests that must not forget one.
 fn requests(descriptors: &prost_types::FileDescriptorSet) -> String {
@@ -309,16 +282,31 @@ fn requests(descriptors: &prost_types::FileDescriptorSet) -> String {
     )
 }
 
-/// The body of `Shape::of_method` in `proto/shape.rs`.
-fn shapes(pool: &DescriptorPool) -> String {
-    let mut arms = String::new();
-    for service in pool.services().filter(|it| it.package_name() == "kelda.v1") {
+/// The module `rpc` of `proto/methods/mod.rs`.
+fn methods(pool: &DescriptorPool) -> String {
+    let (mut types, mut peers) = (String::new(), String::new());
+    for service in pool.services() {
         for method in service.methods() {
-            let path = format!("/{}/{}", service.full_name(), method.name());
-            arms += &format!("{path:?} => Some({}),\n", shape(&method.input()));
+            let (name, input) = (method.name(), method.input());
+            let path = format!("/{}/{name}", service.full_name());
+            if service.package_name() == "kelda.v1" {
+                let (request, shape) = (input.name(), shape(&input));
+                let mut response = format!("crate::v1::{}", method.output().name());
+                if method.is_server_streaming() {
+                    response = format!("BoxStream<{response}>");
+                }
+                types += &format!(
+                    "pub enum {name} {{}}\nimpl super::Rpc for {name} {{ type Request = crate::v1::{request}; \
+                     type Response = {response}; const PATH: &str = {path:?}; const SHAPE: Shape = {shape}; }}\n"
+                );
+            } else if !method.is_server_streaming() {
+                peers += &format!("{path:?} {} ", snake(name));
+            }
         }
     }
-    format!("match path {{\n{arms}_ => None,\n}}\n")
+    format!(
+        "{types}#[doc(hidden)]\n#[macro_export]\nmacro_rules! peer_methods {{ ($macro:ident) => {{ $macro!({peers}) }} }}\n"
+    )
 }
 
 fn shape(message: &MessageDescriptor) -> String {
@@ -332,20 +320,21 @@ fn shape(message: &MessageDescriptor) -> String {
             (_, true) => "Numbers".to_owned(),
             (_, false) => return None,
         };
-        Some(format!("({}, Field::{kind})", field.number()))
+        let (number, name) = (field.number(), field.name());
+        Some(format!("({number}, {name:?}, Field::{kind})"))
     };
     let entries: Vec<_> = message.fields().filter_map(entry).collect();
     format!("Shape(&[{}])", entries.join(", "))
 }
 
-/// An empty guard for every other message that a service takes or gives.
+/// An empty guard for every message that a service takes or gives, but for the requests of clients.
 fn guards(descriptors: &prost_types::FileDescriptorSet) -> String {
     let services = descriptors.file.iter().flat_map(|file| &file.service);
     let methods = services.flat_map(|service| &service.method);
     let messages: BTreeSet<_> = methods
         .flat_map(|method| [method.input_type(), method.output_type()])
         .filter_map(|name| name.strip_prefix(".kelda."))
-        .filter(|name| !GUARDED.contains(name))
+        .filter(|name| !(name.starts_with("v1.") && name.ends_with("Request")))
         .map(|name| name.replace('.', "::"))
         .collect();
     let guard = |name| format!("impl Guard for crate::{name} {{}}\n");

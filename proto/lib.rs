@@ -10,6 +10,8 @@ pub mod errors;
 mod header;
 mod json;
 pub mod limits;
+#[doc(hidden)]
+pub mod methods;
 pub mod partitioner;
 pub mod payload;
 pub mod position;
@@ -29,17 +31,6 @@ pub mod internal {
     pub mod v1 {
         tonic::include_proto!("kelda.internal.v1");
     }
-}
-
-/// The traits of the services with native `async fn`, which the broker implements in place of tonic's.
-///
-/// `#[async_trait]` adds bounds on lifetimes to each method, and under those rustc caches no proof of `Send`
-/// (rust-lang/rust#87012). It would walk all types of the broker again for every handler.
-#[doc(hidden)]
-pub mod handlers {
-    use tonic::codegen::tokio_stream::Stream;
-
-    include!(concat!(env!("OUT_DIR"), "/handlers.rs"));
 }
 
 /// Messages of package `google.rpc`, as errors inside streams have them.

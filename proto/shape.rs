@@ -7,12 +7,12 @@ pub const ITEM_BYTES: usize = 192;
 /// Memory for a number in a list, with spare capacity.
 const NUMBER_BYTES: usize = 16;
 
-/// The fields of a message that allocate when they are decoded, by number.
+/// The fields of a message that allocate when they are decoded, each with its number and its name.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape(&'static [(u32, Field)]);
+pub struct Shape(pub(crate) &'static [(u32, &'static str, Field)]);
 
 #[derive(Clone, Copy, Debug)]
-enum Field {
+pub(crate) enum Field {
     Text,
     Texts,
     /// A list of `bytes`, whose items share the memory of the request.
@@ -56,7 +56,28 @@ impl Shape {
 
     /// The shape of the requests of the clients' method with this path.
     pub fn of_method(path: &str) -> Option<Self> {
-        include!(concat!(env!("OUT_DIR"), "/shapes.rs"))
+        crate::methods::find(path).map(|(_, shape)| shape)
+    }
+
+    /// The numbers of the fields along a path of names. It runs in constants, where a wrong name fails the build.
+    pub(crate) const fn path<const N: usize>(mut self, names: [&str; N]) -> [u32; N] {
+        let (mut numbers, mut depth) = ([0; N], 0);
+        while depth < N {
+            let [(number, name, field), rest @ ..] = self.0 else {
+                panic!("the request has no such list");
+            };
+            self = Self(rest);
+            // `==` is not const.
+            if name.eq_ignore_ascii_case(names[depth]) {
+                numbers[depth] = *number;
+                depth += 1;
+                self = match *field {
+                    Field::Message(inner) | Field::Messages(inner) => inner,
+                    _ => Self::FLAT,
+                };
+            }
+        }
+        numbers
     }
 
     /// Measures a message.
@@ -79,7 +100,7 @@ impl Shape {
                 return Err(Stopped::TooManyFields);
             }
             let (number, value) = next(&mut fields, &mut depth)?;
-            let Some(&(_, field)) = self.0.iter().find(|it| it.0 == number) else {
+            let Some(&(_, _, field)) = self.0.iter().find(|it| it.0 == number) else {
                 continue;
             };
             match (field, value) {

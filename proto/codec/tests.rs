@@ -1,10 +1,14 @@
 //! The guards, against messages at their limits.
 
 use super::*;
+use crate::limits::{ACCESS_PAGE_ITEMS_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX};
+use crate::methods::bounds::{ITEMS_MAX, PATHS_MAX};
 use crate::payload;
 use crate::v1::{
-    self, Header, LogRecord, PartitionStart, PartitionTrim, ProduceAppend,
-    produce_stream_request as stream, subscribe_request::Message as Member,
+    self, CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest, Header, LogRecord,
+    PartitionStart, PartitionTrim, ProduceAppend, ProduceRequest, ProduceStreamRequest,
+    ReceiveRequest, ResetOffsetsRequest, SettleRequest, SubscribeRequest, UpdateGroupRequest,
+    UpdateTopicRequest, produce_stream_request as stream, subscribe_request::Message as Member,
 };
 
 fn records(count: usize, headers: usize) -> Vec<LogRecord> {

@@ -16,12 +16,6 @@ use tonic::Status;
 use crate::error::malformed;
 
 const TRANSACT_REQUEST: &str = "kelda.v1.TransactRequest";
-pub(crate) const PRODUCE_REQUESTS: [&str; 4] = [
-    "kelda.v1.ProduceRequest",
-    "kelda.v1.PutKeyRequest",
-    "kelda.v1.AddJobRequest",
-    TRANSACT_REQUEST,
-];
 
 type Check = dyn Fn(&str) -> BoxFuture<'static, Result<(), Status>> + Send + Sync;
 type HasField =

@@ -4,14 +4,17 @@ use std::collections::HashMap;
 
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
-use kelda_proto::v1::ErrorReason;
+use kelda_proto::{
+    methods::{self, Kind},
+    v1::ErrorReason,
+};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use prost_types::method_options::IdempotencyLevel;
 use tonic::{Status, body::Body};
 
 use crate::{
     Backend, Messages, Room,
-    precheck::{PRODUCE_REQUESTS, Precheck},
+    precheck::Precheck,
     refusal,
     request::{Codec, Form, Unread, form_of, translate_head},
     response::Responder,
@@ -146,8 +149,9 @@ impl Connect {
             return Err(refusal(ErrorReason::Unimplemented, &message, &[]));
         }
         let input = call.method.input();
+        let has_records = matches!(methods::find(call.path), Some((Kind::Records, _)));
         // The service itself finds the topic in protobuf.
-        let precheck = (call.codec == Codec::Json && PRODUCE_REQUESTS.contains(&input.full_name()))
+        let precheck = (call.codec == Codec::Json && has_records)
             .then(|| Precheck::offer(&mut head.extensions));
         let message = Unread::new(call.form, &head, body)?.read(call.codec, input, room, precheck);
         self.backend.call(head, call.path, Box::pin(message)).await

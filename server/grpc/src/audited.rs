@@ -9,22 +9,24 @@ use kelda_proto::v1::{
 use serde_json::{Value, json};
 use tonic::Request;
 
+use super::methods::Rpc;
+
 const TEXT_BYTES_MAX: usize = 256;
 const ITEMS_MAX: usize = 16;
 
-/// An administrative request.
-pub(super) trait Audited {
-    fn fields(&self) -> Vec<(&'static str, Value)>;
+/// An administrative method. The table of methods names its fields.
+pub(super) trait Audited: Rpc {
+    fn fields(request: &Self::Request) -> Vec<(&'static str, Value)>;
 }
 
 /// Tells the audit log the fields that a request sets, as `topic="orders" partition_count=3`.
-pub(super) fn audit(request: &Request<impl Audited>) {
-    Authorizer::of(request.extensions()).audit_detail(|| detail(request.get_ref()));
+pub(super) fn audit<M: Audited>(request: &Request<M::Request>) {
+    Authorizer::of(request.extensions()).audit_detail(|| detail(M::fields(request.get_ref())));
 }
 
-fn detail(request: &impl Audited) -> String {
+fn detail(fields: Vec<(&str, Value)>) -> String {
     let mut words = Vec::new();
-    for (name, mut value) in request.fields() {
+    for (name, mut value) in fields {
         if let Value::Object(settings) = &mut value {
             settings.retain(|_, it| !it.is_null());
         }
@@ -35,144 +37,72 @@ fn detail(request: &impl Audited) -> String {
     words.join(" ")
 }
 
-macro_rules! audited {
-    ($it:ident; $($request:ident { $($name:ident: $value:expr),+ $(,)? })+) => {$(
-        impl Audited for v1::$request {
-            fn fields(&self) -> Vec<(&'static str, Value)> {
+/// A field that the audit log may show. Bytes and records are none, so the table cannot name them.
+pub(super) trait Shown {
+    fn shown(&self) -> Value;
+}
+
+impl<T: Shown> Shown for Option<T> {
+    fn shown(&self) -> Value {
+        self.as_ref().map_or(Value::Null, T::shown)
+    }
+}
+
+impl<T: Shown + ?Sized> Shown for &T {
+    fn shown(&self) -> Value {
+        T::shown(self)
+    }
+}
+
+macro_rules! shown {
+    ($it:ident; $($($type:ty),+ => $value:expr;)+) => {$($(
+        impl Shown for $type {
+            fn shown(&self) -> Value {
                 let $it = self;
-                vec![$((stringify!($name), json!($value))),+]
+                json!($value)
             }
         }
-    )+};
+    )+)+};
 }
 
-audited! { it;
-    CreateTopicRequest {
-        topic: text(&it.name),
-        partition_count: it.partition_count,
-        replication_factor: it.replication_factor,
-        config: it.config,
-        validate_only: it.validate_only,
-        schema: it.schema.as_ref().map(schema),
-        schema_config: it.schema_config.map(schema_config),
-        if_not_exists: it.if_not_exists,
-    }
-    UpdateSchemaRequest {
-        topic: text(&it.topic),
-        schema: it.schema.as_ref().map(schema),
-        config: it.config.map(schema_config),
-        replace: it.replace,
-        revert_to_version: (it.revert_to_version != 0).then_some(it.revert_to_version),
-        force: it.force,
-        validate_only: it.validate_only,
-    }
-    DeleteSchemaRequest { topic: text(&it.topic), force: it.force }
-    UpdateTopicRequest {
-        topic: text(&it.name),
-        partition_count: it.partition_count,
-        replication_factor: it.replication_factor,
-        config: it.config,
-        update_mask: it.update_mask.as_ref().map(|it| texts(&it.paths)),
-    }
-    DeleteTopicRequest { topic: text(&it.name) }
-    AddPartitionsRequest { topic: text(&it.name), partition_count: it.partition_count }
-    DeleteRecordsRequest { topic: text(&it.topic), partitions: list(&it.partitions, trim) }
-    CompactTopicRequest { topic: text(&it.topic) }
-    AbortTransactionRequest { transaction_id: text(&it.transaction_id) }
-    PutScheduleRequest {
-        topic: text(&it.topic),
-        name: text(&it.name),
-        interval_ms: it.config.as_ref().map(|it| it.interval_ms).filter(|it| *it != 0),
-        cron: it.config.as_ref().map(|it| text(&it.cron)),
-        time_zone: it.config.as_ref().map(|it| text(&it.time_zone)),
-        paused: it.paused.map(switch),
-        creator: it.creator.as_ref().map(|it| text(&it.principal)),
-        if_not_exists: it.if_not_exists,
-        validate_only: it.validate_only,
-    }
-    PauseScheduleRequest { topic: text(&it.topic), name: text(&it.name), resume: it.resume }
-    DeleteScheduleRequest { topic: text(&it.topic), name: text(&it.name) }
-    DrainNodeRequest { node_id: it.node_id, undo: it.undo }
-    RemoveNodeRequest { node_id: it.node_id, force: it.force }
-    TransferLeadershipRequest { topic: text(&it.topic), partition: it.partition, node_id: it.node_id }
-    RecoverPartitionRequest { topic: text(&it.topic), partition: it.partition, survivor_id: it.survivor_id }
-    SetQuotaRequest {
-        key: it.quota.as_ref().and_then(|it| it.key.as_ref()).map(quota_key),
-        per_second: it.quota.as_ref().map(|it| it.per_second),
-    }
-    DeleteQuotaRequest { key: it.key.as_ref().map(quota_key) }
-    CreateGroupRequest {
-        group: text(&it.group),
-        topics: it.topics.as_ref().map(|it| texts(&it.names)),
-        prefix: it.topics.as_ref().map(|it| text(&it.prefix)),
-        mode: (it.mode != 0).then(|| it.mode().to_string()),
-        start: it.start.map(|it| target(Target::Position(it))),
-        config: it.config,
-        skip_damaged: it.skip_damaged,
-        priorities: it.priorities.as_ref().map(|it| it.topics.len()),
-        key_interval_ms: it.key_interval_ms,
-        filter: it.filter.as_deref().map(filter),
-        if_not_exists: it.if_not_exists,
-        validate_only: it.validate_only,
-    }
-    UpdateGroupRequest {
-        group: text(&it.group),
-        topics: it.topics.as_ref().map(|it| texts(&it.names)),
-        prefix: it.topics.as_ref().map(|it| text(&it.prefix)),
-        config: it.config,
-        paused: it.paused.map(switch),
-        skip_damaged: it.skip_damaged.map(switch),
-        priorities: it.priorities.as_ref().map(|it| it.topics.len()),
-        key_interval_ms: it.key_interval_ms,
-        filter: it.filter.as_deref().map(filter),
-        undeclare: texts(&it.undeclare),
-        validate_only: it.validate_only,
-    }
-    DeleteGroupRequest { group: text(&it.group) }
-    ResetGroupsPartitionRequest { partition: it.partition }
-    ResetOffsetsRequest {
-        group: text(&it.group),
-        topic: text(&it.topic),
-        partitions: list(&it.partitions, i32::to_string),
-        to: it.target.map(target),
-        previewed: (!it.previewed.is_empty()).then(|| list(&it.previewed, previewed)),
-        dry_run: it.dry_run,
-        force: it.force,
-    }
-    CancelScheduledRequest { group: text(&it.group), topic: text(&it.topic), partition: it.partition, offset: it.offset }
-    RetryDeadLettersRequest { group: text(&it.group), start_offset: it.start_offset, end_offset: it.end_offset }
-    RedriveDeadLettersRequest {
-        group: text(&it.group),
-        topic: text(&it.topic),
-        start_offset: it.start_offset,
-        end_offset: it.end_offset,
-    }
-    PurgeDeadLettersRequest { group: text(&it.group), end_offset: it.end_offset }
-    DiscardDeadLetterRequest { group: text(&it.group), offset: it.offset }
-    ExportGroupRequest { group: text(&it.group) }
-    BeginRestoreRequest { topic: text(&it.name), source: it.source.as_ref().map(|it| text(&it.name)) }
-    RestoreRecordsRequest { topic: text(&it.topic), partition: it.partition, batches: it.batches.len() }
-    ImportGroupRequest { group: it.page.as_ref().map(|it| text(&it.group)) }
-    FinishRestoreRequest { topic: text(&it.topic) }
-    ReleaseTopicRequest { topic: text(&it.topic) }
+shown! { it;
+    bool, i32, i64, u32, u64, usize, v1::TopicConfig, v1::QueueConfig => it;
+    str, String => text(it);
+    Vec<String> => list(it, |it| text(it).to_owned());
+    Vec<i32> => list(it, i32::to_string);
+    Vec<v1::PartitionTrim> => list(it, trim);
+    Vec<v1::OffsetReset> => list(it, |it| format!("{}/{}:{}", text(&it.topic), it.partition, it.to_offset));
+    v1::Schema => json!({ "message_name": text(&it.message_name), "bytes": it.descriptor_set.len() });
+    v1::SchemaConfig => schema_config(*it);
+    v1::QuotaKey => quota_key(it);
+    v1::StartPosition => target(Target::Position(*it));
+    Target => target(*it);
 }
 
-fn schema(schema: &v1::Schema) -> Value {
-    json!({ "message_name": text(&schema.message_name), "bytes": schema.descriptor_set.len() })
+pub(super) fn count<T>(items: &[T]) -> usize {
+    items.len()
+}
+
+pub(super) fn nonzero<T: Default + PartialEq>(number: &T) -> Option<&T> {
+    (*number != T::default()).then_some(number)
+}
+
+pub(super) fn switch(is_on: &Option<bool>) -> Option<&str> {
+    is_on.map(|it| if it { "on" } else { "off" })
+}
+
+pub(super) fn filter(filter: &Option<String>) -> Option<&str> {
+    let filter = filter.as_deref()?;
+    Some(if filter.is_empty() { "(none)" } else { filter })
+}
+
+pub(super) fn mode(mode: &i32) -> Option<String> {
+    nonzero(mode).map(|it| v1::GroupMode::try_from(*it).unwrap_or_default().to_string())
 }
 
 fn schema_config(config: v1::SchemaConfig) -> Value {
     let validation = (config.validation != 0).then(|| config.validation().to_string());
     json!({ "validation": validation, "allow_unknown_fields": config.allow_unknown_fields })
-}
-
-fn previewed(reset: &v1::OffsetReset) -> String {
-    format!(
-        "{}/{}:{}",
-        text(&reset.topic),
-        reset.partition,
-        reset.to_offset
-    )
 }
 
 fn text(text: &str) -> &str {
@@ -182,28 +112,12 @@ fn text(text: &str) -> &str {
         .unwrap_or(text.len())]
 }
 
-fn texts(texts: &[String]) -> String {
-    list(texts, |it| text(it).to_owned())
-}
-
 fn list<T>(items: &[T], describe: impl Fn(&T) -> String) -> String {
     let mut shown: Vec<_> = items.iter().take(ITEMS_MAX).map(describe).collect();
     if items.len() > ITEMS_MAX {
         shown.push(format!("and {} more", items.len() - ITEMS_MAX));
     }
     shown.join(", ")
-}
-
-fn filter(filter: &str) -> &str {
-    if filter.is_empty() {
-        "(none)"
-    } else {
-        text(filter)
-    }
-}
-
-fn switch(is_on: bool) -> &'static str {
-    if is_on { "on" } else { "off" }
 }
 
 fn trim(trim: &v1::PartitionTrim) -> String {
@@ -236,6 +150,7 @@ fn target(target: Target) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::methods::{DeleteRecords, RedriveDeadLetters};
 
     #[test]
     fn a_detail_has_what_was_asked_and_no_key() {
@@ -248,7 +163,10 @@ mod tests {
             filter: Some(filter),
             ..Default::default()
         };
-        assert_eq!(detail(&redrive), r#"group="mail\n" start_offset=0"#);
+        assert_eq!(
+            detail(RedriveDeadLetters::fields(&redrive)),
+            r#"group="mail\n" start_offset=0"#
+        );
     }
 
     #[test]
@@ -258,7 +176,7 @@ mod tests {
             partitions: vec![v1::PartitionTrim::default(); 1000],
             topic_id: None,
         };
-        let detail = detail(&trim);
+        let detail = detail(DeleteRecords::fields(&trim));
         assert!(
             detail.len() < 400 && detail.contains("and 984 more"),
             "{detail}"

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::StreamExt as _;
 use kelda_admission::Client;
 use kelda_broker::{Restorer, SchemaAdmin, Throttle, TopicAdmin, may};
 use kelda_proto::v1;
 use kelda_types::TopicId;
 use prost::Message as _;
-use tonic::{Request, Response, Status};
+use tonic::Response;
 
 use super::{
     answers::room_of,
-    audited::audit,
-    groups::{Answered, ConsumerGroupService, check_import, respond},
-    proofs::{on_cluster, on_name},
+    groups::{ConsumerGroupService, check_import},
+    methods::*,
+    proofs::on_name,
     status::status,
 };
 
@@ -26,15 +26,8 @@ pub(super) struct Backup {
     pub(super) schemas: Arc<SchemaAdmin>,
 }
 
-impl kelda_proto::handlers::BackupService for Backup {
-    type ExportGroupStream = BoxStream<'static, Result<v1::ExportGroupResponse, Status>>;
-
-    async fn export_group(
-        &self,
-        request: Request<v1::ExportGroupRequest>,
-    ) -> Answered<Self::ExportGroupStream> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+impl BackupService for Backup {
+    async fn export_group(&self, (proof, request): Call<ExportGroup>) -> Reply<ExportGroup> {
         let caller = self
             .groups
             .caller::<may::DescribeGroup, _>(&request, &request.get_ref().group)
@@ -55,12 +48,7 @@ impl kelda_proto::handlers::BackupService for Backup {
         Ok(Response::new(responses.boxed()))
     }
 
-    async fn begin_restore(
-        &self,
-        request: Request<v1::BeginRestoreRequest>,
-    ) -> Answered<v1::BeginRestoreResponse> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().name).await?;
+    async fn begin_restore(&self, (proof, request): Call<BeginRestore>) -> Reply<BeginRestore> {
         let client = Client::of(request.extensions());
         let begun = self
             .schemas
@@ -71,10 +59,8 @@ impl kelda_proto::handlers::BackupService for Backup {
 
     async fn restore_records(
         &self,
-        request: Request<v1::RestoreRecordsRequest>,
-    ) -> Answered<v1::RestoreRecordsResponse> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+        (proof, request): Call<RestoreRecords>,
+    ) -> Reply<RestoreRecords> {
         let client = Client::of(request.extensions());
         let throttle = Throttle::new(&self.groups.quotas, &client, proof.principal());
         let restored = self
@@ -84,11 +70,7 @@ impl kelda_proto::handlers::BackupService for Backup {
         respond(restored.map(|end_offset| v1::RestoreRecordsResponse { end_offset }))
     }
 
-    async fn import_group(
-        &self,
-        request: Request<v1::ImportGroupRequest>,
-    ) -> Answered<v1::ImportGroupResponse> {
-        audit(&request);
+    async fn import_group(&self, ((), request): Call<ImportGroup>) -> Reply<ImportGroup> {
         let page = request.get_ref().page.as_ref();
         let proof =
             on_name::<may::ManageGroup, _>(&request, page.map_or("", |it| &it.group)).await?;
@@ -97,22 +79,12 @@ impl kelda_proto::handlers::BackupService for Backup {
         respond(caller.import(request.into_inner()).await)
     }
 
-    async fn finish_restore(
-        &self,
-        request: Request<v1::FinishRestoreRequest>,
-    ) -> Answered<v1::FinishRestoreResponse> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn finish_restore(&self, (proof, request): Call<FinishRestore>) -> Reply<FinishRestore> {
         let finished = self.topics.finish_restore(&proof, request.get_ref()).await;
         respond(finished.map(|()| v1::FinishRestoreResponse {}))
     }
 
-    async fn release_topic(
-        &self,
-        request: Request<v1::ReleaseTopicRequest>,
-    ) -> Answered<v1::ReleaseTopicResponse> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn release_topic(&self, (proof, request): Call<ReleaseTopic>) -> Reply<ReleaseTopic> {
         let topic_id = request.get_ref().topic_id;
         let released = self
             .topics

@@ -2,26 +2,20 @@
 
 use std::sync::Arc;
 
-use futures::stream::BoxStream;
 use kelda_broker::{Error, NodeStatus, Placement, Quotas, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_proto::v1::{
-    DeleteQuotaRequest, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse,
-    GetAssignmentPlanRequest, GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse,
-    ListLostPartitionsRequest, ListLostPartitionsResponse, ListNodesRequest, ListNodesResponse,
-    ListQuotasRequest, ListQuotasResponse, RebalanceRequest, RebalanceResponse,
-    RecoverPartitionRequest, RecoverPartitionResponse, RemoveNodeRequest, RemoveNodeResponse,
-    SetQuotaRequest, SetQuotaResponse, TransferLeadershipRequest, TransferLeadershipResponse,
-    WatchClusterRequest, WatchClusterResponse,
+    DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse, GetStatusResponse, ListNodesResponse,
+    ListQuotasResponse, RecoverPartitionResponse, RemoveNodeRequest, SetQuotaResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
 
 use super::{
     answers::{List, room_of},
-    audited::audit,
-    proofs::{on_cluster, visibility},
+    methods::*,
+    proofs::visibility,
     status::status,
     watch_stream,
 };
@@ -33,10 +27,6 @@ pub(super) struct Cluster {
     pub(super) quotas: Arc<Quotas>,
     pub(super) catalog: CatalogGroup,
     pub(super) stopping: CancellationToken,
-}
-
-fn answer<T>(answer: Result<T, Error>) -> Result<Response<T>, Status> {
-    answer.map(Response::new).map_err(|error| status(&error))
 }
 
 /// The response of `GetStatus`. Its digest is the one that the legacy port gives for a secret id.
@@ -52,23 +42,17 @@ pub(super) async fn node_status(
     })
 }
 
-impl kelda_proto::handlers::ClusterService for Cluster {
-    async fn get_status(
-        &self,
-        request: Request<GetStatusRequest>,
-    ) -> Result<Response<GetStatusResponse>, Status> {
+impl ClusterService for Cluster {
+    async fn get_status(&self, ((), request): Call<GetStatus>) -> Reply<GetStatus> {
         match visibility(&request, &[]).await {
-            Ok(visible) => answer(node_status(&self.status, visible).await),
+            Ok(visible) => respond(node_status(&self.status, visible).await),
             // Libraries choose a node by this call, and take a refusal to mean that it serves. Its health is no secret.
-            Err(_) if !self.status.is_ready() => answer(Err(Error::NotReady)),
+            Err(_) if !self.status.is_ready() => respond(Err(Error::NotReady)),
             Err(refusal) => Err(refusal),
         }
     }
 
-    async fn list_nodes(
-        &self,
-        request: Request<ListNodesRequest>,
-    ) -> Result<Response<ListNodesResponse>, Status> {
+    async fn list_nodes(&self, ((), request): Call<ListNodes>) -> Reply<ListNodes> {
         let visible = visibility(&request, &[]).await?;
         let nodes = self.catalog.view().nodes().count();
         let list = List::of(&request, nodes).await;
@@ -78,9 +62,8 @@ impl kelda_proto::handlers::ClusterService for Cluster {
 
     async fn get_assignment_plan(
         &self,
-        request: Request<GetAssignmentPlanRequest>,
-    ) -> Result<Response<GetAssignmentPlanResponse>, Status> {
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<GetAssignmentPlan>,
+    ) -> Reply<GetAssignmentPlan> {
         let Ok(moves_max) = usize::try_from(request.get_ref().moves_max) else {
             let error = Error::invalid("moves_max", "must not be negative");
             return Err(status(&error));
@@ -89,49 +72,33 @@ impl kelda_proto::handlers::ClusterService for Cluster {
         list.made(self.placement.assignment_plan(&proof, moves_max).await)
     }
 
-    async fn rebalance(
-        &self,
-        request: Request<RebalanceRequest>,
-    ) -> Result<Response<RebalanceResponse>, Status> {
-        let proof = on_cluster(&request).await?;
-        answer(self.placement.rebalance(&proof).await)
+    async fn rebalance(&self, (proof, _request): Call<Rebalance>) -> Reply<Rebalance> {
+        respond(self.placement.rebalance(&proof).await)
     }
 
-    async fn drain_node(
-        &self,
-        request: Request<DrainNodeRequest>,
-    ) -> Result<Response<DrainNodeResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+    async fn drain_node(&self, (proof, request): Call<DrainNode>) -> Reply<DrainNode> {
         let DrainNodeRequest { node_id, undo } = request.into_inner();
         let drained = self
             .placement
             .drain_node(&proof, NodeId(node_id), undo)
             .await;
         let drained = drained.map_err(|error| proof.visibility().redact(error));
-        answer(drained.map(|node| DrainNodeResponse { node: Some(node) }))
+        respond(drained.map(|node| DrainNodeResponse { node: Some(node) }))
     }
 
-    async fn remove_node(
-        &self,
-        request: Request<RemoveNodeRequest>,
-    ) -> Result<Response<RemoveNodeResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+    async fn remove_node(&self, (proof, request): Call<RemoveNode>) -> Reply<RemoveNode> {
         let RemoveNodeRequest { node_id, force } = request.into_inner();
         let removed = self
             .placement
             .remove_node(&proof, NodeId(node_id), force)
             .await;
-        answer(removed.map_err(|error| proof.visibility().redact(error)))
+        respond(removed.map_err(|error| proof.visibility().redact(error)))
     }
 
     async fn transfer_leadership(
         &self,
-        request: Request<TransferLeadershipRequest>,
-    ) -> Result<Response<TransferLeadershipResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<TransferLeadership>,
+    ) -> Reply<TransferLeadership> {
         let TransferLeadershipRequest {
             topic,
             partition,
@@ -142,14 +109,13 @@ impl kelda_proto::handlers::ClusterService for Cluster {
         let transferred =
             self.placement
                 .transfer(&proof, &topic, topic_id, partition, NodeId(node_id));
-        answer(transferred.await.map(|()| TransferLeadershipResponse {}))
+        respond(transferred.await.map(|()| TransferLeadershipResponse {}))
     }
 
     async fn list_lost_partitions(
         &self,
-        request: Request<ListLostPartitionsRequest>,
-    ) -> Result<Response<ListLostPartitionsResponse>, Status> {
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<ListLostPartitions>,
+    ) -> Reply<ListLostPartitions> {
         let list = List::of(&request, self.placement.lost_partitions_max()).await;
         list.made(
             self.placement
@@ -160,58 +126,37 @@ impl kelda_proto::handlers::ClusterService for Cluster {
 
     async fn recover_partition(
         &self,
-        request: Request<RecoverPartitionRequest>,
-    ) -> Result<Response<RecoverPartitionResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<RecoverPartition>,
+    ) -> Reply<RecoverPartition> {
         let recovered = self
             .placement
             .recover_partition(&proof, request.get_ref())
             .await;
-        answer(recovered.map(|()| RecoverPartitionResponse {}))
+        respond(recovered.map(|()| RecoverPartitionResponse {}))
     }
 
-    async fn set_quota(
-        &self,
-        request: Request<SetQuotaRequest>,
-    ) -> Result<Response<SetQuotaResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+    async fn set_quota(&self, (proof, request): Call<SetQuota>) -> Reply<SetQuota> {
         let quota = request.into_inner().quota.unwrap_or_default();
         let set = self.quotas.set(&proof, &quota).await;
-        answer(set.map(|()| SetQuotaResponse {}))
+        respond(set.map(|()| SetQuotaResponse {}))
     }
 
-    async fn delete_quota(
-        &self,
-        request: Request<DeleteQuotaRequest>,
-    ) -> Result<Response<DeleteQuotaResponse>, Status> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+    async fn delete_quota(&self, (proof, request): Call<DeleteQuota>) -> Reply<DeleteQuota> {
         let key = request.into_inner().key.unwrap_or_default();
         let deleted = self.quotas.delete(&proof, &key).await;
-        answer(deleted.map(|()| DeleteQuotaResponse {}))
+        respond(deleted.map(|()| DeleteQuotaResponse {}))
     }
 
-    async fn list_quotas(
-        &self,
-        request: Request<ListQuotasRequest>,
-    ) -> Result<Response<ListQuotasResponse>, Status> {
-        let proof = on_cluster(&request).await?;
+    async fn list_quotas(&self, (proof, request): Call<ListQuotas>) -> Reply<ListQuotas> {
         let count = self.catalog.view().quotas().count();
         let list = List::of(&request, count).await;
         let quotas = self.quotas.list(&proof);
         list.made(Ok(ListQuotasResponse { quotas }))
     }
 
-    type WatchClusterStream = BoxStream<'static, Result<WatchClusterResponse, Status>>;
-
-    async fn watch_cluster(
-        &self,
-        request: Request<WatchClusterRequest>,
-    ) -> Result<Response<Self::WatchClusterStream>, Status> {
+    async fn watch_cluster(&self, ((), request): Call<WatchCluster>) -> Reply<WatchCluster> {
         let visible = visibility(&request, &[]).await?;
-        answer(watch_stream::events(
+        respond(watch_stream::events(
             self.placement
                 .watch_cluster(visible, request.get_ref().only_unwell),
             &self.catalog,

@@ -1,13 +1,10 @@
 //! `kelda.v1.ConsumeService`.
 
-use std::{convert::Infallible, future, sync::Arc, time::Duration};
+use std::{future, sync::Arc, time::Duration};
 
-use futures::{
-    FutureExt as _,
-    future::BoxFuture,
-    stream::{Empty, empty},
-};
-use kelda_admission::{Answer, Client, Pool, ReceiveBody, auth::Authorizer};
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream::empty};
+use kelda_admission::{Answer, Client, Pool, auth::Authorizer};
 use kelda_broker::{
     ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, TableError,
     Throttle, may,
@@ -15,42 +12,37 @@ use kelda_broker::{
 use kelda_legacy::old_form;
 use kelda_proto::{
     limits::{REQUEST_BYTES_MAX, TOPIC_NAME_BYTES_MAX},
-    shape::Shape,
-    v1::{
-        ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
-        GetRecordResponse, SubscribeRequest, SubscribeResponse,
-    },
+    methods::{Rpc as _, rpc},
+    v1::{ConsumeRequest, FetchRequest, FetchResponse, GetRecordRequest, GetRecordResponse},
 };
 use kelda_storage::Damage;
 use kelda_telemetry::Trace;
 use kelda_types::{Offset, PartitionNumber, TopicId};
-use tokio::sync::mpsc;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tonic::{
-    Request, Response, Status,
-    body::Body,
-    server::{ServerStreamingService, UnaryService},
-};
+use tonic::{Request, Response, Status, body::Body};
 use tower::service_fn;
 
 use super::{
     answers::room_of,
-    checked::Checked,
     consume_stream::{self, Share},
     convert::{self, Format},
-    encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
+    encoded::{Encoded, FETCHED_RECORDS},
     framing::{Requests, grpc, responses},
     legacy::is_legacy,
     measured::measured,
+    methods::{Answering, ConsumeService, Incoming, respond},
+    produce_decoder::malformed,
     proofs::on_name,
     records::{Outgoing, Wanted, of_matches, outgoing},
-    status::{status, unimplemented},
+    status::status,
     subscribe,
+    untyped::{Untyped, decode, streaming, unary},
 };
 
 /// Reads records.
 ///
-/// Served without the generated server, since that would want every record decoded.
+/// Its handlers are raw, so that the records stay encoded.
 pub(super) struct Consume {
     pub(super) reader: Reader,
     pub(super) quotas: Arc<Quotas>,
@@ -62,7 +54,6 @@ pub(super) struct Consume {
 }
 
 /// The service as one client sees it. Only this has handlers, so none can miss the client's quotas.
-#[derive(Clone)]
 struct ClientConsume {
     is_legacy: bool,
     authorizer: Authorizer,
@@ -75,13 +66,10 @@ struct ClientConsume {
 }
 
 impl Consume {
-    pub(super) fn serve(
-        &self,
-        request: ::http::Request<ReceiveBody<Body>>,
-    ) -> BoxFuture<'static, Result<::http::Response<Body>, Infallible>> {
+    fn for_client(&self, request: &Incoming) -> ClientConsume {
         let client = Client::of(request.extensions());
         let authorizer = Authorizer::of(request.extensions());
-        let service = ClientConsume {
+        ClientConsume {
             is_legacy: is_legacy(request.extensions()),
             unread_timeout: self.unread_timeout,
             throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
@@ -90,135 +78,89 @@ impl Consume {
             consumer_groups: Arc::clone(&self.consumer_groups),
             stopping: self.stopping.clone(),
             partitions: Arc::clone(&self.partitions),
+        }
+    }
+}
+
+impl ConsumeService for Consume {
+    fn fetch(self: &Arc<Self>, request: Incoming) -> Answering {
+        let service = self.for_client(&request);
+        let request = measured(request, rpc::Fetch::SHAPE, REQUEST_BYTES_MAX);
+        let handle = |request: Request<Bytes>| async move {
+            // The decoder would skip the fields of the first release.
+            old_form::fetch(request.get_ref()).map_err(malformed)?;
+            let (answer, request) = (room_of(&request), decode(request)?.into_inner());
+            let fetched = service.fetched(request, &answer).await;
+            respond(fetched.map(Encoded::outgoing))
         };
-        if request.uri().path() == "/kelda.v1.ConsumeService/Subscribe" {
-            return service.subscribe(request).map(Ok).boxed();
-        }
-        let request = measured(request, REQUEST_BYTES_MAX);
-        match request.uri().path() {
-            "/kelda.v1.ConsumeService/Fetch" => async move {
-                let codec = EncodedCodec::<FetchResponse, FetchRequest>::default();
-                let codec = Checked(codec, old_form::fetch);
-                Ok(grpc(codec).unary(service, request).await)
-            }
-            .boxed(),
-            "/kelda.v1.ConsumeService/GetRecord" => async move {
-                let codec = EncodedCodec::<GetRecordResponse, GetRecordRequest>::default();
-                Ok(grpc(codec).unary(service, request).await)
-            }
-            .boxed(),
-            "/kelda.v1.ConsumeService/Consume" => async move {
-                let codec = EncodedCodec::<ConsumeResponse, ConsumeRequest>::default();
-                let (sender, mut body) = mpsc::channel(1);
-                let response = grpc(codec)
-                    .server_streaming(Opening(service, sender), request)
-                    .await;
-                Ok(response.map(|refusal| body.try_recv().unwrap_or(refusal)))
-            }
-            .boxed(),
-            _ => future::ready(Ok(unimplemented().into_http())).boxed(),
-        }
+        unary(grpc(Untyped), request, Box::new(|it| handle(it).boxed()))
     }
-}
 
-impl UnaryService<FetchRequest> for ClientConsume {
-    type Response = Encoded<FetchResponse>;
-    type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
-
-    fn call(&mut self, request: Request<FetchRequest>) -> Self::Future {
-        let service = self.clone();
-        async move {
-            let answer = room_of(&request);
-            let fetched = service.fetched(request.into_inner(), &answer).await;
-            fetched.map(Response::new).map_err(|error| status(&error))
-        }
-        .boxed()
+    fn get_record(self: &Arc<Self>, request: Incoming) -> Answering {
+        let service = self.for_client(&request);
+        let request = measured(request, rpc::GetRecord::SHAPE, REQUEST_BYTES_MAX);
+        let handle = |request: Request<Bytes>| async move {
+            let (answer, request) = (room_of(&request), decode(request)?.into_inner());
+            respond(service.one(request, &answer).await.map(Encoded::outgoing))
+        };
+        unary(grpc(Untyped), request, Box::new(|it| handle(it).boxed()))
     }
-}
 
-impl UnaryService<GetRecordRequest> for ClientConsume {
-    type Response = Encoded<GetRecordResponse>;
-    type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
-
-    fn call(&mut self, request: Request<GetRecordRequest>) -> Self::Future {
-        let service = self.clone();
-        async move {
-            let answer = room_of(&request);
-            let found = service.one(request.into_inner(), &answer).await;
-            found.map(Response::new).map_err(|error| status(&error))
-        }
-        .boxed()
+    /// tonic reads the request and makes the headers. The body goes past it, see `framing.rs`.
+    fn consume(self: &Arc<Self>, request: Incoming) -> Answering {
+        let service = self.for_client(&request);
+        let request = measured(request, rpc::Consume::SHAPE, REQUEST_BYTES_MAX);
+        let (sender, mut body) = oneshot::channel();
+        let handle = |request: Request<Bytes>| async move {
+            // The receiver outlives this future.
+            let _ = sender.send(service.open(decode(request)?).await?);
+            Ok(Response::new(empty().boxed()))
+        };
+        streaming(grpc(Untyped), request, Box::new(|it| handle(it).boxed()))
+            .map_ok(move |response| response.map(|refusal| body.try_recv().unwrap_or(refusal)))
+            .boxed()
     }
-}
 
-/// Opens a consume stream for tonic, which decodes the request and makes the headers. The body goes past it to the sender,
-/// see `framing.rs`.
-struct Opening(ClientConsume, mpsc::Sender<Body>);
-
-impl ServerStreamingService<ConsumeRequest> for Opening {
-    type Response = Encoded<ConsumeResponse>;
-    type ResponseStream = Empty<Result<Self::Response, Status>>;
-    type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<ConsumeRequest>) -> Self::Future {
-        let (
-            ClientConsume {
-                reader,
-                throttle,
-                stopping,
-                partitions,
-                unread_timeout,
-                is_legacy,
-                ..
-            },
-            body,
-        ) = (self.0.clone(), self.1.clone());
-        async move {
-            let proof = on_name(&request, &request.get_ref().topic).await?;
-            let answer = room_of(&request);
-            let share = Share::new(&partitions, &Client::of(request.extensions()));
-            let events = consume_stream::events(
-                &proof,
-                (reader, throttle),
-                stopping,
-                (request, is_legacy),
-                answer,
-                share,
-                unread_timeout,
-            )
-            .await;
-            let messages = events.map_err(|error| status(&error))?;
-            // It has room for the one.
-            let _ = body.try_send(responses(messages));
-            Ok(Response::new(empty()))
-        }
-        .boxed()
+    fn subscribe(self: &Arc<Self>, request: Incoming) -> Answering {
+        self.for_client(&request).subscribe(request).map(Ok).boxed()
     }
 }
 
 impl ClientConsume {
+    async fn open(self, request: Request<ConsumeRequest>) -> Result<Body, Status> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let answer = room_of(&request);
+        let share = Share::new(&self.partitions, &Client::of(request.extensions()));
+        let events = consume_stream::events(
+            &proof,
+            (self.reader, self.throttle),
+            self.stopping,
+            (request, self.is_legacy),
+            answer,
+            share,
+            self.unread_timeout,
+        );
+        events.await.map(responses).map_err(|error| status(&error))
+    }
+
     /// tonic checks the request's headers and makes those of the response; both bodies go past it, see `framing.rs`. The hello is
     /// awaited in the stream: a client may wait for the headers before it says anything.
-    async fn subscribe(
-        self,
-        request: ::http::Request<ReceiveBody<Body>>,
-    ) -> ::http::Response<Body> {
+    async fn subscribe(self, request: Incoming) -> ::http::Response<Body> {
         let (head, body) = request.into_parts();
-        let (room, shape) = (body.received(), Shape::of_method(head.uri.path()));
+        let room = body.received();
         let mut accepted = None;
         let service = service_fn(|request: Request<_>| {
             accepted = Some((room_of(&request), Client::of(request.extensions())));
             future::ready(Ok(Response::new(empty())))
         });
-        let codec = EncodedCodec::<SubscribeResponse, SubscribeRequest>::default();
-        let response = grpc(codec)
+        let response = grpc(Untyped)
             .streaming(service, ::http::Request::from_parts(head, Body::empty()))
             .await;
         let Some((answer, client)) = accepted else {
             return response;
         };
         let (requests, share) = (
-            Requests::new(Body::new(body)).counted(room, shape),
+            Requests::new(Body::new(body)).counted(room, rpc::Subscribe::SHAPE),
             Share::new(&self.partitions, &client),
         );
         response.map(|_| {

@@ -1,25 +1,16 @@
-//! Messages whose records are encoded already, and the codec that puts them on the wire.
-
-use std::marker::PhantomData;
+//! Messages whose records are encoded already.
 
 use bytes::{BufMut, Bytes};
-use kelda_proto::{
-    codec::{Guard, GuardedCodec},
-    v1::{
-        ConsumeResponse, FetchResponse, GetRecordResponse, SubscribeResponse,
-        consume_response::Event, subscribe_response,
-    },
+use kelda_proto::v1::{
+    ConsumeResponse, FetchResponse, GetRecordResponse, SubscribeResponse, consume_response::Event,
+    subscribe_response,
 };
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint},
 };
-use tonic::{
-    Status,
-    codec::{Codec, EncodeBuf, Encoder},
-};
 
-use super::framing::PREFIX_BYTES;
+use super::{framing::PREFIX_BYTES, untyped::Outgoing};
 
 /// Field of [`FetchResponse`] that has the records, and of [`GetRecordResponse`] that has the one.
 pub(super) const FETCHED_RECORDS: u32 = 1;
@@ -50,6 +41,14 @@ impl<M: WithRecords> Encoded<M> {
         buffer.into()
     }
 
+    /// The message as the response of a unary call.
+    pub(super) fn outgoing(self) -> Outgoing {
+        Outgoing(Box::new(|buffer| {
+            buffer.reserve(self.bytes_max());
+            self.message.encode_with(self.records, buffer);
+        }))
+    }
+
     fn bytes_max(&self) -> usize {
         self.message.encoded_len() + self.records.len() + FRAME_BYTES_MAX
     }
@@ -65,7 +64,7 @@ impl<M> From<M> for Encoded<M> {
 }
 
 /// A message that may have such records. The order of fields means nothing on the wire.
-pub(super) trait WithRecords: Message {
+pub(super) trait WithRecords: Message + 'static {
     fn encode_with(&self, records: Bytes, buffer: &mut impl BufMut);
 }
 
@@ -108,45 +107,6 @@ fn encode_records_event(event: &impl Message, records: Bytes, buffer: &mut impl 
     encode_varint((event.encoded_len() + records.len()) as u64, buffer);
     event.encode_raw(buffer);
     buffer.put(records);
-}
-
-/// Encodes [`Encoded`] messages, and decodes as all services do.
-pub(super) struct EncodedCodec<M, D>(PhantomData<(M, D)>);
-
-impl<M, D> Default for EncodedCodec<M, D> {
-    fn default() -> Self {
-        Self(PhantomData)
-    }
-}
-
-impl<M, D> Codec for EncodedCodec<M, D>
-where
-    M: WithRecords + Send + 'static,
-    D: Guard + Send + 'static,
-{
-    type Encode = Encoded<M>;
-    type Decode = D;
-    type Encoder = Self;
-    type Decoder = <GuardedCodec<M, D> as Codec>::Decoder;
-
-    fn encoder(&mut self) -> Self {
-        Self::default()
-    }
-
-    fn decoder(&mut self) -> Self::Decoder {
-        GuardedCodec::<M, D>::default().decoder()
-    }
-}
-
-impl<M: WithRecords, D> Encoder for EncodedCodec<M, D> {
-    type Item = Encoded<M>;
-    type Error = Status;
-
-    fn encode(&mut self, item: Encoded<M>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(item.bytes_max());
-        item.message.encode_with(item.records, buffer);
-        Ok(())
-    }
 }
 
 #[cfg(test)]

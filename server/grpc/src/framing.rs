@@ -27,7 +27,7 @@ use super::{measured::refusal, status::trailers};
 /// Bytes before each message: a flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// tonic's part of a call that is served without a generated server.
+/// tonic's part of a call that a raw handler serves.
 pub(super) fn grpc<C: Codec>(codec: C) -> Grpc<C> {
     Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
@@ -59,8 +59,8 @@ impl Requests {
     }
 
     /// Makes [`Requests::message`] take room for messages of this shape. Their guard must keep them small.
-    pub(super) fn counted(mut self, room: Arc<Received>, shape: Option<Shape>) -> Self {
-        self.counted = shape.map(|shape| (room, shape));
+    pub(super) fn counted(mut self, room: Arc<Received>, shape: Shape) -> Self {
+        self.counted = Some((room, shape));
         self
     }
 
@@ -156,7 +156,7 @@ pub(super) fn single_response(message: &impl prost::Message) -> Response<Body> {
     response
 }
 
-/// The refusal of a call that announces compressed messages, as the generated servers make it.
+/// The refusal of a call that announces compressed messages, as tonic makes it.
 pub(super) fn refuse_compression(request: &HeaderMap) -> Option<Response<Body>> {
     let encoding = request
         .get("grpc-encoding")

@@ -4,12 +4,7 @@
 //! bytes. Errors are translated outside, because its layers make some of them. Where no translation of a message can restore the
 //! old behaviour, the handler asks [`is_legacy`].
 
-use std::{
-    convert::Infallible,
-    future,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{convert::Infallible, future, sync::Arc};
 
 use axum::{
     Router,
@@ -18,9 +13,9 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::IntoResponse as _,
 };
-use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::{Extensions, Request, Response};
-use kelda_admission::{ReceiveBody, auth::Authorizer, stacks::ClientStack};
+use kelda_admission::{auth::Authorizer, stacks::ClientStack};
 use kelda_broker::{Broker, NodeStatus, TopicAdmin, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_legacy::{Call, Cluster, Topic, Translator};
@@ -37,6 +32,7 @@ use super::{
     convert::most,
     dispatch::Dispatch,
     measured::Measured,
+    methods::{Answering, Incoming},
     reflection::{self, Boxed},
     routes::{REFLECTION_V1, REFLECTION_V1ALPHA, Routes, service_name},
     topics,
@@ -75,6 +71,7 @@ pub(super) fn service(
         reflection_v1,
         reflection_v1alpha,
     };
+    let routes = Routes(Arc::new(move |request| routes.call(request)));
     let pages = pages.layer(from_fn_with_state(Arc::clone(&translator), old_page));
     let dispatch = Dispatch::new(stack, browsers, routes, pages);
     BoxCloneSyncService::new(service_fn(move |request: Request<Body>| {
@@ -88,7 +85,6 @@ pub(super) fn service(
 }
 
 /// The gRPC services with the old contract.
-#[derive(Clone)]
 struct OldRoutes {
     translator: Arc<LegacyPort>,
     routes: Routes,
@@ -96,21 +92,12 @@ struct OldRoutes {
     reflection_v1alpha: Boxed,
 }
 
-impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        // All services are always ready.
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, mut request: Request<ReceiveBody<Body>>) -> Self::Future {
+impl OldRoutes {
+    fn call(&self, mut request: Incoming) -> Answering {
         match service_name(request.uri().path()) {
-            health_server::SERVICE_NAME => return self.routes.call(request),
-            REFLECTION_V1 => return self.reflection_v1.call(request),
-            REFLECTION_V1ALPHA => return self.reflection_v1alpha.call(request),
+            health_server::SERVICE_NAME => return self.routes.0(request),
+            REFLECTION_V1 => return self.reflection_v1.clone().call(request),
+            REFLECTION_V1ALPHA => return self.reflection_v1alpha.clone().call(request),
             _ => {}
         }
         let call = self.translator.call(&request);
@@ -121,12 +108,12 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
             // Its handlers translate records themselves, after they have checked the permission.
             request.extensions_mut().insert(call.clone());
         } else {
-            let measured = |body| Measured::new(body, Some(Shape::FLAT), REQUEST_BYTES_MAX);
+            let measured = |body| Measured::new(body, Shape::FLAT, REQUEST_BYTES_MAX);
             request = request.map(|it| it.through(|it| call.requests(Body::new(measured(it)))));
         }
         request.extensions_mut().insert(Legacy);
         let translate = move |response: Response<Body>| response.map(|body| call.responses(body));
-        self.routes.call(request).map_ok(translate).boxed()
+        self.routes.0(request).map_ok(translate).boxed()
     }
 }
 

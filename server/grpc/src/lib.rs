@@ -1,14 +1,13 @@
 //! What clients call: gRPC services, one a file, and a few pages of HTTP beside them. The only room that
 //! serves gRPC. Handlers translate: decode, validate, one call into the broker, encode.
 //!
-//! Start reading at [`Server::start`], then `produce.rs`. Errors become statuses in `status/` and nowhere else.
+//! Start reading at [`Server::start`], then `methods.rs` and `produce.rs`. Errors become statuses in `status/` and nowhere else.
 
 mod answers;
 mod audited;
 mod auth;
 mod backup;
 mod browsers;
-mod checked;
 mod cluster;
 mod connections;
 mod consume;
@@ -32,6 +31,7 @@ mod legacy_records;
 mod listener;
 mod lobby;
 mod measured;
+mod methods;
 mod metrics_page;
 mod paced;
 mod peer;
@@ -59,6 +59,7 @@ mod tls;
 mod topics;
 mod transactions;
 mod unread;
+mod untyped;
 mod watch_stream;
 mod web;
 

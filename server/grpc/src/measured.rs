@@ -1,4 +1,4 @@
-//! Measures a single request before tonic decodes it. Decoded, it can take sixty times its bytes, and a long time.
+//! Measures a single request before it is decoded. Decoded, it can take sixty times its bytes, and a long time.
 
 use std::{
     pin::Pin,
@@ -15,11 +15,14 @@ use kelda_connect::Gathered;
 use kelda_proto::shape::{Shape, Stopped};
 use tonic::{Status, body::Body};
 
-use super::framing::{PREFIX_BYTES, Single, length};
+use super::{
+    framing::{PREFIX_BYTES, Single, length},
+    methods::Incoming,
+};
 
 /// So many fields are read on a thread that serves connections.
 pub(super) const INLINE_FIELDS_MAX: usize = 32 << 10;
-/// tonic decodes on such a thread. The largest valid request, which restores a topic with all partitions, has fewer.
+/// A request is decoded on such a thread. The largest valid request, which restores a topic with all partitions, has fewer.
 const FIELDS_MAX: usize = 1 << 20;
 /// A smaller request cannot need room.
 const UNMEASURED_BYTES_MAX: usize = 160;
@@ -37,8 +40,7 @@ pub(super) struct Measured {
 }
 
 /// The request with such a body, for a service that takes at most `bytes_max`.
-pub(super) fn measured(request: Request<ReceiveBody<Body>>, bytes_max: usize) -> Request<Measured> {
-    let shape = Shape::of_method(request.uri().path());
+pub(super) fn measured(request: Incoming, shape: Shape, bytes_max: usize) -> Request<Measured> {
     request.map(|body| Measured::new(body, shape, bytes_max))
 }
 
@@ -62,11 +64,11 @@ pub(super) fn refusal(stopped: Stopped) -> Status {
 }
 
 impl Measured {
-    pub(super) fn new(body: ReceiveBody<Body>, shape: Option<Shape>, bytes_max: usize) -> Self {
+    pub(super) fn new(body: ReceiveBody<Body>, shape: Shape, bytes_max: usize) -> Self {
         Self {
             room: body.received(),
             body: Single::new(body),
-            shape,
+            shape: Some(shape),
             bytes_max,
             begun: Gathered::default(),
             measuring: None,

@@ -2,13 +2,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use futures::stream::BoxStream;
+use futures::future::ready;
 use kelda_admission::{Caller, Cap, Caps, Client, LoadedKey};
 use kelda_broker::{Broker, Error, ProduceOptions, Reader, SchemaError};
 use kelda_consensus::{
     Groups,
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
 };
+use kelda_proto::codec::GuardedCodec;
 use kelda_proto::internal::v1::{
     ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse,
     ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
@@ -20,20 +21,21 @@ use kelda_proto::internal::v1::{
     TableRequest, TableResponse, TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
-    home_response, introduce_response,
-    peer_service_server::PeerServiceServer,
-    raft_request,
+    home_response, introduce_response, raft_request,
 };
 use kelda_types::{NodeId, RaftGroupId};
 use prost::Message;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, body::Body, codec::Codec, server::Grpc};
+use tower::service_fn;
 
 use super::{
+    methods::{Answered, Answering},
     produce_messages,
-    status::{doubted, item, status},
+    status::{doubted, item, status, unknown_peer_method},
+    untyped::{Outgoing, Untyped, decode, unary},
 };
 
 /// Messages of one lane that are carried out at a time; more wait in HTTP/2.
@@ -68,10 +70,25 @@ impl PeerApi {
         self.stopping.clone()
     }
 
-    pub(super) fn service(self) -> PeerServiceServer<Self> {
-        PeerServiceServer::new(self)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    pub(super) fn serve(self: Arc<Self>, request: http::Request<Body>) -> Answering {
+        macro_rules! routes {
+            ($($path:literal $handler:ident)+) => {
+                match request.uri().path() {
+                    $($path => unary(limited(Untyped), request, Box::new(|request| Box::pin(async move {
+                        Ok(self.$handler(decode(request)?).await?.map(Outgoing::new))
+                    }))),)+
+                    "/kelda.internal.v1.PeerService/Raft" => self.serve_lane(request),
+                    _ => Box::pin(ready(Ok(unknown_peer_method().into_http()))),
+                }
+            };
+        }
+        kelda_proto::peer_methods!(routes)
+    }
+
+    fn serve_lane(self: Arc<Self>, request: http::Request<Body>) -> Answering {
+        let mut grpc = limited(GuardedCodec::default());
+        let service = service_fn(move |request| Arc::clone(&self).raft(request));
+        Box::pin(async move { Ok(grpc.streaming(service, request).await) })
     }
 
     fn broker(&self) -> Result<&Broker, Status> {
@@ -100,6 +117,12 @@ impl PeerApi {
     }
 }
 
+fn limited<C: Codec>(codec: C) -> Grpc<C> {
+    Grpc::new(codec)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
 /// The node that calls; the stack has let nobody else in.
 fn caller<T>(request: &Request<T>) -> Result<NodeId, Status> {
     of_caller(request).map(|Caller(node)| node)
@@ -121,8 +144,8 @@ fn not_read(error: &Error) -> ReadResponse {
     }
 }
 
-impl kelda_proto::handlers::PeerService for PeerApi {
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+impl PeerApi {
+    async fn join(&self, request: Request<JoinRequest>) -> Answered<JoinResponse> {
         let answer = self.broker()?.registrar().join(request.into_inner()).await;
         Ok(Response::new(answer))
     }
@@ -130,7 +153,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
     async fn change_catalog(
         &self,
         request: Request<ChangeCatalogRequest>,
-    ) -> Result<Response<ChangeCatalogResponse>, Status> {
+    ) -> Answered<ChangeCatalogResponse> {
         // Whoever is not the node must not say where it is.
         let _met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
         let command = request.into_inner().command;
@@ -142,10 +165,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(answer))
     }
 
-    async fn forward(
-        &self,
-        request: Request<ForwardRequest>,
-    ) -> Result<Response<ForwardResponse>, Status> {
+    async fn forward(&self, request: Request<ForwardRequest>) -> Answered<ForwardResponse> {
         let producer = self.broker_for(&request).await?.producer();
         let client = Client::of(request.extensions());
         // All are queued before the first is awaited, in their order, and become few entries of the log.
@@ -199,7 +219,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(ForwardResponse { outcomes }))
     }
 
-    async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
+    async fn read(&self, request: Request<ReadRequest>) -> Answered<ReadResponse> {
         let reader = self.reader_for(&request).await?;
         let answer = reader.read_here(request.get_ref()).await;
         Ok(Response::new(
@@ -207,10 +227,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         ))
     }
 
-    async fn read_each(
-        &self,
-        request: Request<ReadEachRequest>,
-    ) -> Result<Response<ReadEachResponse>, Status> {
+    async fn read_each(&self, request: Request<ReadEachRequest>) -> Answered<ReadEachResponse> {
         let reader = self.reader_for(&request).await?;
         let answers = reader.read_each_here(request.into_inner()).await;
         let responses = answers.into_iter();
@@ -220,10 +237,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         }))
     }
 
-    async fn table(
-        &self,
-        request: Request<TableRequest>,
-    ) -> Result<Response<TableResponse>, Status> {
+    async fn table(&self, request: Request<TableRequest>) -> Answered<TableResponse> {
         let broker = self.broker_for(&request).await?;
         let reader = broker.reader().for_client(Client::of(request.extensions()));
         let answer = broker.tables().answer_here(request.into_inner(), &reader);
@@ -235,10 +249,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         })))
     }
 
-    async fn share(
-        &self,
-        request: Request<ShareRequest>,
-    ) -> Result<Response<ShareResponse>, Status> {
+    async fn share(&self, request: Request<ShareRequest>) -> Answered<ShareResponse> {
         let participants = self.broker_for(&request).await?.participants();
         let answer = participants.step_here(request.get_ref()).await;
         let answer = answer.unwrap_or_else(|error| ShareResponse {
@@ -248,7 +259,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(answer))
     }
 
-    async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {
+    async fn trim(&self, request: Request<TrimRequest>) -> Answered<TrimResponse> {
         let topics = self.broker_for(&request).await?.topics();
         let answer = topics.trim_here(request.get_ref()).await;
         Ok(Response::new(answer.unwrap_or_else(|error| TrimResponse {
@@ -257,10 +268,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         })))
     }
 
-    async fn restore(
-        &self,
-        request: Request<RestoreRequest>,
-    ) -> Result<Response<RestoreResponse>, Status> {
+    async fn restore(&self, request: Request<RestoreRequest>) -> Answered<RestoreResponse> {
         let restorer = self.broker_for(&request).await?.restorer();
         let client = Client::of(request.extensions());
         let records = request.into_inner().records.unwrap_or_default();
@@ -274,7 +282,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
     async fn coordinate(
         &self,
         request: Request<CoordinateRequest>,
-    ) -> Result<Response<CoordinateResponse>, Status> {
+    ) -> Answered<CoordinateResponse> {
         let (from, broker) = (caller(&request)?, self.broker_for(&request).await?);
         // The call may be dropped anywhere, and is made again.
         let answer = tokio::select! {
@@ -287,17 +295,14 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(CoordinateResponse { answer }))
     }
 
-    async fn home(&self, request: Request<HomeRequest>) -> Result<Response<HomeResponse>, Status> {
+    async fn home(&self, request: Request<HomeRequest>) -> Answered<HomeResponse> {
         let transactions = self.broker_for(&request).await?.transactions();
         let answer = transactions.serve_here(request.into_inner()).await;
         let answer = answer.unwrap_or_else(|it| Some(home_response::Answer::Error(item(&it))));
         Ok(Response::new(HomeResponse { answer }))
     }
 
-    async fn left_out(
-        &self,
-        request: Request<LeftOutRequest>,
-    ) -> Result<Response<LeftOutResponse>, Status> {
+    async fn left_out(&self, request: Request<LeftOutRequest>) -> Answered<LeftOutResponse> {
         let from = caller(&request)?;
         let LeftOutRequest { group, damaged } = request.into_inner();
         let group = RaftGroupId(group);
@@ -311,10 +316,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         }))
     }
 
-    async fn report(
-        &self,
-        request: Request<ReportRequest>,
-    ) -> Result<Response<ReportResponse>, Status> {
+    async fn report(&self, request: Request<ReportRequest>) -> Answered<ReportResponse> {
         let from = caller(&request)?;
         let answer = self
             .broker()?
@@ -327,7 +329,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
     async fn get_overview(
         &self,
         request: Request<GetOverviewRequest>,
-    ) -> Result<Response<GetOverviewResponse>, Status> {
+    ) -> Answered<GetOverviewResponse> {
         let answer = tokio::select! {
             answer = self.broker()?.placement().overviews().overview_for(request.get_ref()) => answer,
             // A wait must not hold up the stop; nothing is lost with it.
@@ -336,10 +338,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         Ok(Response::new(answer))
     }
 
-    async fn hand_over(
-        &self,
-        request: Request<HandOverRequest>,
-    ) -> Result<Response<HandOverResponse>, Status> {
+    async fn hand_over(&self, request: Request<HandOverRequest>) -> Answered<HandOverResponse> {
         let answer = self
             .broker()?
             .placement()
@@ -355,24 +354,18 @@ impl kelda_proto::handlers::PeerService for PeerApi {
     async fn inspect_replicas(
         &self,
         request: Request<InspectReplicasRequest>,
-    ) -> Result<Response<InspectReplicasResponse>, Status> {
+    ) -> Answered<InspectReplicasResponse> {
         let placement = self.broker_for(&request).await?.placement();
         let answer = placement.inspect_here(request.get_ref()).await;
         answer.map(Response::new).map_err(|error| status(&error))
     }
 
-    async fn measure(
-        &self,
-        request: Request<MeasureRequest>,
-    ) -> Result<Response<MeasureResponse>, Status> {
+    async fn measure(&self, request: Request<MeasureRequest>) -> Answered<MeasureResponse> {
         let stats = self.broker_for(&request).await?.stats();
         Ok(Response::new(stats.measure_here(request.get_ref()).await))
     }
 
-    async fn introduce(
-        &self,
-        request: Request<IntroduceRequest>,
-    ) -> Result<Response<IntroduceResponse>, Status> {
+    async fn introduce(&self, request: Request<IntroduceRequest>) -> Answered<IntroduceResponse> {
         let doubt = match Claim::read(request.metadata()) {
             Some(claim) if request.get_ref().dry_run => {
                 self.groups.peers().roll().doubt(caller(&request)?, claim)
@@ -392,19 +385,14 @@ impl kelda_proto::handlers::PeerService for PeerApi {
         }))
     }
 
-    async fn heartbeat(
-        &self,
-        _: Request<HeartbeatRequest>,
-    ) -> Result<Response<HeartbeatResponse>, Status> {
+    async fn heartbeat(&self, _: Request<HeartbeatRequest>) -> Answered<HeartbeatResponse> {
         Ok(Response::new(HeartbeatResponse {}))
     }
 
-    type RaftStream = BoxStream<'static, Result<RaftResponse, Status>>;
-
     async fn raft(
-        &self,
+        self: Arc<Self>,
         request: Request<Streaming<RaftRequest>>,
-    ) -> Result<Response<Self::RaftStream>, Status> {
+    ) -> Answered<ReceiverStream<Result<RaftResponse, Status>>> {
         let from = caller(&request)?;
         self.groups.peers().roll().released().await;
         let met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
@@ -429,8 +417,7 @@ impl kelda_proto::handlers::PeerService for PeerApi {
                 () = stopping.cancelled() => {}
             }
         });
-        let mut response: Response<Self::RaftStream> =
-            Response::new(Box::pin(ReceiverStream::new(stream)));
+        let mut response = Response::new(ReceiverStream::new(stream));
         self.groups
             .peers()
             .roll()

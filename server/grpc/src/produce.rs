@@ -1,10 +1,10 @@
 //! `kelda.v1.ProduceService`.
 
-use std::{convert::Infallible, future, sync::Arc};
+use std::{future, sync::Arc};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
-use kelda_admission::{Client, ReceiveBody, auth::Authorizer};
+use kelda_admission::{Client, auth::Authorizer};
 use kelda_broker::{Content, Cost, Error, Producer, Proof, Quotas, Throttle, may};
 use kelda_connect::{FieldCheck, Precheck, Translated};
 use kelda_proto::{
@@ -20,10 +20,11 @@ use tower::service_fn;
 use super::{
     framing::{Requests, Single, grpc, refuse_compression, single_response},
     legacy::is_legacy,
+    methods::{Answering, Incoming, ProduceService},
     produce_decoder::{Decoder, WithRecords, malformed},
     produce_messages,
     produce_stream::{self, Context},
-    status::{status, unimplemented},
+    status::status,
 };
 
 /// Field of `PutKeyRequest`, `AddJobRequest`, `TransactAppend` and `ProduceRequest`, also in the first release.
@@ -33,36 +34,36 @@ pub(super) const JSON_GROWTH_MAX: usize = 6;
 
 /// Appends records.
 ///
-/// Served without the generated server, whose streams keep their buffers: see `framing.rs`.
+/// Its handlers are raw, since tonic's streams keep their buffers: see `framing.rs`.
 pub(super) struct Produce {
     pub(super) producer: Arc<Producer>,
     pub(super) quotas: Arc<Quotas>,
     pub(super) stopping: CancellationToken,
 }
 
-pub(super) type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
-
 impl Produce {
-    pub(super) fn call(&self, mut request: http::Request<ReceiveBody<Body>>) -> Answering {
+    fn context(&self, request: &mut Incoming) -> Context {
         let client = Client::of(request.extensions());
         let authorizer = Authorizer::of(request.extensions());
         let decoder = Decoder::new(request.body().received(), request.extensions_mut().remove());
-        let context = Context {
+        Context {
             decoder,
             is_legacy: is_legacy(request.extensions()),
             producer: Arc::clone(&self.producer),
             throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
             client,
             authorizer,
-        };
-        match request.uri().path() {
-            "/kelda.v1.ProduceService/Produce" => unary(context, request),
-            "/kelda.v1.ProduceService/ProduceStream" => self.stream(context, request),
-            _ => future::ready(Ok(unimplemented().into_http())).boxed(),
         }
     }
+}
 
-    fn stream(&self, context: Context, request: http::Request<ReceiveBody<Body>>) -> Answering {
+impl ProduceService for Produce {
+    fn produce(self: &Arc<Self>, mut request: Incoming) -> Answering {
+        unary(self.context(&mut request), request)
+    }
+
+    fn produce_stream(self: &Arc<Self>, mut request: Incoming) -> Answering {
+        let context = self.context(&mut request);
         let (head, body) = request.into_parts();
         let requests = Requests::new(Body::new(body));
         // The hello is awaited in the stream: a client may wait for the response's headers before it says anything.
@@ -83,7 +84,7 @@ impl Produce {
     }
 }
 
-fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answering {
+fn unary(context: Context, request: Incoming) -> Answering {
     let (head, body) = request.into_parts();
     if let Some(refusal) = refuse_compression(&head.headers) {
         return future::ready(Ok(refusal)).boxed();
@@ -174,13 +175,13 @@ pub(super) async fn permitted<M: WithRecords>(
     Ok((proof, request))
 }
 
-/// Serves a call whose handler checks the grants. The generated server would decode the records for any caller, and on the
+/// Serves a call whose handler checks the grants. The kind `Unary` would decode the records for any caller, and on the
 /// thread of the connection.
 ///
 /// If the topics are in the items of the field `list`, the first one decides: a caller who may produce to it can cause as much
 /// work with a produce.
 pub(super) fn serve_records<M: WithRecords, R: prost::Message + 'static>(
-    request: http::Request<ReceiveBody<Body>>,
+    request: Incoming,
     list: Option<u32>,
     refuse: fn(Error) -> Status,
     handle: impl FnOnce(Request<M>) -> BoxFuture<'static, Result<Response<R>, Status>> + Send + 'static,

@@ -2,7 +2,7 @@
 
 use std::{
     future::{Ready, ready},
-    sync::{Arc, LazyLock, Mutex},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use kelda_broker::Error;
 use kelda_legacy::{Call, old_form};
 use kelda_proto::{
     codec::Guard,
+    methods::{Rpc as _, rpc},
     shape::{Shape, Size, Stopped, first_value, last_value},
     v1::{
         AddJobRequest, ProduceRequest, ProduceStreamRequest, PutKeyRequest, RecordBatch,
@@ -26,7 +27,6 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{
-    checked::Check,
     measured::{INLINE_FIELDS_MAX, offload, refusal},
     status::status,
 };
@@ -46,14 +46,18 @@ type Decoding<M> = Either<Ready<Result<M, Status>>, BoxFuture<'static, Result<M,
 /// Finds the field with a number among at most so many.
 type Search = fn(&[u8], u32, usize) -> Result<Option<&[u8]>, Stopped>;
 
+/// Looks at an encoded request, and may refuse it in words for the client.
+type Check = fn(&[u8]) -> Result<(), &'static str>;
+
 /// A message with records.
 pub(super) trait WithRecords: Guard + 'static {
     /// Recognises the form of the first release.
-    const CHECK: Check;
+    const CHECK: Check = |_| Ok(());
+    const SHAPE: Shape;
 
-    fn shape() -> Shape;
-
-    fn batch(&mut self) -> Option<&mut RecordBatch>;
+    fn batch(&mut self) -> Option<&mut RecordBatch> {
+        None
+    }
 }
 
 /// The decoder of one call.
@@ -110,7 +114,7 @@ impl Decoder {
     /// Decodes a message. Its room stays taken until the next one, or until the caller releases it.
     pub(super) fn decode<M: WithRecords>(&self, encoded: Bytes) -> Decoding<M> {
         if self.legacy.is_none()
-            && let Ok(size) = M::shape().measure(&encoded, INLINE_FIELDS_MAX)
+            && let Ok(size) = M::SHAPE.measure(&encoded, INLINE_FIELDS_MAX)
             && size.items <= INLINE_ITEMS_MAX
         {
             // It is far from the limit of its guard, so it is not walked for that again.
@@ -140,7 +144,7 @@ impl Decoder {
         }
         M::CHECK(&encoded).map_err(malformed)?;
         M::guard(&encoded).map_err(malformed)?;
-        let size = M::shape().measure(&encoded, usize::MAX).map_err(refusal)?;
+        let size = M::SHAPE.measure(&encoded, usize::MAX).map_err(refusal)?;
         self.measured(encoded, size)
     }
 
@@ -166,18 +170,9 @@ pub(super) fn malformed(detail: &str) -> Status {
     undecodable(detail).into_status()
 }
 
-fn shape_of(path: &str) -> Shape {
-    Shape::of_method(path).expect("the contract has this method")
-}
-
 impl WithRecords for ProduceRequest {
     const CHECK: Check = old_form::produce;
-
-    fn shape() -> Shape {
-        static SHAPE: LazyLock<Shape> =
-            LazyLock::new(|| shape_of("/kelda.v1.ProduceService/Produce"));
-        *SHAPE
-    }
+    const SHAPE: Shape = rpc::Produce::SHAPE;
 
     fn batch(&mut self) -> Option<&mut RecordBatch> {
         match &mut self.payload {
@@ -189,12 +184,7 @@ impl WithRecords for ProduceRequest {
 
 impl WithRecords for ProduceStreamRequest {
     const CHECK: Check = old_form::produce_stream;
-
-    fn shape() -> Shape {
-        static SHAPE: LazyLock<Shape> =
-            LazyLock::new(|| shape_of("/kelda.v1.ProduceService/ProduceStream"));
-        *SHAPE
-    }
+    const SHAPE: Shape = rpc::ProduceStream::SHAPE;
 
     fn batch(&mut self) -> Option<&mut RecordBatch> {
         let Some(produce_stream_request::Message::Append(append)) = &mut self.message else {
@@ -208,41 +198,13 @@ impl WithRecords for ProduceStreamRequest {
 }
 
 impl WithRecords for PutKeyRequest {
-    const CHECK: Check = |_| Ok(());
-
-    fn shape() -> Shape {
-        static SHAPE: LazyLock<Shape> = LazyLock::new(|| shape_of("/kelda.v1.TableService/PutKey"));
-        *SHAPE
-    }
-
-    fn batch(&mut self) -> Option<&mut RecordBatch> {
-        None
-    }
+    const SHAPE: Shape = rpc::PutKey::SHAPE;
 }
 
 impl WithRecords for TransactRequest {
-    const CHECK: Check = |_| Ok(());
-
-    fn shape() -> Shape {
-        static SHAPE: LazyLock<Shape> =
-            LazyLock::new(|| shape_of("/kelda.v1.TransactionService/Transact"));
-        *SHAPE
-    }
-
-    fn batch(&mut self) -> Option<&mut RecordBatch> {
-        None
-    }
+    const SHAPE: Shape = rpc::Transact::SHAPE;
 }
 
 impl WithRecords for AddJobRequest {
-    const CHECK: Check = |_| Ok(());
-
-    fn shape() -> Shape {
-        static SHAPE: LazyLock<Shape> = LazyLock::new(|| shape_of("/kelda.v1.JobService/AddJob"));
-        *SHAPE
-    }
-
-    fn batch(&mut self) -> Option<&mut RecordBatch> {
-        None
-    }
+    const SHAPE: Shape = rpc::AddJob::SHAPE;
 }

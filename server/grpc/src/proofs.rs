@@ -1,4 +1,4 @@
-//! Gets the proof of permission for a request. A handler does that first, so that a refusal tells nothing else.
+//! Checks permissions that the table of methods leaves to a handler. It does that first, so that a refusal tells nothing else.
 
 use kelda_admission::auth::Authorizer;
 use kelda_broker::{Proof, Visibility, may};
@@ -6,13 +6,6 @@ use kelda_types::access::Resource;
 use tonic::{Request, Status};
 
 use super::status::status;
-
-pub(super) async fn on_cluster<P: may::OnCluster, T>(
-    request: &Request<T>,
-) -> Result<Proof<P>, Status> {
-    let proof = Proof::for_cluster(&Authorizer::of(request.extensions())).await;
-    proof.map_err(|error| status(&error))
-}
 
 pub(super) async fn on_name<P: may::OnName, T>(
     request: &Request<T>,

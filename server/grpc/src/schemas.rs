@@ -4,39 +4,19 @@ use std::sync::Arc;
 
 use kelda_admission::{Client, FromRoute};
 use kelda_broker::{DECODED_BYTES_MAX, SchemaAdmin};
-use kelda_proto::{
-    limits::{REQUEST_BYTES_MAX, SCHEMA_VERSIONS_MAX},
-    v1::{self, schema_service_server::SchemaServiceServer},
-};
+use kelda_proto::limits::SCHEMA_VERSIONS_MAX;
 use kelda_schema::limits::{PROTO_TEXT_BYTES_MAX, SCHEMA_BYTES_MAX};
-use tonic::Request;
 
-use super::{
-    answers::List,
-    audited::audit,
-    groups::{Answered, respond},
-    proofs::on_name,
-};
+use super::{answers::List, methods::*, proofs::on_name};
 
 /// Room for a descriptor set with its text and its template.
 const VERSION_BYTES: usize = 2 * SCHEMA_BYTES_MAX + PROTO_TEXT_BYTES_MAX;
 
 /// Manages the schemas of topics.
-pub(super) struct Schemas(Arc<SchemaAdmin>);
+pub(super) struct Schemas(pub(super) Arc<SchemaAdmin>);
 
-impl Schemas {
-    pub(super) fn server(schemas: &Arc<SchemaAdmin>) -> SchemaServiceServer<Self> {
-        SchemaServiceServer::new(Self(Arc::clone(schemas)))
-            .max_decoding_message_size(REQUEST_BYTES_MAX)
-    }
-}
-
-impl kelda_proto::handlers::SchemaService for Schemas {
-    async fn update_schema(
-        &self,
-        request: Request<v1::UpdateSchemaRequest>,
-    ) -> Answered<v1::UpdateSchemaResponse> {
-        audit(&request);
+impl SchemaService for Schemas {
+    async fn update_schema(&self, ((), request): Call<UpdateSchema>) -> Reply<UpdateSchema> {
         let client = Client::of(request.extensions());
         let update = request.get_ref();
         respond(if update.validate_only {
@@ -48,11 +28,7 @@ impl kelda_proto::handlers::SchemaService for Schemas {
         })
     }
 
-    async fn get_schema(
-        &self,
-        request: Request<v1::GetSchemaRequest>,
-    ) -> Answered<v1::GetSchemaResponse> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn get_schema(&self, (proof, request): Call<GetSchema>) -> Reply<GetSchema> {
         let client = Client::of(request.extensions());
         let room = List::of_bytes(&request, VERSION_BYTES).await;
         room.made(self.0.get(&proof, request.get_ref(), &client).await)
@@ -60,28 +36,18 @@ impl kelda_proto::handlers::SchemaService for Schemas {
 
     async fn list_schema_versions(
         &self,
-        request: Request<v1::ListSchemaVersionsRequest>,
-    ) -> Answered<v1::ListSchemaVersionsResponse> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+        (proof, request): Call<ListSchemaVersions>,
+    ) -> Reply<ListSchemaVersions> {
         let room = List::of(&request, SCHEMA_VERSIONS_MAX).await;
         room.made(self.0.list(&proof, request.get_ref().topic_id).await)
     }
 
-    async fn delete_schema(
-        &self,
-        request: Request<v1::DeleteSchemaRequest>,
-    ) -> Answered<v1::DeleteSchemaResponse> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn delete_schema(&self, (proof, request): Call<DeleteSchema>) -> Reply<DeleteSchema> {
         let client = Client::of(request.extensions());
         respond(self.0.delete(&proof, request.get_ref(), &client).await)
     }
 
-    async fn decode_values(
-        &self,
-        request: Request<v1::DecodeValuesRequest>,
-    ) -> Answered<v1::DecodeValuesResponse> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn decode_values(&self, (proof, request): Call<DecodeValues>) -> Reply<DecodeValues> {
         let client = Client::of(request.extensions());
         // A plain HTTP route holds room for its records while they are decoded, so waiting for more could deadlock.
         let has_room = request.extensions().get::<FromRoute>().is_some();

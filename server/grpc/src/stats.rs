@@ -3,19 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kelda_broker::{Error, Stats};
-use kelda_proto::{
-    limits::GROUP_REQUEST_BYTES_MAX,
-    v1::{self, stats_service_server::StatsServiceServer},
-};
 use kelda_types::access::Resource;
-use tonic::{Request, Status};
+use tonic::Status;
 
-use super::{
-    answers::List,
-    groups::Answered,
-    proofs::{on_cluster, visibility},
-    status::status,
-};
+use super::{answers::List, methods::*, proofs::visibility, status::status};
 
 /// Names in a request.
 const TOPICS_MAX: usize = 100;
@@ -28,30 +19,19 @@ const HISTORIES_MAX: usize = 100;
 const HISTORY_ELEMENTS: usize = 20;
 
 /// Figures for dashboards.
-pub(super) struct StatsApi(Arc<Stats>);
+pub(super) struct StatsApi(pub(super) Arc<Stats>);
 
-impl StatsApi {
-    pub(super) fn server(stats: &Arc<Stats>) -> StatsServiceServer<Self> {
-        StatsServiceServer::new(Self(Arc::clone(stats)))
-            .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX)
-    }
-}
-
-impl kelda_proto::handlers::StatsService for StatsApi {
+impl StatsService for StatsApi {
     async fn get_cluster_stats(
         &self,
-        request: Request<v1::GetClusterStatsRequest>,
-    ) -> Answered<v1::GetClusterStatsResponse> {
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<GetClusterStats>,
+    ) -> Reply<GetClusterStats> {
         let asked = *request.get_ref();
         let list = List::of(&request, elements(CLUSTER_ELEMENTS, asked.with_history)).await;
         list.made(Ok(self.0.cluster(&proof, asked).await))
     }
 
-    async fn get_topic_stats(
-        &self,
-        request: Request<v1::GetTopicStatsRequest>,
-    ) -> Answered<v1::GetTopicStatsResponse> {
+    async fn get_topic_stats(&self, ((), request): Call<GetTopicStats>) -> Reply<GetTopicStats> {
         let names = distinct("topics", &request.get_ref().topics, TOPICS_MAX)?;
         let asked = Vec::from_iter(names.iter().map(|it| Resource::Topic(it)));
         let visible = visibility(&request, &asked).await?;
@@ -61,10 +41,7 @@ impl kelda_proto::handlers::StatsService for StatsApi {
         list.made(Ok(self.0.topics(&visible, names, with_history).await))
     }
 
-    async fn get_group_stats(
-        &self,
-        request: Request<v1::GetGroupStatsRequest>,
-    ) -> Answered<v1::GetGroupStatsResponse> {
+    async fn get_group_stats(&self, ((), request): Call<GetGroupStats>) -> Reply<GetGroupStats> {
         let with_history = request.get_ref().with_history;
         let max = if with_history {
             HISTORIES_MAX

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use futures::{
-    FutureExt as _, StreamExt as _,
-    stream::{self, BoxStream},
-};
-use kelda_admission::{Client, Pool, ReceiveBody, auth::Authorizer};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use kelda_admission::{Client, Pool, auth::Authorizer};
 use kelda_broker::{
     Broker, Error, KEYS_PAGE_BYTES_MAX, KeyReader, KeyWrite, Producer, Proof, Quotas, Tables,
     Throttle, may,
@@ -15,29 +12,21 @@ use kelda_connect::Translated;
 use kelda_consensus::CatalogGroup;
 use kelda_proto::{
     internal::v1::KeyCondition,
-    limits::REQUEST_BYTES_MAX,
-    v1::{
-        self, delete_key_request, put_key_request::Condition,
-        table_service_server::TableServiceServer,
-    },
+    v1::{self, delete_key_request, put_key_request::Condition},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, body::Body};
-use tower::Service as _;
 
 use super::{
     answers::{List, room_of},
-    audited::audit,
     consume::Consume,
     consume_stream::Share,
     framing::{Requests, Single, refuse_compression, single_response},
-    groups::{Answered, respond},
-    measured::measured,
-    produce::{Answering, permitted, set_precheck},
+    methods::*,
+    produce::{permitted, set_precheck},
     produce_decoder::{Decoder, malformed},
     produce_messages::idempotency_key,
-    proofs::on_name,
-    status::{status, unimplemented},
+    status::status,
 };
 
 /// Reads and writes by key.
@@ -63,24 +52,7 @@ impl TableApi {
         }
     }
 
-    pub(super) fn serve(self: &Arc<Self>, request: http::Request<ReceiveBody<Body>>) -> Answering {
-        let service = Arc::clone(self);
-        if request.uri().path() == "/kelda.v1.TableService/PutKey" {
-            let putting = service.put(request);
-            return putting
-                .map(|it| Ok(it.unwrap_or_else(Status::into_http)))
-                .boxed();
-        }
-        TableServiceServer::from_arc(service)
-            .max_decoding_message_size(REQUEST_BYTES_MAX)
-            .call(measured(request, REQUEST_BYTES_MAX))
-    }
-
-    /// The generated server would decode the record before the grant is checked.
-    async fn put(
-        self: Arc<Self>,
-        request: http::Request<ReceiveBody<Body>>,
-    ) -> Result<http::Response<Body>, Status> {
+    async fn put(self: Arc<Self>, request: Incoming) -> Result<http::Response<Body>, Status> {
         let (head, body) = request.into_parts();
         if let Some(refusal) = refuse_compression(&head.headers) {
             return Ok(refusal);
@@ -103,13 +75,10 @@ impl TableApi {
     async fn reader<T>(
         &self,
         request: &Request<T>,
-        topic: &str,
+        proof: Proof<may::Consume>,
         topic_id: Option<u64>,
     ) -> Result<KeyReader, Status> {
-        let (proof, client) = (
-            on_name(request, topic).await?,
-            Client::of(request.extensions()),
-        );
+        let client = Client::of(request.extensions());
         let throttle = Throttle::new(&self.quotas, &client, proof.principal());
         let reader = self.tables.key_reader(proof, topic_id, client, throttle);
         reader.await.map_err(|error| status(&error))
@@ -167,32 +136,25 @@ fn condition(given: Condition) -> Option<KeyCondition> {
     })
 }
 
-impl kelda_proto::handlers::TableService for TableApi {
-    async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Answered<v1::GetKeyResponse> {
+impl TableService for TableApi {
+    async fn get_key(&self, (proof, request): Call<GetKey>) -> Reply<GetKey> {
         let get = request.get_ref();
-        let reader = self.reader(&request, &get.topic, get.topic_id).await?;
+        let reader = self.reader(&request, proof, get.topic_id).await?;
         respond(reader.get(get, &room_of(&request)).await)
     }
 
-    async fn batch_get_keys(
-        &self,
-        request: Request<v1::BatchGetKeysRequest>,
-    ) -> Answered<v1::BatchGetKeysResponse> {
+    async fn batch_get_keys(&self, (proof, request): Call<BatchGetKeys>) -> Reply<BatchGetKeys> {
         let get = request.get_ref();
-        let reader = self.reader(&request, &get.topic, get.topic_id).await?;
+        let reader = self.reader(&request, proof, get.topic_id).await?;
         respond(reader.batch_get(get, &room_of(&request)).await)
     }
 
-    /// [`TableApi::serve`] takes these calls.
-    async fn put_key(&self, _: Request<v1::PutKeyRequest>) -> Answered<v1::PutKeyResponse> {
-        Err(unimplemented())
+    fn put_key(self: &Arc<Self>, request: Incoming) -> Answering {
+        let putting = Arc::clone(self).put(request);
+        Box::pin(putting.map(|it| Ok(it.unwrap_or_else(Status::into_http))))
     }
 
-    async fn delete_key(
-        &self,
-        request: Request<v1::DeleteKeyRequest>,
-    ) -> Answered<v1::DeleteKeyResponse> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn delete_key(&self, (proof, request): Call<DeleteKey>) -> Reply<DeleteKey> {
         let request = request.map(|delete| v1::PutKeyRequest {
             topic: delete.topic,
             key: delete.key,
@@ -214,34 +176,26 @@ impl kelda_proto::handlers::TableService for TableApi {
         }))
     }
 
-    async fn list_keys(
-        &self,
-        request: Request<v1::ListKeysRequest>,
-    ) -> Answered<v1::ListKeysResponse> {
+    async fn list_keys(&self, (proof, request): Call<ListKeys>) -> Reply<ListKeys> {
         let list = request.get_ref();
-        let reader = self.reader(&request, &list.topic, list.topic_id).await?;
+        let reader = self.reader(&request, proof, list.topic_id).await?;
         let room = List::of_bytes(&request, KEYS_PAGE_BYTES_MAX).await;
         room.made(reader.list(list).await)
     }
 
     async fn list_key_revisions(
         &self,
-        request: Request<v1::ListKeyRevisionsRequest>,
-    ) -> Answered<v1::ListKeyRevisionsResponse> {
+        (proof, request): Call<ListKeyRevisions>,
+    ) -> Reply<ListKeyRevisions> {
         let list = request.get_ref();
-        let reader = self.reader(&request, &list.topic, list.topic_id).await?;
+        let reader = self.reader(&request, proof, list.topic_id).await?;
         let room = List::of_bytes(&request, KEYS_PAGE_BYTES_MAX).await;
         room.made(reader.revisions(list).await)
     }
 
-    type WatchKeysStream = BoxStream<'static, Result<v1::WatchKeysResponse, Status>>;
-
-    async fn watch_keys(
-        &self,
-        request: Request<v1::WatchKeysRequest>,
-    ) -> Answered<Self::WatchKeysStream> {
+    async fn watch_keys(&self, (proof, request): Call<WatchKeys>) -> Reply<WatchKeys> {
         let (asked, failed) = (request.get_ref(), |error: Error| status(&error));
-        let reader = self.reader(&request, &asked.topic, asked.topic_id).await?;
+        let reader = self.reader(&request, proof, asked.topic_id).await?;
         let share = Share::new(&self.partitions, &Client::of(request.extensions()));
         share.fit(reader.partitions_of(asked)).map_err(failed)?;
         let watch = reader.watch(asked).await.map_err(failed)?;
@@ -255,23 +209,14 @@ impl kelda_proto::handlers::TableService for TableApi {
         Ok(Response::new(messages.boxed()))
     }
 
-    async fn compact_topic(
-        &self,
-        request: Request<v1::CompactTopicRequest>,
-    ) -> Answered<v1::CompactTopicResponse> {
-        audit(&request);
+    async fn compact_topic(&self, (proof, request): Call<CompactTopic>) -> Reply<CompactTopic> {
         let v1::CompactTopicRequest { topic, topic_id } = request.get_ref();
-        let proof = on_name(&request, topic).await?;
         let room = List::of(&request, self.partition_count(topic)).await;
         room.made(self.tables.compact(&proof, *topic_id).await)
     }
 
-    async fn describe_table(
-        &self,
-        request: Request<v1::DescribeTableRequest>,
-    ) -> Answered<v1::DescribeTableResponse> {
+    async fn describe_table(&self, (proof, request): Call<DescribeTable>) -> Reply<DescribeTable> {
         let v1::DescribeTableRequest { topic, topic_id } = request.get_ref();
-        let proof = on_name(&request, topic).await?;
         let room = List::of(&request, self.partition_count(topic)).await;
         room.made(self.tables.describe(&proof, *topic_id).await)
     }

@@ -10,21 +10,20 @@ use kelda_consensus::CatalogGroup;
 use kelda_proto::{
     batch::crc32c,
     v1::{
-        AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, CreateTopicResponse,
-        DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicRequest, DeleteTopicResponse,
-        GetTopicRequest, GetTopicResponse, ListOffsetsRequest, ListOffsetsResponse,
-        ListTopicsRequest, ListTopicsResponse, PartitionTrim, UpdateTopicRequest,
-        UpdateTopicResponse, partition_trim,
+        AddPartitionsRequest, AddPartitionsResponse, CreateTopicResponse, DeleteRecordsRequest,
+        DeleteRecordsResponse, DeleteTopicRequest, DeleteTopicResponse, GetTopicRequest,
+        GetTopicResponse, ListOffsetsRequest, ListOffsetsResponse, ListTopicsRequest,
+        ListTopicsResponse, PartitionTrim, UpdateTopicResponse, partition_trim,
     },
 };
 use kelda_types::{PartitionNumber, TopicId, access::Resource};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use super::{
     answers::List,
-    audited::audit,
     convert::{self, Checks},
-    proofs::{on_name, visibility},
+    methods::*,
+    proofs::visibility,
     status::{of_old_request, status},
 };
 
@@ -111,10 +110,6 @@ fn few(partitions: usize) -> Result<(), Status> {
     few.map_err(|error| status(&error))
 }
 
-fn answer<T>(answer: Result<T, Error>) -> Result<Response<T>, Status> {
-    answer.map(Response::new).map_err(|error| status(&error))
-}
-
 impl Topics {
     /// How many partitions a topic has; none if there is no such topic.
     fn partition_count(&self, topic: &str) -> usize {
@@ -184,13 +179,8 @@ impl Topics {
     }
 }
 
-impl kelda_proto::handlers::TopicService for Topics {
-    async fn create_topic(
-        &self,
-        request: Request<CreateTopicRequest>,
-    ) -> Result<Response<CreateTopicResponse>, Status> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().name).await?;
+impl TopicService for Topics {
+    async fn create_topic(&self, (proof, request): Call<CreateTopic>) -> Reply<CreateTopic> {
         // Before anything is done: whoever has no time to wait for the answer has changed nothing.
         let mut partitions = convert::size(request.get_ref().partition_count);
         if request.get_ref().if_not_exists {
@@ -212,11 +202,7 @@ impl kelda_proto::handlers::TopicService for Topics {
         }))
     }
 
-    async fn get_topic(
-        &self,
-        request: Request<GetTopicRequest>,
-    ) -> Result<Response<GetTopicResponse>, Status> {
-        let proof = on_name(&request, &request.get_ref().name).await?;
+    async fn get_topic(&self, (proof, request): Call<GetTopic>) -> Reply<GetTopic> {
         let GetTopicRequest { name, topic_id } = request.get_ref();
         let name = given(name)?;
         let list = List::of(&request, self.partition_count(name)).await;
@@ -224,10 +210,7 @@ impl kelda_proto::handlers::TopicService for Topics {
         list.made(topic.map(|topic| GetTopicResponse { topic: Some(topic) }))
     }
 
-    async fn list_topics(
-        &self,
-        request: Request<ListTopicsRequest>,
-    ) -> Result<Response<ListTopicsResponse>, Status> {
+    async fn list_topics(&self, ((), request): Call<ListTopics>) -> Reply<ListTopics> {
         let asked = [Resource::TopicPrefix(&request.get_ref().prefix)];
         let visible = visibility(&request, &asked).await?;
         let topics = self.catalog.view().topic_count();
@@ -236,12 +219,7 @@ impl kelda_proto::handlers::TopicService for Topics {
         list.made(self.listed(&visible, request.get_ref()))
     }
 
-    async fn update_topic(
-        &self,
-        request: Request<UpdateTopicRequest>,
-    ) -> Result<Response<UpdateTopicResponse>, Status> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().name).await?;
+    async fn update_topic(&self, (proof, request): Call<UpdateTopic>) -> Reply<UpdateTopic> {
         given(&request.get_ref().name)?;
         // Without a number of partitions it answers without them.
         let partitions = convert::size(request.get_ref().partition_count);
@@ -250,25 +228,15 @@ impl kelda_proto::handlers::TopicService for Topics {
         list.made(updated.map(|topic| UpdateTopicResponse { topic: Some(topic) }))
     }
 
-    async fn delete_topic(
-        &self,
-        request: Request<DeleteTopicRequest>,
-    ) -> Result<Response<DeleteTopicResponse>, Status> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().name).await?;
+    async fn delete_topic(&self, (proof, request): Call<DeleteTopic>) -> Reply<DeleteTopic> {
         let DeleteTopicRequest { name, topic_id } = request.get_ref();
         let topic_id = topic_id.map(TopicId);
         given(name)?;
         let deleted = self.topics.delete_topic(&proof, topic_id).await;
-        answer(deleted.map(|()| DeleteTopicResponse {}))
+        respond(deleted.map(|()| DeleteTopicResponse {}))
     }
 
-    async fn add_partitions(
-        &self,
-        request: Request<AddPartitionsRequest>,
-    ) -> Result<Response<AddPartitionsResponse>, Status> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().name).await?;
+    async fn add_partitions(&self, (proof, request): Call<AddPartitions>) -> Reply<AddPartitions> {
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
         let AddPartitionsRequest {
@@ -285,11 +253,7 @@ impl kelda_proto::handlers::TopicService for Topics {
         list.made(grown.map(|topic| AddPartitionsResponse { topic: Some(topic) }))
     }
 
-    async fn list_offsets(
-        &self,
-        request: Request<ListOffsetsRequest>,
-    ) -> Result<Response<ListOffsetsResponse>, Status> {
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn list_offsets(&self, (proof, request): Call<ListOffsets>) -> Reply<ListOffsets> {
         let asked = request.get_ref();
         few(asked.partitions.len())?;
         let partitions = match asked.partitions.len() {
@@ -301,12 +265,7 @@ impl kelda_proto::handlers::TopicService for Topics {
         list.made(Self::offsets(&reader, &proof, request.into_inner()).await)
     }
 
-    async fn delete_records(
-        &self,
-        request: Request<DeleteRecordsRequest>,
-    ) -> Result<Response<DeleteRecordsResponse>, Status> {
-        audit(&request);
-        let proof = on_name(&request, &request.get_ref().topic).await?;
+    async fn delete_records(&self, (proof, request): Call<DeleteRecords>) -> Reply<DeleteRecords> {
         let partitions = request.get_ref().partitions.len();
         few(partitions)?;
         let list = List::of(&request, partitions).await;

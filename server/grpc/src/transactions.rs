@@ -2,25 +2,18 @@
 
 use std::sync::Arc;
 
-use kelda_admission::{Client, ReceiveBody, Received};
+use kelda_admission::{Client, Received};
 use kelda_broker::{Broker, Error, Quotas, Throttle, Transactions};
 use kelda_connect::Translated;
-use kelda_proto::{
-    handlers::TransactionService,
-    limits::REQUEST_BYTES_MAX,
-    v1::{self, transaction_service_server::TransactionServiceServer},
-};
+use kelda_proto::{limits::REQUEST_BYTES_MAX, v1};
 use prost::Message as _;
-use tonic::{Request, Status, body::Body};
-use tower::Service as _;
+use tonic::{Request, Status};
 
 use super::{
-    audited::audit,
-    groups::{Answered, respond},
-    measured::measured,
-    produce::{Answering, JSON_GROWTH_MAX, serve_records},
+    methods::*,
+    produce::{JSON_GROWTH_MAX, serve_records},
     produce_messages::idempotency_key,
-    proofs::{identified, on_cluster},
+    proofs::identified,
     status::status,
 };
 
@@ -34,35 +27,14 @@ pub(super) struct TransactionApi {
 }
 
 impl TransactionApi {
-    pub(super) fn new(broker: &Broker) -> Arc<Self> {
-        Arc::new(Self {
+    pub(super) fn new(broker: &Broker) -> Self {
+        Self {
             transactions: Arc::clone(broker.transactions()),
             quotas: Arc::clone(broker.quotas()),
-        })
-    }
-
-    pub(super) fn serve(self: &Arc<Self>, request: http::Request<ReceiveBody<Body>>) -> Answering {
-        if request.uri().path() == "/kelda.v1.TransactionService/Transact" {
-            let service = Arc::clone(self);
-            let refuse = |error: Error| status(&error.in_item("appends[0]"));
-            return serve_records::<v1::TransactRequest, v1::TransactResponse>(
-                request,
-                Some(APPENDS),
-                refuse,
-                move |request| Box::pin(async move { service.transact(request).await }),
-            );
         }
-        TransactionServiceServer::from_arc(Arc::clone(self))
-            .max_decoding_message_size(REQUEST_BYTES_MAX)
-            .call(measured(request, REQUEST_BYTES_MAX))
     }
-}
 
-impl TransactionService for TransactionApi {
-    async fn transact(
-        &self,
-        request: Request<v1::TransactRequest>,
-    ) -> Answered<v1::TransactResponse> {
+    async fn run(&self, request: Request<v1::TransactRequest>) -> Answered<v1::TransactResponse> {
         let caller = identified(&request, &[]).await?;
         let key = text_key(&request, &request.get_ref().idempotency_key)?;
         let (_, extensions, mut request) = request.into_parts();
@@ -78,21 +50,28 @@ impl TransactionService for TransactionApi {
                 .await,
         )
     }
+}
+
+impl TransactionService for TransactionApi {
+    fn transact(self: &Arc<Self>, request: Incoming) -> Answering {
+        let service = Arc::clone(self);
+        let refuse = |error: Error| status(&error.in_item("appends[0]"));
+        serve_records(request, Some(APPENDS), refuse, move |request| {
+            Box::pin(async move { service.run(request).await })
+        })
+    }
 
     async fn list_transactions(
         &self,
-        request: Request<v1::ListTransactionsRequest>,
-    ) -> Answered<v1::ListTransactionsResponse> {
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<ListTransactions>,
+    ) -> Reply<ListTransactions> {
         respond(self.transactions.list(&proof, request.into_inner()).await)
     }
 
     async fn abort_transaction(
         &self,
-        request: Request<v1::AbortTransactionRequest>,
-    ) -> Answered<v1::AbortTransactionResponse> {
-        audit(&request);
-        let proof = on_cluster(&request).await?;
+        (proof, request): Call<AbortTransaction>,
+    ) -> Reply<AbortTransaction> {
         let aborted = self
             .transactions
             .abort(&proof, &request.get_ref().transaction_id)

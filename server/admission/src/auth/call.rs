@@ -22,7 +22,7 @@ use tonic::body::Body;
 use super::{
     Denied, Mode,
     caller::{Caller, Credentials},
-    rules::{AUTH_SERVICE, PER_RECORD, Rule},
+    rules::{AUTH_SERVICE, Rule},
     token,
 };
 use crate::{
@@ -137,8 +137,7 @@ impl Call {
 
     /// Whether its success is a change, which the audit log must keep whatever its caller does next.
     fn changes(&self) -> bool {
-        let path = self.uri.path();
-        self.rule == Rule::AuditedWrite && !PER_RECORD.iter().any(|it| path.ends_with(it))
+        self.rule == Rule::AuditedWrite
     }
 
     /// Its refusal, if the audit log cannot take another change of its caller yet.

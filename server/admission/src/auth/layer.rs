@@ -106,7 +106,7 @@ fn unaudited<B>(response: Response<B>) -> Answer<B> {
 }
 
 fn with_audit<B>(response: Response<B>, call: &Call, mut audited: Option<Audited>) -> Answer<B> {
-    let is_write = call.rule() == Rule::AuditedWrite;
+    let is_write = matches!(call.rule(), Rule::AuditedWrite | Rule::AuditedRecordWrite);
     if is_write {
         // A revocation is in force at this node before it is acknowledged.
         call.caller.authenticator.refresh();

@@ -1,4 +1,6 @@
-//! How the layer treats each method and page. Permissions depend on the request, so the handlers check those.
+//! How the layer treats each method and page. The rules of the contract come from `proto/methods/table.rs`.
+
+use kelda_proto::methods::{Rpc as _, rpc};
 
 /// How the layer treats a method or a page. Every rule but the first needs credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +17,8 @@ pub enum Rule {
     AuditedRead,
     /// As `Write`, and goes into the audit log.
     AuditedWrite,
+    /// As `AuditedWrite`, for a call that applications make for single records or batches, at any rate. It is never held back.
+    AuditedRecordWrite,
     /// The path has no rule, and reaches no handler.
     Unknown,
 }
@@ -22,9 +26,18 @@ pub enum Rule {
 /// Enforced with `--auth report` too.
 pub(super) const AUTH_SERVICE: &str = "/kelda.v1.AuthService/";
 
-/// Administrative calls that applications make for single records or batches, at any rate.
-pub(super) const PER_RECORD: [&str; 3] =
-    ["/CancelScheduled", "/DiscardDeadLetter", "/RestoreRecords"];
+macro_rules! rules {
+    ($($service:ident $limit:tt {$(
+        $method:ident: $kind:ident $handler:ident, $rule:ident, $permission:tt $(bounds $bounds:tt)? $(audit $fields:tt)?;
+    )+})+) => {
+        const CONTRACT: &[(&str, Rule)] = &[$($((rpc::$method::PATH, Rule::$rule),)+)+];
+        $($(const _: () = assert!(
+            Rule::$rule.is_audited() != stringify!($($fields)?).is_empty(),
+            concat!(stringify!($method), " must have `audit` if its rule is audited, and only then"),
+        );)+)+
+    };
+}
+kelda_proto::client_methods!(rules);
 
 /// Whether a method or a page has a rule. Without one, a node with authentication does not serve it.
 pub fn has_rule(path: &str) -> bool {
@@ -33,71 +46,16 @@ pub fn has_rule(path: &str) -> bool {
 
 impl Rule {
     pub(crate) fn of_method(path: &str) -> Self {
-        let (service, method) = path.rsplit_once('/').unwrap_or_default();
-        if let Some(service) = service.strip_prefix("/kelda.v1.") {
-            return Self::of_contract(service, method);
+        if let Some((_, rule)) = CONTRACT.iter().find(|it| it.0 == path) {
+            return *rule;
         }
-        match (service, method) {
+        match path.rsplit_once('/').unwrap_or_default() {
             ("/grpc.health.v1.Health", "Check" | "Watch" | "List") => Self::Public,
             (
                 "/grpc.reflection.v1.ServerReflection"
                 | "/grpc.reflection.v1alpha.ServerReflection",
                 "ServerReflectionInfo",
             ) => Self::Revocable,
-            _ => Self::Unknown,
-        }
-    }
-
-    // A table: one name a line would spread it over two screens.
-    #[rustfmt::skip]
-    fn of_contract(service: &str, method: &str) -> Self {
-        match (service, method) {
-            ("ProduceService", "Produce")
-            | ("TableService", "PutKey" | "DeleteKey")
-            | ("JobService", "AddJob")
-            | ("TransactionService", "Transact")
-            | ("GroupService", "Settle" | "CommitOffsets") => Self::Write,
-
-            ("ProduceService", "ProduceStream")
-            | ("ConsumeService", "Fetch" | "GetRecord" | "Consume" | "Subscribe")
-            | ("TopicService", "GetTopic" | "ListOffsets")
-            | ("TableService", "GetKey" | "ListKeys" | "ListKeyRevisions" | "WatchKeys")
-            | ("TableService", "BatchGetKeys" | "DescribeTable")
-            | ("SchemaService", "GetSchema" | "ListSchemaVersions" | "DecodeValues")
-            | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
-            | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")
-            | ("GroupService", "ListGroupRecords")
-            | ("TransactionService", "ListTransactions")
-            // Not `Filtered`: they are polled, and a catch-up would keep the catalog awake.
-            | ("StatsService", "GetClusterStats" | "GetTopicStats" | "GetGroupStats")
-            | ("ClusterService", "GetStatus" | "ListNodes" | "WatchCluster")
-            | ("ClusterService", "GetAssignmentPlan" | "ListLostPartitions") => Self::Revocable,
-
-            ("TopicService", "ListTopics")
-            | ("GroupService", "ListGroups")
-            | ("JobService", "ListSchedules")
-            | ("ClusterService", "ListQuotas")
-            | ("AuthService", "WhoAmI" | "CheckPermission") => Self::Filtered,
-
-            ("AuthService", "ListTokens" | "ListGrants" | "ExportAccess")
-            | ("BackupService", "ExportGroup") => Self::AuditedRead,
-
-            ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
-            | ("TopicService", "AddPartitions" | "DeleteRecords")
-            | ("TableService", "CompactTopic")
-            | ("JobService", "PutSchedule" | "PauseSchedule" | "DeleteSchedule")
-            | ("TransactionService", "AbortTransaction")
-            | ("SchemaService", "UpdateSchema" | "DeleteSchema")
-            | ("GroupService", "CreateGroup" | "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
-            | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")
-            | ("GroupService", "RetryDeadLetters" | "RedriveDeadLetters" | "PurgeDeadLetters")
-            | ("ClusterService", "Rebalance" | "DrainNode" | "RemoveNode" | "TransferLeadership")
-            | ("ClusterService", "RecoverPartition" | "SetQuota" | "DeleteQuota")
-            | ("BackupService", "BeginRestore" | "RestoreRecords" | "ImportGroup")
-            | ("BackupService", "FinishRestore" | "ReleaseTopic")
-            | ("AuthService", "CreateToken" | "RevokeTokens" | "AddGrants" | "RemoveGrants")
-            | ("AuthService", "ImportAccess") => Self::AuditedWrite,
-
             _ => Self::Unknown,
         }
     }
@@ -115,8 +73,11 @@ impl Rule {
         matches!(self, Self::Revocable | Self::Filtered | Self::AuditedRead)
     }
 
-    pub(super) fn is_audited(self) -> bool {
-        matches!(self, Self::AuditedRead | Self::AuditedWrite)
+    pub(super) const fn is_audited(self) -> bool {
+        matches!(
+            self,
+            Self::AuditedRead | Self::AuditedWrite | Self::AuditedRecordWrite
+        )
     }
 }
 

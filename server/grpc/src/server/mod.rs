@@ -67,6 +67,10 @@ const UNREAD_PART: usize = 4;
 // One node may lead all that the streams of another read.
 const _: () = assert!(PARTITIONS_READ_MAX < PEER_STREAMS_MAX as usize);
 
+/// The service of any port. It is one type, so the HTTP server is compiled once.
+type Port = Either<Dispatch<Routes>, Boxed>;
+type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
 /// How a node serves its clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -123,7 +127,7 @@ pub struct Server {
     stopping: CancellationToken,
     killed: CancellationToken,
     /// What the workers serve, for calls that come by no connection.
-    service: BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>,
+    service: Boxed,
 }
 
 #[derive(Debug)]
@@ -180,17 +184,17 @@ impl Server {
             options.console,
             Arc::new(move |topic| schemas.message_name(topic)),
         );
-        let mut ports = vec![(listener, Either::Left(service.clone()))];
+        let mut ports = vec![(listener, Port::Left(service.clone()))];
         if let Some((mut listener, front_end)) = hosted {
             let stack = Arc::new(stack.clone());
             listener.hosted = Some(Hosted { front_end, stack });
-            ports.push((listener, Either::Left(service)));
+            ports.push((listener, Port::Left(service)));
         }
         if let Some(listener) = legacy_listener {
             let address = listener.address();
             tracing::info!(%address, "the legacy port serves the contract of release 0.1");
             let service = legacy::service(address.port(), broker, stack, browsers, routes, pages);
-            ports.push((listener, Either::Right(service)));
+            ports.push((listener, Port::Right(service)));
         }
         Self::serve(ports, Plane::Client, metrics, options, stopping)
     }
@@ -216,7 +220,9 @@ impl Server {
             ..Options::default()
         };
         let stopping = api.stopping();
-        let service = only_grpc(stack.service(api.service()));
+        let api = Arc::new(api);
+        let calls = tower::service_fn(move |request| Arc::clone(&api).serve(request));
+        let service = Port::Right(Boxed::new(only_grpc(stack.service(calls))));
         Self::serve(
             vec![(listener, service)],
             Plane::Peer,

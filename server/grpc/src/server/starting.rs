@@ -1,19 +1,18 @@
 //! Stands in for the server of a node that waits for its cluster: it refuses every call, and says why.
 
-use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
-use ::http::{Request, StatusCode};
+use ::http::StatusCode;
 use axum::{Json, Router, routing::get};
-use kelda_admission::{Methods, ReceiveBody, reply::Reply, stacks::ClientStack};
+use kelda_admission::{Methods, reply::Reply, stacks::ClientStack};
 use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::{Metrics, Plane};
 use serde_json::json;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
 
-use super::{Options, Server, StartError};
-use crate::{BrowserConfig, Listener, dispatch::Dispatch, http::live, reflection};
+use super::{Options, Port, Server, StartError};
+use crate::{BrowserConfig, Listener, dispatch::Dispatch, http::live, reflection, routes::Routes};
 
 /// Storage needs the file descriptors more.
 const CONNECTIONS_MAX: usize = 256;
@@ -74,14 +73,14 @@ impl Server {
                 let status = json!({ "status": "not_serving", "error": why(&shown) });
                 ready((StatusCode::SERVICE_UNAVAILABLE, Json(status)))
             });
-        let calls = tower::service_fn(move |_: Request<ReceiveBody<Body>>| {
+        let calls = Routes(Arc::new(move |_| {
             let refusal = Reply::new(ErrorReason::NotReady, why(&reason));
-            ready(Ok::<_, Infallible>(refusal.into_response::<Body>()))
-        });
+            Box::pin(ready(Ok(refusal.into_response())))
+        }));
         let service = Dispatch::with_site(stack, browsers, calls, pages, &[], Arc::new(|_| None));
         let ports = listeners
             .into_iter()
-            .map(|it| (it, service.clone()))
+            .map(|it| (it, Port::Left(service.clone())))
             .collect();
         Self::serve(
             ports,

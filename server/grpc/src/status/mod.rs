@@ -32,6 +32,11 @@ pub(super) fn received(status: Status) -> Status {
     from_decoder(&status).map_or(status, Reply::into_status)
 }
 
+/// For a request that cannot be decoded, as tonic's decoder has it. The client stack translates both.
+pub(super) fn not_decoded(detail: String) -> Status {
+    Status::internal(detail)
+}
+
 /// The trailers that end a stream with an error, or with OK.
 pub(super) fn trailers(error: Option<Status>) -> http::HeaderMap {
     let mut trailers = http::HeaderMap::new();
@@ -50,6 +55,11 @@ pub(super) fn unknown_service() -> Status {
 /// For a service that this node does not have, as gRPC has it.
 pub(super) fn unimplemented() -> Status {
     Status::unimplemented("no such service")
+}
+
+/// For a method of nodes that only a later release has.
+pub(super) fn unknown_peer_method() -> Status {
+    Status::unimplemented("")
 }
 
 /// For a client that reads nothing of its stream.

@@ -1,0 +1,119 @@
+//! tonic's part of a call, without the types of its messages. The generated servers would compile it once for each method.
+
+use bytes::{Buf as _, Bytes};
+use futures::{future::BoxFuture, stream::BoxStream};
+use kelda_proto::codec::Guard;
+use prost::Message;
+use tonic::{
+    Request, Status,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    server::{Grpc, ServerStreamingService, UnaryService},
+};
+
+use super::{
+    measured::Measured,
+    methods::{Answered, Answering},
+    status::not_decoded,
+};
+
+/// The codec: it leaves requests encoded.
+pub(super) struct Untyped;
+
+/// A response, which is encoded when its turn comes.
+pub(super) struct Outgoing(pub(super) Box<dyn FnOnce(&mut EncodeBuf<'_>) + Send>);
+
+pub(super) type Responses = BoxStream<'static, Result<Outgoing, Status>>;
+pub(super) type Handling<R> = BoxFuture<'static, Answered<R>>;
+pub(super) type Handler<R> = Box<dyn FnOnce(Request<Bytes>) -> Handling<R> + Send>;
+
+struct Unary(Option<Handler<Outgoing>>);
+struct Streaming(Option<Handler<Responses>>);
+
+/// Serves a call with one request and one response.
+pub(super) fn unary(
+    mut grpc: Grpc<Untyped>,
+    request: http::Request<impl http_body::Body<Error = Status> + Send + 'static>,
+    handler: Handler<Outgoing>,
+) -> Answering {
+    let service = Unary(Some(handler));
+    Box::pin(async move { Ok(grpc.unary(service, request).await) })
+}
+
+/// Serves a call with one request and a stream of responses.
+pub(super) fn streaming(
+    mut grpc: Grpc<Untyped>,
+    request: http::Request<Measured>,
+    handler: Handler<Responses>,
+) -> Answering {
+    let service = Streaming(Some(handler));
+    Box::pin(async move { Ok(grpc.server_streaming(service, request).await) })
+}
+
+/// Decodes a request that is within its bounds.
+pub(super) fn decode<M: Guard>(request: Request<Bytes>) -> Result<Request<M>, Status> {
+    let (metadata, extensions, encoded) = request.into_parts();
+    match M::decode_guarded(encoded) {
+        Ok(message) => Ok(Request::from_parts(metadata, extensions, message)),
+        Err(detail) => Err(not_decoded(detail)),
+    }
+}
+
+impl Outgoing {
+    pub(super) fn new(message: impl Message + 'static) -> Self {
+        Self(Box::new(move |buffer| message.encode_raw(buffer)))
+    }
+}
+
+impl UnaryService<Bytes> for Unary {
+    type Response = Outgoing;
+    type Future = Handling<Outgoing>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        self.0.take().expect("tonic calls it once")(request)
+    }
+}
+
+impl ServerStreamingService<Bytes> for Streaming {
+    type Response = Outgoing;
+    type ResponseStream = Responses;
+    type Future = Handling<Responses>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        self.0.take().expect("tonic calls it once")(request)
+    }
+}
+
+impl Codec for Untyped {
+    type Encode = Outgoing;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Untyped {
+    type Item = Outgoing;
+    type Error = Status;
+
+    fn encode(&mut self, item: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        item.0(buffer);
+        Ok(())
+    }
+}
+
+impl Decoder for Untyped {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        // A slice of the received buffer: no copy.
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
