@@ -3,6 +3,7 @@
 use kelda_consensus::Groups;
 use kelda_machine::{catalog::Topic, topic_config};
 use kelda_proto::{limits, v1};
+use kelda_types::Offset;
 use prost_types::Timestamp;
 
 /// The limits of this node.
@@ -48,4 +49,9 @@ pub(super) fn describe_topic(topic: &Topic) -> v1::Topic {
         schema: topic.current_schema().cloned(),
         stale_nodes: Vec::new(),
     }
+}
+
+/// An offset of the contract; none of a node is negative.
+pub(crate) fn offset(offset: i64) -> Offset {
+    Offset(u64::try_from(offset).unwrap_or_default())
 }

@@ -24,8 +24,10 @@ mod peer;
 mod produce;
 mod proof;
 mod quotas;
+mod random;
 mod read;
 mod readiness;
+mod retention;
 mod route;
 mod schemas;
 mod space;
@@ -41,6 +43,7 @@ mod to_the_end;
 mod tomorrow;
 mod topics;
 mod transactions;
+mod validation;
 mod wiring;
 
 use std::{sync::Arc, time::Duration};
@@ -68,25 +71,29 @@ pub use cluster::{
 };
 pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, EncodeLeased, LeasedRecord, Outcome, Submitted,
-    random, split_resume_token, without_filter,
+    split_resume_token, without_filter,
 };
-pub use error::{Error, ScheduleError, TableError, TransactionError, Violation};
+pub use error::{
+    Error, InvalidRecords, ScheduleError, SchemaError, SequenceFault, TableError, TransactionError,
+    Violation,
+};
 pub use jobs::{Jobs, SCHEDULES_PAGE_BYTES_MAX};
 pub use produce::{
     PendingProduce, ProduceOptions, Producer,
     foreign::{ConvertError, Converted, ForeignBatch},
     restore::Restorer,
-    sequences::{RecordSession, SequenceFault},
+    sequences::RecordSession,
 };
 pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
+pub use random::random;
 pub use read::{
     Matches, PartitionReader, Reader,
     finder::{OffsetFinder, TimedOffset},
     pages::Page,
     records::{BatchRecords, MESSAGE_OVERHEAD_MAX, PageRecord, RECORD_OVERHEAD_MAX},
 };
-pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
+pub use schemas::{DECODED_BYTES_MAX, SchemaAdmin};
 pub use stats::Stats;
 pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
 pub use tier::TierConfig;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kelda_consensus::{Group, Groups};
 use kelda_proto::internal::v1::ReplicaSet;
 use kelda_storage::Status;
-use kelda_types::{NamedNode, NodeId};
+use kelda_types::NodeId;
 
 use super::Error;
 
@@ -78,10 +78,4 @@ pub(super) fn check_partitions(
     } else {
         Err(Error::ReplicasFull { nodes })
     }
-}
-
-/// The nodes of [`Error::ReplicasFull`], for its message.
-pub(super) fn list_nodes(nodes: &[NamedNode]) -> String {
-    let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
-    nodes.join(" and ")
 }

@@ -3,10 +3,10 @@
 //! A part is given only parts that were built before it, so no two parts depend on each other. At run time there is one
 //! cycle of references all the same: see `Running::context` in `consumer_groups/coordinator/running.rs`.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kelda_admission::auth::Mode;
-use kelda_consensus::{CatalogGroup, Groups};
+use kelda_consensus::Groups;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
@@ -21,11 +21,11 @@ use super::{
     jobs::{Jobs, Scheduler},
     maintenance::{
         self,
-        deleting::Deleter,
         reconcile::{self, Opener},
     },
     produce::{capacity::Capacity, forward::Forwarder},
     readiness::Readiness,
+    retention::{self, deleting::Deleter},
     route::{Leaders, Router},
     tier::{self, Tier},
     to_the_end::ChangeRunner,
@@ -56,18 +56,10 @@ impl Broker {
         let mut tasks = JoinSet::new();
         let reconciler = (&mut tasks, &threads.metadata);
         let directory = reconcile::follow(opener, catalog.watch(), storage, reconciler).await;
-        let interval = config.members_interval;
-        keep_raft_groups(
-            &mut tasks,
-            raft_groups,
-            catalog,
-            &directory,
-            threads,
-            interval,
-        );
+        maintenance::members::spawn_tasks(&mut tasks, &resources, &directory);
         let leaders = Arc::new(Leaders::default());
         let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders), &tier);
-        keep_tier(&mut tasks, &resources, &tier, &directory);
+        tier::spawn_tasks(&mut tasks, &resources, &tier, &directory);
         gauges::register(&broker.status, &resources.metrics);
         let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
         tasks.spawn_on(scrubber.run(), &threads.background);
@@ -77,17 +69,8 @@ impl Broker {
             storage: storage.clone(),
             holds_changed: Arc::clone(&broker.placement.holds_changed),
         };
-        let freeing = deleter
-            .clone()
-            .free_backlogs(Arc::clone(&broker.producer.backlog));
-        tasks.spawn_on(freeing, &threads.background);
-        let retention = maintenance::retention::run(
-            deleter,
-            (raft_groups.clone(), catalog.clone()),
-            leaders,
-            config.retention_interval,
-        );
-        tasks.spawn_on(retention, &threads.background);
+        let gate = Arc::clone(&broker.producer.backlog);
+        retention::spawn_tasks(&mut tasks, &resources, deleter, gate, leaders);
         let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone(), directory);
         tasks.spawn_on(disk, &threads.background);
         let address = config.kafka_address.clone().unwrap_or_default();
@@ -125,9 +108,9 @@ impl Broker {
         let decompression = Decompression::default();
         let auth = resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode());
 
-        let quotas = shared(Quotas::new(config, catalog(), readiness(), metrics()));
-        let access =
-            AccessAdmin::new(catalog(), raft_groups(), readiness(), config.oidc_issuers.clone());
+        let (defaults, issuers) = (config.quotas.clone(), || config.oidc_issuers.clone());
+        let quotas = shared(Quotas::new(defaults, issuers(), catalog(), readiness(), metrics()));
+        let access = AccessAdmin::new(catalog(), raft_groups(), readiness(), issuers());
         let reader = Reader::new(
             lookup(), router(), raft_groups(), readiness(), metrics(), decompression.clone(),
         );
@@ -142,6 +125,7 @@ impl Broker {
         let participants = shared(Participants::new(lookup(), router(), producer()));
         let placement = shared(Placement::new(
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
+            retention::hold_of,
         ));
         let topics = shared(TopicAdmin::new(
             catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
@@ -267,51 +251,4 @@ impl Broker {
 fn shared<T>(part: T) -> impl Fn() -> Arc<T> {
     let part = Arc::new(part);
     move || Arc::clone(&part)
-}
-
-/// Checks the store of tiered topics, and uploads and deletes their objects.
-fn keep_tier(
-    tasks: &mut JoinSet<()>,
-    resources: &Resources,
-    tier: &Arc<Tier>,
-    directory: &watch::Receiver<Arc<Directory>>,
-) {
-    let (tier, raft_groups) = (|| Arc::clone(tier), || resources.raft_groups.clone());
-    let (config, background) = (&resources.config, &resources.threads.background);
-    let (storage, interval) = (resources.storage.clone(), config.retention_interval);
-    let uploading = tier::upload::run(tier(), directory.clone(), raft_groups(), storage, interval);
-    tasks.spawn_on(uploading, background);
-    let handing_over = tier::hand_over::run(tier(), directory.clone(), raft_groups());
-    tasks.spawn_on(handing_over, background);
-    let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
-        return;
-    };
-    let probing = tier::probe::run(tier(), Arc::clone(&resources.metrics));
-    tasks.spawn_on(probing, background);
-    let sweeping = tier::sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
-    tasks.spawn_on(sweeping, background);
-    tasks.spawn_on(tier::deleted::run(tier(), raft_groups(), delay), background);
-}
-
-/// Keeps the groups of this node as they are to be.
-fn keep_raft_groups(
-    tasks: &mut JoinSet<()>,
-    raft_groups: &Groups,
-    catalog: &CatalogGroup,
-    directory: &watch::Receiver<Arc<Directory>>,
-    threads: &Threads,
-    check_interval: Duration,
-) {
-    let Threads {
-        metadata,
-        background,
-    } = threads;
-    let (catalog, raft_groups) = (|| catalog.clone(), || raft_groups.clone());
-    let keeping = maintenance::members::keep_catalog(catalog(), raft_groups(), check_interval);
-    tasks.spawn_on(keeping, background);
-    let keeping =
-        maintenance::members::keep_partitions(directory.clone(), raft_groups(), check_interval);
-    tasks.spawn_on(keeping, background);
-    let noticing = maintenance::members::notice_removal(catalog(), raft_groups().node());
-    tasks.spawn_on(noticing, metadata);
 }

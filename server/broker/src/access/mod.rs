@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use kelda_admission::auth::{Authorizer, Mode};
 use kelda_consensus::{CatalogGroup, Groups};
-use kelda_machine::access::{Access, GRANTS_MAX, TOKENS_BYTES_MAX, TOKENS_MAX};
+use kelda_machine::access::Access;
 use kelda_types::access::{Invalid, Principal};
 
 use super::{Error, readiness::Readiness};
@@ -59,19 +59,4 @@ impl AccessAdmin {
 
 fn invalid(field: &str) -> impl Fn(Invalid) -> Error {
     move |rule| Error::invalid(field, format!("is not valid: {rule}"))
-}
-
-/// Names a limit of `machine::access`. The catalog's leader sends only its number.
-pub(super) fn limit_message(limit: usize) -> String {
-    let (revoke, merge) = (
-        "revoke some",
-        "replace some by grants for prefixes or groups",
-    );
-    let (unit, advice) = match limit {
-        TOKENS_MAX => ("valid tokens", revoke),
-        TOKENS_BYTES_MAX => ("bytes of text in valid tokens", revoke),
-        GRANTS_MAX => ("grants", merge),
-        _ => ("bytes of names in grants", merge),
-    };
-    format!("the limit of {limit} {unit} is reached: {advice}")
 }

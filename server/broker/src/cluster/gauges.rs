@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use kelda_telemetry::{Metrics, Series};
-use kelda_types::{NodeId, lock::Locked as _};
+use kelda_types::NodeId;
 
 use super::{placement::closed, status::NodeStatus};
 
@@ -249,7 +249,7 @@ fn show_holds(status: &NodeStatus, series: &Series<'_>) {
     let directory = status.lookup.directory();
     let mut longest = BTreeMap::<_, Duration>::new();
     for log in directory.partitions().filter_map(|it| it.log().ok()) {
-        let present = log.holding.locked().present();
+        let present = (status.placement.hold_of)(log);
         if let Some((hold, since)) = present.filter(|_| log.may_lead()) {
             let time = longest
                 .entry((hold.waiting, &log.topic, hold.group))

@@ -2,39 +2,10 @@
 
 use std::time::Duration;
 
-use kelda_consensus::Groups;
 use kelda_machine::catalog::Topic;
-use kelda_proto::{
-    internal::v1::{MeasureRequest, MeasureResponse},
-    v1,
-};
-use kelda_types::NodeId;
-use tokio::time::timeout;
+use kelda_proto::v1;
 
-use crate::{log::Log, peer::peer_client};
-
-/// How long another node may take to answer.
-pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same if it first tests its store, for which it waits up to 2 s.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The figures of another node, if it answers in time.
-pub(crate) async fn ask(
-    raft_groups: &Groups,
-    node: NodeId,
-    request: &MeasureRequest,
-) -> Option<MeasureResponse> {
-    if raft_groups.is_lost(node) {
-        return None;
-    }
-    let limit = match request.check_tier {
-        true => CHECK_TIMEOUT,
-        false => NODE_TIMEOUT,
-    };
-    let mut client = peer_client(raft_groups, node).ok()?;
-    let response = timeout(limit, client.measure(request.clone())).await;
-    Some(response.ok()?.ok()?.into_inner())
-}
+use crate::{log::Log, tier::upload::status::upload_lag};
 
 /// The two tiers as this replica has them, if the topic is or was tiered.
 pub(crate) fn tiers(topic: &Topic, log: &Log) -> Option<v1::PartitionTier> {
@@ -42,7 +13,7 @@ pub(crate) fn tiers(topic: &Topic, log: &Log) -> Option<v1::PartitionTier> {
         return None;
     }
     let view = log.raft_group.view();
-    let lag = topic.config.tiered().then(|| log.upload_lag());
+    let lag = topic.config.tiered().then(|| upload_lag(log));
     Some(v1::PartitionTier {
         local_start_offset: view.keep_from.offset.max(view.log_start).into(),
         uploaded_end_offset: view.upload_from().into(),

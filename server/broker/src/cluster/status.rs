@@ -19,7 +19,7 @@ use crate::{
     contract::{count, node_limits, timestamp},
     directory::{TopicHandle, lookup::TopicLookup},
     readiness::Readiness,
-    tier::{Tier, TierState, TierStatus},
+    tier::{Tier, TierState, TierStatus, cold::recent_damage, upload::status::upload_lag},
 };
 
 /// The start time and result of the last scan.
@@ -250,7 +250,7 @@ impl NodeStatus {
         let tiered = || directory.topics().filter(|it| it.topic.was_tiered());
         let damage = tiered()
             .flat_map(|it| it.slots())
-            .find_map(|slot| slot.as_ref().ok()?.log().ok()?.tier_damage());
+            .find_map(|slot| recent_damage(slot.as_ref().ok()?.log().ok()?));
         let state = match found.state {
             TierState::Off => {
                 tiered().next()?;
@@ -269,7 +269,7 @@ impl NodeStatus {
             .filter(|it| it.topic.config.tiered())
             .flat_map(|it| it.slots());
         for log in slots.filter_map(|slot| slot.as_ref().ok()?.log().ok()) {
-            let lag = log.upload_lag();
+            let lag = upload_lag(log);
             if log.may_lead() {
                 upload_lag_ms = milliseconds(lag.overdue).max(upload_lag_ms);
             }

@@ -17,7 +17,7 @@ use super::{
     pace::{CHECK_INTERVAL, Pace},
     turn::{Stop, Turn},
 };
-use crate::{Error, tables::hash::KeyHasher};
+use crate::{Error, log::keys::KeyHasher};
 
 /// Records of a carry before compression. It fits into a gentle commit, and into the smallest block of LZ4.
 const CARRY_BYTES: usize = 60 << 10;
@@ -94,7 +94,7 @@ impl Turn<'_> {
         let mut has_written = false;
         loop {
             pace.progress_percent = work.pass.progress_percent();
-            log.compaction.advance(pace.progress_percent.min(99));
+            log.compaction().advance(pace.progress_percent.min(99));
             work.step_bytes = pace.commit_bytes();
             let log_start = log.bounds().log_start;
             let next = work.pass.next_offset(log_start);

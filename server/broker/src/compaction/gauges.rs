@@ -37,7 +37,7 @@ pub(super) fn register(lookup: &Arc<TopicLookup>, instruments: &Instruments) {
         move |series| {
             let holds: Vec<_> = logs()
                 .iter()
-                .filter_map(|it| it.compaction.obstacle())
+                .filter_map(|it| it.compaction().obstacle())
                 .collect();
             for (hold, reason) in REASONS {
                 let count = holds.iter().filter(|it| **it == hold).count();

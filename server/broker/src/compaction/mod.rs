@@ -25,13 +25,12 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub(crate) use self::{status::Status, survey::bytes_before};
 use crate::{
     ConsumerGroups, Reader, Resources,
     blocking::Decompression,
     directory::{self, TopicHandle, lookup::TopicLookup},
     log::Log,
-    maintenance::{age::AgeClock, deleting},
+    retention::age::AgeClock,
 };
 
 /// Pause between two rounds while some Raft group of the node is awake.
@@ -105,7 +104,7 @@ impl Compactor {
 
     /// Asks for a pass over the present records of a log that this node leads.
     pub(crate) fn request(&self, log: &Arc<Log>) {
-        log.compaction.request();
+        log.compaction().request();
         self.requested.notify_one();
     }
 
@@ -115,7 +114,7 @@ impl Compactor {
         let mut shown = TablePartition::default();
         if let Some(topic) = self.topic_of(log) {
             let is_open = log.raft_group.compaction().pass.is_some();
-            shown = log.compaction.describe(is_open);
+            shown = log.compaction().describe(is_open);
             if topic.topic.is_held() {
                 shown.set_hold(CompactionHold::Restore);
             }
@@ -169,5 +168,5 @@ impl Compactor {
 fn compacted_logs(lookup: &TopicLookup) -> Vec<Arc<Log>> {
     let directory = lookup.directory();
     let topics = directory.topics().filter(|it| it.config.compact);
-    topics.flat_map(|it| deleting::logs(it)).cloned().collect()
+    topics.flat_map(|it| directory::logs(it)).cloned().collect()
 }

@@ -5,19 +5,18 @@ use std::{sync::Mutex, time::Duration};
 use kelda_consensus::PartitionView;
 use kelda_machine::topic_config::Effective;
 use kelda_proto::v1::{CompactionHold, TablePartition};
-use kelda_types::{Offset, lock::Locked as _};
+use kelda_types::lock::Locked as _;
 use tokio::time::Instant;
+
+use crate::log::Log;
 
 /// The pause after a blocked pass doubles between these.
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(120);
 
-/// See the module.
 #[derive(Default)]
-pub(crate) struct Status {
+pub(super) struct Status {
     state: Mutex<State>,
-    /// The offset and append time of the first record when retention last read the base. No present record is older.
-    pub(crate) oldest: Mutex<Option<(Offset, i64)>>,
 }
 
 #[derive(Default)]
@@ -57,6 +56,12 @@ pub(super) enum Outcome {
 enum Next {
     ChangeOr { time_ms: i64 },
     Retry { at: Instant, pause: Duration },
+}
+
+impl Log {
+    pub(super) fn compaction(&self) -> &Status {
+        self.state()
+    }
 }
 
 impl Status {

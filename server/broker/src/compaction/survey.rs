@@ -3,14 +3,10 @@
 use kelda_machine::compaction::{Backlog, Needs, Situation};
 use kelda_proto::v1::CompactionHold;
 use kelda_storage::Search;
-use kelda_types::{LogIndex, Offset, OffsetRow};
+use kelda_types::{Offset, OffsetRow};
 
 use super::status::Seen;
-use crate::{
-    Error,
-    log::Log,
-    read::{local::batch_headers, remote::offset},
-};
+use crate::{Error, contract::offset, log::Log, read::rows::bytes_before};
 
 pub(super) struct Survey {
     pub(super) situation: Situation,
@@ -99,24 +95,4 @@ async fn backlog(
 async fn find(log: &Log, search: Search) -> Result<Option<OffsetRow>, Error> {
     let found = log.raft_group.store().find(search).await;
     found.map_err(|error| log.storage_error(&error))
-}
-
-/// The bytes of all batches that begin before an offset, given the row that has it. The row before that one may be purged, so
-/// the size of the batch comes from its entry. If that cannot be read, the batch counts too.
-pub(crate) async fn bytes_before(log: &Log, row: &OffsetRow, at: Offset) -> u64 {
-    if row.base_offset < at {
-        return row.end_bytes;
-    }
-    let store = log.raft_group.store();
-    let heads = store
-        .read_heads(row.index, LogIndex(row.index.0 + 1), 1)
-        .await;
-    let length = heads.ok().and_then(|mut heads| {
-        let (head, part) = (heads.pop()?, row.part as usize);
-        match *head.part_lengths.get(part)? {
-            0 => Some(batch_headers(head.header)?.get(part)?.source?.bytes),
-            length => Some(length),
-        }
-    });
-    row.end_bytes.saturating_sub(length.map_or(0, u64::from))
 }

@@ -54,7 +54,7 @@ impl From<Error> for Stop {
 impl Compactor {
     /// Gives a log its turn if it needs one. Returns when it needs the next, unless it changes before.
     pub(super) async fn visit(&self, log: &Arc<Log>) -> i64 {
-        let (status, raft_group) = (&log.compaction, &log.raft_group);
+        let (status, raft_group) = (log.compaction(), &log.raft_group);
         // In this order, the view has all that was committed before the requests and the term.
         let (requests, term) = (status.requests(), raft_group.group().term());
         let (leads, view) = (log.may_lead(), raft_group.view());
@@ -122,7 +122,7 @@ impl Turn<'_> {
         }
         let start = situation.next_pass(is_requested);
         let start = start.ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
-        log.compaction.advance(0);
+        log.compaction().advance(0);
         self.commit(vec![(Command::StartPass(start), None)]).await?;
         self.copy(&situation).await?;
         // Other passes leave it to the next round, which spares a slow follower a snapshot.

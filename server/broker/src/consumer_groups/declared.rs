@@ -12,8 +12,8 @@ use kelda_proto::{
     v1::{ConsumerGroup, CreateGroupRequest, CreateGroupResponse, ErrorReason, SettingOverride},
 };
 
-use super::{ConsumerGroupCaller, coordinator::declared::prepare, random, redact::redact_group};
-use crate::{Error, may, proof::HIDDEN_NAME};
+use super::{ConsumerGroupCaller, coordinator::declared::prepare, redact::redact_group};
+use crate::{Error, may, proof::HIDDEN_NAME, random};
 
 /// The message of an error has room for two filters of this size.
 const SHOWN_BYTES_MAX: usize = 120;

@@ -53,7 +53,6 @@ use crate::{
     route::Router,
     to_the_end::ChangeRunner,
     topics::own::{PARTITIONS, TableTopic},
-    transactions::Homes,
 };
 
 pub(super) use coordinator::history::{GroupPast, coordinated_histories};
@@ -63,6 +62,7 @@ pub use member::{Outcome, Submitted};
 pub use redact::without_filter;
 pub use shares::split_resume_token;
 pub(super) use stalls::redact_stalls;
+pub(crate) use transactions::Transactor;
 
 /// The consumer groups of the cluster, as this node serves them.
 pub struct ConsumerGroups {
@@ -72,7 +72,7 @@ pub struct ConsumerGroups {
     router: Arc<Router>,
     reader: Reader,
     topics: Arc<TopicAdmin>,
-    homes: Arc<Homes>,
+    homes: Arc<dyn Transactor>,
     readiness: Arc<Readiness>,
     metrics: Arc<Metrics>,
     changes: ChangeRunner,
@@ -108,7 +108,7 @@ impl ConsumerGroups {
         reader: Reader,
         producer: Arc<Producer>,
         topics: Arc<TopicAdmin>,
-        homes: Arc<Homes>,
+        homes: Arc<dyn Transactor>,
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
         quotas: Arc<Quotas>,
@@ -314,12 +314,4 @@ fn is_unreached(error: &Error) -> bool {
 /// How a queue knows a key. It is stored.
 fn key_hash(key: &[u8]) -> u64 {
     checksum(CrcAlgorithm::Crc64Nvme, key)
-}
-
-/// A number that nobody else has, and that is not 0.
-pub fn random() -> Result<u64, Error> {
-    let number = getrandom::u64().map_err(|error| Error::Internal {
-        detail: format!("no random number: {error}"),
-    });
-    Ok(number?.max(1))
 }

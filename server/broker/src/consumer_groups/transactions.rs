@@ -2,17 +2,30 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use kelda_machine::{consumer_group::Refusal, protocol};
 use kelda_proto::{
     internal::v1::{
         GroupFindStaged, GroupResolve, GroupShare, GroupStage, InputRefusal, JobPlace,
-        TransactionId,
+        TransactionId, TransactionPlan,
     },
-    v1::ErrorReason,
+    v1::{ErrorReason, TransactResponse},
 };
 
 use super::{ConsumerGroupCaller, ConsumerGroups, coordinator::dispatch::Serve, wire::Header};
 use crate::{Error, may};
+
+/// The homes of transactions. They call the consumer groups as participants, so the calls back go through this trait.
+pub(crate) trait Transactor: Send + Sync {
+    /// Whether the homes exist; with `create` they do afterwards.
+    fn exists(&self, create: bool) -> BoxFuture<'_, Result<bool, Error>>;
+
+    /// Runs a transaction at most once.
+    fn run(&self, plan: TransactionPlan) -> BoxFuture<'_, Result<TransactResponse, Error>>;
+
+    /// Those of these transactions whose stages are to be dropped.
+    fn ask<'a>(&'a self, ids: &'a [TransactionId]) -> BoxFuture<'a, Vec<TransactionId>>;
+}
 
 impl ConsumerGroups {
     /// Pins the input of a share, and returns the number of its stage. After an error, a stage may exist.

@@ -23,8 +23,8 @@ use tokio::{
 
 use super::{Directory, Known};
 use crate::{
-    Error, TableError, catalog, directory::TopicHandle, schemas::SchemaCache,
-    timing::CATCH_UP_TIMEOUT,
+    Error, TableError, catalog, directory::TopicHandle, timing::CATCH_UP_TIMEOUT,
+    validation::cache::SchemaCache,
 };
 
 /// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.

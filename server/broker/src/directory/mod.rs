@@ -25,7 +25,11 @@ use rpds::HashTrieMapSync;
 use tokio::{sync::watch, time::sleep};
 use unkeyed::Unkeyed;
 
-use crate::{Error, partition::Partition};
+use crate::{
+    Error,
+    log::{Log, Stopped},
+    partition::Partition,
+};
 
 /// Pause between two scans of all partitions, per partition: about twenty times the cost of a scan.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(50);
@@ -259,4 +263,15 @@ pub(super) fn check_name(name: &str) -> Result<(), Error> {
     topic_config::validate_name(name).map_err(|_| Error::InvalidTopicName {
         topic: name.to_owned(),
     })
+}
+
+/// The logs of a topic that run on this node.
+pub(crate) fn logs(topic: &TopicHandle) -> Vec<&Arc<Log>> {
+    let logs = topic
+        .slots()
+        .iter()
+        .flatten()
+        .filter_map(|partition| partition.log().ok());
+    logs.filter(|log| *log.stopped().borrow() == Stopped::No)
+        .collect()
 }

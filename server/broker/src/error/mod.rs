@@ -1,14 +1,18 @@
 //! What can go wrong with a verb of the broker. One variant a fact; each maps to exactly one `ErrorReason`.
 
+mod advice;
 mod reason;
 mod reply;
 mod schedule;
+mod schema;
+mod sequence;
 mod table;
 mod transaction;
 mod violation;
 
 use std::ops::Range;
 
+use advice::{backlog_advice, limit_message, list_nodes, out_of_order};
 use kelda_admission::{Exceeded, auth::Denied, reply::Reply};
 use kelda_consensus::ChangeError;
 use kelda_machine::consumer_group::Refusal;
@@ -16,15 +20,11 @@ use kelda_proto::{rpc, v1::ErrorReason};
 use kelda_storage::Damage;
 use kelda_types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId};
 pub use schedule::ScheduleError;
+pub use schema::{InvalidRecords, SchemaError};
+pub use sequence::SequenceFault;
 pub use table::TableError;
 pub use transaction::TransactionError;
 pub use violation::Violation;
-
-use super::{
-    InvalidRecords, SchemaError, SequenceFault,
-    produce::{backlog::backlog_advice, outcome::out_of_order},
-    space::list_nodes,
-};
 
 /// Why a verb failed. The documentation of `kelda.v1.ErrorReason` says what a client should do about each.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -287,7 +287,7 @@ pub enum Error {
         "the objects of {limit} deleted topics still wait for their deletion: try again later; kelda doctor shows an operator whether the store fails"
     )]
     TooManyDeletedTopics { limit: usize },
-    #[error("{}", super::access::limit_message(*limit))]
+    #[error("{}", limit_message(*limit))]
     AccessLimitReached { limit: usize },
     #[error(
         "this node runs with --auth off, and manages no tokens or grants: start it with --secrets"

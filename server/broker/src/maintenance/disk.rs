@@ -6,8 +6,7 @@ use kelda_consensus::Groups;
 use kelda_storage::Storage;
 use tokio::{sync::watch::Receiver, time::sleep_until};
 
-use super::deleting;
-use crate::directory::Directory;
+use crate::directory::{self, Directory};
 
 /// The disk is checked even if no records come, because other programs may fill it or free space.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -29,7 +28,7 @@ pub(crate) async fn watch(
         rooms.note_full(raft_groups.node(), is_full);
         if short {
             let directory = Arc::clone(&directory.borrow());
-            for log in directory.topics().flat_map(|it| deleting::logs(it)) {
+            for log in directory.topics().flat_map(|it| directory::logs(it)) {
                 log.check_purged();
             }
         }

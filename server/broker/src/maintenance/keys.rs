@@ -10,12 +10,12 @@ use kelda_proto::{
 };
 use tokio::time::sleep;
 
-use super::key_expiry;
 use crate::{
     Error, TopicAdmin,
     directory::lookup::TopicLookup,
     log::Log,
     produce::{claims::CLAIMS_PARTITIONS, key_chores::KeyChores},
+    retention::key_expiry,
 };
 
 /// Pause after the topic of claims could not be created. The partitions take their claims themselves meanwhile.

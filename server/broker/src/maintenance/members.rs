@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use crate::{
+    Resources,
     directory::{self, Directory},
     maintenance::readiness::is_removed,
     tier::upload::local::prepare_move,
@@ -38,13 +39,25 @@ const GRACE: Duration = Duration::from_secs(60);
 /// How long a node that was removed still gets the catalog, so that it hears of that.
 const FAREWELL: Duration = Duration::from_secs(2);
 
+/// Keeps the groups of this node as they are to be.
+pub(crate) fn spawn_tasks(
+    tasks: &mut JoinSet<()>,
+    resources: &Resources,
+    directory: &watch::Receiver<Arc<Directory>>,
+) {
+    let (threads, interval) = (&resources.threads, resources.config.members_interval);
+    let (catalog, raft_groups) = (&resources.catalog, &resources.raft_groups);
+    let keeping = keep_catalog(catalog.clone(), raft_groups.clone(), interval);
+    tasks.spawn_on(keeping, &threads.background);
+    let keeping = keep_partitions(directory.clone(), raft_groups.clone(), interval);
+    tasks.spawn_on(keeping, &threads.background);
+    let noticing = notice_removal(catalog.clone(), raft_groups.node());
+    tasks.spawn_on(noticing, &threads.metadata);
+}
+
 /// Keeps the members of the catalog's group, and checks every `check_interval` although nothing changed: nodes may have gone
 /// silent.
-pub(crate) async fn keep_catalog(
-    catalog: CatalogGroup,
-    raft_groups: Groups,
-    check_interval: Duration,
-) {
+async fn keep_catalog(catalog: CatalogGroup, raft_groups: Groups, check_interval: Duration) {
     let mut view = catalog.watch();
     let raft_group = catalog.group();
     let mut leading_since = None;
@@ -102,7 +115,7 @@ async fn raise_protocol(catalog: &CatalogGroup, view: &CatalogView) -> bool {
 }
 
 /// Keeps the members of the partitions' groups, and checks every `check_interval` although nothing changed.
-pub(crate) async fn keep_partitions(
+async fn keep_partitions(
     directory: watch::Receiver<Arc<Directory>>,
     raft_groups: Groups,
     check_interval: Duration,
@@ -213,7 +226,7 @@ impl Keeper {
 }
 
 /// Says once that this node was removed from the cluster, if it ever hears of it.
-pub(crate) async fn notice_removal(catalog: CatalogGroup, me: NodeId) {
+async fn notice_removal(catalog: CatalogGroup, me: NodeId) {
     let mut view = catalog.watch();
     if view
         .wait_for(|catalog| is_removed(catalog, me))

@@ -14,7 +14,7 @@ use crate::{Error, log::Log};
 /// A refusal rests on a check that is no older, and a produce waits no longer for one.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Connects produces with the task in `maintenance/deleting.rs` that frees space for them.
+/// Connects produces with the task in `retention/deleting.rs` that frees space for them.
 #[derive(Default)]
 pub(crate) struct BacklogGate {
     /// A log is filling up.
@@ -98,17 +98,5 @@ impl BacklogGate {
                 });
             }
         }
-    }
-}
-
-/// The cause and the advice of [`Error::BacklogFull`].
-pub(crate) fn backlog_advice(group: Option<&str>, is_held: bool, is_staged: bool) -> String {
-    match group {
-        _ if is_staged => "with the records of open transactions: commit or abort them".to_owned(),
-        _ if is_held => "while a restore holds its retention: run kelda topic release".to_owned(),
-        Some(group) => {
-            format!("of unsettled records: let consumer group {group} catch up, delete it")
-        }
-        None => "of unsettled records: let a consumer group read them".to_owned(),
     }
 }

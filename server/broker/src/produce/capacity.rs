@@ -8,8 +8,11 @@ use kelda_storage::Storage;
 use kelda_telemetry::{Budget, Metrics};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::pending::Origin;
-use crate::{Error, log::Log, space};
+use crate::{
+    Error,
+    log::{Log, pending::Origin},
+    space,
+};
 
 /// Dead letters leave half of the floor free, or this much. Retention waits for them before it frees space.
 const DEAD_LETTER_FLOOR_MAX: u64 = 512 << 20;

@@ -15,11 +15,14 @@ use kelda_types::PartitionNumber;
 use super::{
     Producer,
     outcome::{Conditions, PendingBatch},
-    pending::{Checked, Failure, Origin},
     typed::probe,
     validate::PartitionBatch,
 };
-use crate::{Error, directory::TopicHandle};
+use crate::{
+    Error,
+    directory::TopicHandle,
+    log::pending::{Checked, Failure, Origin},
+};
 
 /// Partitions of the topic of claims. A key's hash chooses one, so this never changes.
 pub(crate) const CLAIMS_PARTITIONS: u32 = 16;

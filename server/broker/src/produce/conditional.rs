@@ -1,4 +1,4 @@
-//! Produces of one record with a condition on its key. The leader checks it in `accumulator/conditions.rs`.
+//! Produces of one record with a condition on its key. The leader checks it in `log/accumulator/conditions.rs`.
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
@@ -14,10 +14,9 @@ use kelda_types::{Offset, PartitionNumber};
 use super::{
     ProduceOptions, Producer,
     outcome::Conditions,
-    pending::Origin,
     validate::{PartitionBatch, pack},
 };
-use crate::{Error, Produce, Produced, Proof, directory::TopicHandle, may};
+use crate::{Error, Produce, Produced, Proof, directory::TopicHandle, log::pending::Origin, may};
 
 /// Marks the tombstone that ends a time to live.
 pub(crate) const EXPIRED_HEADER: &str = "kelda-expired";

@@ -18,14 +18,19 @@ use kelda_types::{PartitionNumber, TopicId};
 use super::{
     PendingProduce, Producer,
     outcome::Conditions,
-    pending::{Checked, Origin},
     sequences::RecordSession,
     table_rules::KeyRule,
     traced::{self, Contexts},
     typed::probe,
     validate::{self, INLINE_CHECK_BYTES_MAX, PartitionBatch},
 };
-use crate::{Acks, Error, Proof, directory::TopicHandle, may, schemas::checker::Checker};
+use crate::{
+    Acks, Error, Proof,
+    directory::TopicHandle,
+    log::pending::{Checked, Origin},
+    may,
+    validation::checker::Checker,
+};
 
 /// A batch with a quick codec is converted on its connection's thread, if it has at most these sizes. Otherwise the change of
 /// threads would cost about as much as the work.

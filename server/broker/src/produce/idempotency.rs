@@ -17,13 +17,13 @@ use super::{
     ProduceOptions, Producer, Target, check,
     fingerprint::{Fingerprints, stamp},
     outcome::{Conditions, PendingBatch},
-    pending::{Origin, placed},
     spare::Spare,
     validate::PartitionBatch,
 };
 use crate::{
     Error, Produce, Produced, Proof,
     directory::{TopicHandle, lookup::undemanded},
+    log::pending::{Origin, placed},
     may,
 };
 

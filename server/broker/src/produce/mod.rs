@@ -1,6 +1,5 @@
 //! Produce: check, choose partitions, queue in front of the groups, wait for the commit.
 
-pub(super) mod accumulator;
 pub(super) mod backlog;
 pub(super) mod capacity;
 pub(super) mod claims;
@@ -14,7 +13,6 @@ pub(super) mod key_chores;
 mod options;
 pub(super) mod outcome;
 mod owner;
-pub(super) mod pending;
 mod repeat;
 pub(super) mod restore;
 pub(super) mod sequences;
@@ -22,11 +20,10 @@ pub(super) mod shares;
 mod spare;
 mod staging;
 mod streams;
-mod table_rules;
+pub(super) mod table_rules;
 mod traced;
 mod typed;
 pub(super) mod validate;
-pub(super) mod wide;
 
 use std::{sync::Arc, time::Instant};
 
@@ -41,12 +38,10 @@ use kelda_telemetry::{Direction, Metrics, Span, Trace};
 use kelda_types::{Amount, PartitionNumber, TopicId};
 pub use options::ProduceOptions;
 use outcome::{Conditions, PendingBatch};
-use pending::{Origin, Pending};
 use tokio::{sync::OwnedSemaphorePermit, task::coop::consume_budget};
 use traced::Contexts;
 use typed::Judged;
 use validate::{PartitionBatch, Spread};
-use wide::Pacer;
 
 use crate::{
     Acks, Content, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
@@ -56,7 +51,11 @@ use crate::{
         lookup::{TopicLookup, undemanded},
         unkeyed::InFlight,
     },
-    log::Log,
+    log::{
+        Log,
+        pending::{Origin, Pending},
+        wide::Pacer,
+    },
     may,
     readiness::Readiness,
     route::not_led,
@@ -374,7 +373,7 @@ impl Producer {
         let mut here = targets.iter().filter_map(|(target, _)| target.here());
         self.capacity.check_free_space(here.clone(), bytes.into())?;
         if let Some(log) = here.next() {
-            log.tier.note_produce();
+            log.cold.note_produce();
         }
         Ok(permit)
     }

@@ -4,7 +4,7 @@ use kelda_proto::internal::v1::{
     ForwardRequest, IdempotencyStamp, KeyCondition, RecordSequence, TransactionId,
 };
 
-use super::pending::Origin;
+use crate::log::pending::Origin;
 
 /// How a [`Produce`](crate::Produce) is carried out. Other crates can make only the options of a forwarded one.
 #[derive(Clone, Copy, Debug)]

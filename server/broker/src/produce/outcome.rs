@@ -10,17 +10,22 @@ use kelda_machine::{
     },
 };
 use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp, TransactionId};
+use kelda_telemetry::Trace;
 use kelda_types::PartitionNumber;
-use tokio::sync::oneshot;
-
-use super::{
-    ProduceOptions,
-    pending::{Failure, Placed, ResponseReceiver},
-    sequences,
-    validate::PartitionBatch,
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::Instant,
 };
+
+use super::{ProduceOptions, sequences, validate::PartitionBatch};
 use crate::{
-    Acks, Error, Produce, SchemaError, TransactionError, directory::TopicHandle, log::unavailable,
+    Acks, Error, Produce, SchemaError, TransactionError,
+    directory::TopicHandle,
+    log::{
+        pending::{Checked, Failure, Origin, Pending, Placed, ResponseReceiver},
+        unavailable,
+    },
+    timing::ROUTE_TIMEOUT,
 };
 
 /// What a partition checks before it appends a batch of a produce.
@@ -193,19 +198,29 @@ pub(super) fn explain(
     }
 }
 
-/// The message of [`Error::SequenceOutOfOrder`].
-pub(crate) fn out_of_order(session: &str, sequence: i64, expected_sequence: i64) -> String {
-    if expected_sequence > sequence {
-        return format!(
-            "session {session} sent sequence {sequence} again, whose records are written already: continue with {expected_sequence}"
-        );
+impl Pending {
+    pub(super) fn new(
+        batch: Checked,
+        conditions: &Conditions,
+        response: oneshot::Sender<Result<Placed, Failure>>,
+        permit: &Arc<OwnedSemaphorePermit>,
+        trace: Trace,
+        origin: Origin,
+    ) -> Self {
+        Self {
+            batch,
+            session: conditions.session.clone(),
+            expected_offset: conditions.expected_offset,
+            idempotency: conditions.idempotency,
+            key_condition: conditions.key_condition,
+            transaction: conditions.transaction,
+            schema_revision: conditions.schema_revision,
+            response,
+            permit: Arc::clone(permit),
+            trace,
+            deadline: Instant::now() + ROUTE_TIMEOUT,
+            origin,
+            is_acked: false,
+        }
     }
-    if expected_sequence > 0 {
-        return format!(
-            "session {session} sent sequence {sequence} but {expected_sequence} is next: send {expected_sequence} first, or raise the epoch and start at 0"
-        );
-    }
-    format!(
-        "session {session} sent sequence {sequence} but the partition has no append of this epoch: the topic was created again or the session was forgotten, so start at 0"
-    )
 }

@@ -2,8 +2,8 @@
 
 use kelda_proto::internal::v1::SessionStamp;
 
-use super::{PendingBatch, Target, pending::Placed, validate::PartitionBatch};
-use crate::{directory::TopicHandle, read::remote::offset};
+use super::{PendingBatch, Target, validate::PartitionBatch};
+use crate::{contract::offset, directory::TopicHandle, log::pending::Placed};
 
 /// `None` unless the produce is such a repeat.
 pub(super) fn answer(

@@ -1,9 +1,9 @@
 //! Sessions whose sequences count records, as those of Kafka's producers do.
 
 use kelda_machine::partition::{Rejection, record_sequences::distance};
-use kelda_proto::{internal::v1::SessionStamp, v1::ErrorReason};
+use kelda_proto::internal::v1::SessionStamp;
 
-use crate::Error;
+use crate::{Error, SequenceFault};
 
 /// The place of a batch in such a session.
 #[derive(Clone, Copy, Debug)]
@@ -18,40 +18,10 @@ pub struct RecordSession {
     pub is_oldest: bool,
 }
 
-/// Why a partition refuses the sequence of such a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SequenceFault {
-    /// It is neither the next one nor a repeat.
-    OutOfOrder,
-    /// The batch is stored, but too old for its offset to be known.
-    Stored,
-    /// The session is unknown, and an earlier batch may still come.
-    UnknownSession,
-}
-
 impl RecordSession {
     /// Whether the batch begins after another sequence of its epoch.
     pub fn is_after(&self, sequence: u32) -> bool {
         distance(sequence.into(), self.sequence.into()) > 0
-    }
-}
-
-impl SequenceFault {
-    /// The fault that an error names, whether it arose on this node or on another.
-    pub fn of(error: &Error) -> Option<Self> {
-        let reply = (error.reason() == ErrorReason::SequenceOutOfOrder).then(|| error.reply())?;
-        let name: String = reply.get("fault")?;
-        let all = [Self::OutOfOrder, Self::Stored, Self::UnknownSession];
-        all.into_iter().find(|it| it.name() == name)
-    }
-
-    /// Its name between nodes.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::OutOfOrder => "out_of_order",
-            Self::Stored => "stored",
-            Self::UnknownSession => "unknown_session",
-        }
     }
 }
 

@@ -16,15 +16,11 @@ use kelda_types::{PartitionNumber, TopicId};
 
 use super::{
     ProduceOptions, Producer, check,
-    pending::Checked,
+    table_rules::{checked_key, partition_of},
     traced::Contexts,
     validate::{PartitionBatch, no_records},
 };
-use crate::{
-    Error, Produce, TransactionError,
-    directory::TopicHandle,
-    tables::{checked_key, partition_of},
-};
+use crate::{Error, Produce, TransactionError, directory::TopicHandle, log::pending::Checked};
 
 /// The shares of a transaction's partitions, as far as its items are checked.
 #[derive(Default)]

@@ -18,17 +18,16 @@ use kelda_proto::{
 use kelda_telemetry::Direction;
 use kelda_types::Amount;
 
-use super::{
-    Producer, Target,
-    accumulator::{Action, Stage, lock_hash},
-    outcome::explain,
-    pending::{Failure, Origin, Placed},
-    validate::PartitionBatch,
-};
+use super::{Producer, Target, outcome::explain, validate::PartitionBatch};
 use crate::{
     Error, TransactionError,
     directory::TopicHandle,
-    log::{Log, note_history},
+    log::{
+        Log,
+        accumulator::{Action, Stage, lock_hash},
+        note_history,
+        pending::{Failure, Origin, Placed},
+    },
 };
 
 impl Producer {

@@ -2,23 +2,28 @@
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use kelda_admission::Client;
 use kelda_machine::key_index::GROWTH_MAX;
 use kelda_proto::{
     batch::{Records, Rules, queue_fields, value_of},
+    limits::RECORD_BYTES_MAX,
     partitioner::partition_for_key,
-    v1::{Compression, ErrorReason},
+    v1::Compression,
 };
 use kelda_types::PartitionNumber;
 use tokio::task::coop::consume_budget;
 
 use super::{
     Producer, Target,
-    pending::Checked,
     validate::{INLINE_CHECK_BYTES_MAX, PartitionBatch, refused},
 };
-use crate::{Error, TableError, directory::TopicHandle, tables::index::Index};
+use crate::{
+    Error, TableError,
+    directory::TopicHandle,
+    log::{keys::Keys, pending::Checked},
+};
 
 /// Which keys one partition takes.
 #[derive(Clone, Copy)]
@@ -102,15 +107,10 @@ impl Producer {
             let bytes_max = records.map(u64::from).sum::<u64>() * GROWTH_MAX;
             let mut bytes = 0;
             for (target, batch) in targets {
-                let Some(index) = target.here().map(|log| log.index()) else {
+                let Some(index) = target.here().map(|log| log.accumulator.index()) else {
                     continue;
                 };
-                let is_near =
-                    match index.peek(|it| it.budget.bytes() + bytes_max > it.budget.limit_bytes) {
-                        Ok(is_near) => is_near,
-                        Err(error) => error.reason() == ErrorReason::KeyIndexFull,
-                    };
-                if is_near && !batch.is_claim() {
+                if index.may_overflow(bytes_max) && !batch.is_claim() {
                     bytes = self.add_new_keys(index, &batch.batch, bytes).await?;
                 }
             }
@@ -119,8 +119,13 @@ impl Producer {
     }
 
     /// Adds the memory of a batch's new keys and times to live to `bytes`, if the sum fits.
-    async fn add_new_keys(&self, index: &Index, batch: &Checked, bytes: u64) -> Result<u64, Error> {
-        let (hasher, client) = (index.hasher.clone(), Client::default());
+    async fn add_new_keys(
+        &self,
+        index: &dyn Keys,
+        batch: &Checked,
+        bytes: u64,
+    ) -> Result<u64, Error> {
+        let (hasher, client) = (index.hasher().clone(), Client::default());
         let hashes = self.pick(batch, &client, move |_, record| {
             value_of(record)?;
             let fields = queue_fields(record);
@@ -130,16 +135,7 @@ impl Producer {
         if hashes.is_empty() {
             return Ok(bytes);
         }
-        let adding = index.current(|loaded| {
-            let growth = |(hash, expires): (&u128, &bool)| loaded.keys.growth(*hash, *expires);
-            let added: u64 = hashes.iter().map(growth).sum();
-            let grows = added > 0 || loaded.keys.has_history();
-            if grows && loaded.budget.bytes() + bytes + added > loaded.budget.limit_bytes {
-                return Err(index.full(&loaded.budget));
-            }
-            Ok(bytes + added)
-        });
-        adding.await?
+        index.add_growth(hashes, bytes).await
     }
 
     /// What `pick` makes of the encoded records of a batch, each with its position.
@@ -168,4 +164,20 @@ impl Producer {
         };
         picked.map_err(|error| refused(&error))
     }
+}
+
+/// The key or prefix in this field of a request.
+pub(crate) fn checked_key(field: &'static str, key: Option<&Bytes>) -> Result<Bytes, Error> {
+    match key {
+        None => Err(Error::invalid(field, "must be given")),
+        Some(key) if key.len() > RECORD_BYTES_MAX => {
+            let rule = format!("must have at most {RECORD_BYTES_MAX} bytes");
+            Err(Error::invalid(field, rule))
+        }
+        Some(key) => Ok(key.clone()),
+    }
+}
+
+pub(crate) fn partition_of(topic: &TopicHandle, key: &[u8]) -> PartitionNumber {
+    PartitionNumber(partition_for_key(key, topic.partition_count()).cast_signed())
 }

@@ -3,10 +3,8 @@
 use kelda_machine::catalog::Topic;
 use kelda_types::Offset;
 
-use super::{
-    pending::{Failure, Placed},
-    *,
-};
+use super::*;
+use crate::log::pending::{Failure, Placed};
 use kelda_proto::{internal::v1::IdempotencyStamp, v1};
 use tokio::sync::oneshot;
 

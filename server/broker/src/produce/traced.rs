@@ -6,8 +6,7 @@ use kelda_telemetry::{
     LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT, trace_state::TRACESTATE,
 };
 
-use super::pending::Origin;
-use crate::Error;
+use crate::{Error, log::pending::Origin};
 
 /// The contexts of the first records of a produce. Validation collects them, so a batch is decompressed only once.
 #[derive(Default)]

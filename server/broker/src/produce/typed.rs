@@ -20,15 +20,15 @@ use kelda_types::{PartitionNumber, lock::Locked as _};
 use super::{
     Producer,
     outcome::{Conditions, PendingBatch},
-    pending::{Origin, Placed},
     traced::Contexts,
     validate::{self, PartitionBatch, Spread},
 };
 use crate::{
     Content, Error, InvalidRecords, Proof, SchemaError,
     directory::TopicHandle,
+    log::pending::{Origin, Placed},
     may,
-    schemas::checker::{Checker, Findings},
+    validation::checker::{Checker, Findings},
 };
 
 /// The batches of a produce, and why the topic refuses its records.

@@ -15,15 +15,13 @@ use kelda_proto::{
 use kelda_types::PartitionNumber;
 use prost::Message;
 
-use super::{
-    pending::{Checked, Origin},
-    traced::Contexts,
-};
+use super::traced::Contexts;
 use crate::{
     Content, Error,
     blocking::{Decompression, run_blocking},
     directory::TopicHandle,
-    schemas::checker::Checker,
+    log::pending::{Checked, Origin},
+    validation::checker::Checker,
 };
 
 /// Batches up to this size are copied out of the buffer they arrived in: a slice of it would keep all of it.

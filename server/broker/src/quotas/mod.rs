@@ -22,7 +22,7 @@ use kelda_types::{
 };
 
 use super::Error;
-use crate::{Config, Proof, catalog, may, readiness::Readiness};
+use crate::{Proof, catalog, may, readiness::Readiness};
 
 pub use throttle::{Cost, Throttle, Throttled};
 
@@ -42,21 +42,21 @@ pub struct Quotas {
 
 impl Quotas {
     pub(super) fn new(
-        config: &Config,
+        mut defaults: Vec<Quota>,
+        oidc_issuers: Vec<String>,
         catalog: CatalogGroup,
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let mut defaults = config.quotas.clone();
         for quota in &mut defaults {
-            quota.key = quota.key.with_issuers(&config.oidc_issuers);
+            quota.key = quota.key.with_issuers(&oidc_issuers);
         }
         let quotas = Self {
             catalog,
             readiness,
             metrics,
             defaults,
-            oidc_issuers: config.oidc_issuers.clone(),
+            oidc_issuers,
             limiter: Arc::default(),
             applied: Mutex::default(),
         };

@@ -10,9 +10,8 @@ use tokio::time::timeout;
 use super::{
     PartitionReader,
     local::{Attempt, LocalReader},
-    remote::offset,
 };
-use crate::{Error, ReadBatch, TableError, log::Log, timing::CATCH_UP_TIMEOUT};
+use crate::{Error, ReadBatch, TableError, contract::offset, log::Log, timing::CATCH_UP_TIMEOUT};
 
 /// Memory for the decoded hole and time of a record. Small records take less themselves.
 const PLACE_BYTES: u64 = (size_of::<u64>() + size_of::<i64>()) as u64;
@@ -164,13 +163,7 @@ impl LocalReader {
         bytes_max: usize,
     ) -> Result<Attempt, Error> {
         if self.view().is_cold(from) {
-            let read = self.log.read_cold(from, to, bytes_max).await;
-            if read.as_ref().is_err_and(Error::is_tier_outage) {
-                self.log.tier.note_failure();
-            }
-            if let Ok([.., last]) = read.as_deref() {
-                self.log.forget_tier_damage(from, last.end_offset());
-            }
+            let read = self.log.cold.read(&self.log, from..to, bytes_max).await;
             return read.map(Attempt::Read);
         }
         let rows = self.log.raft_group.with_carries(|rows| {

@@ -10,9 +10,8 @@ use tokio::time::Instant;
 use super::{
     PartitionReader,
     local::{Attempt, LocalReader},
-    remote::offset,
 };
-use crate::{Error, ReadBatch, Start};
+use crate::{Error, ReadBatch, Start, contract::offset};
 
 /// Reads after which a range ends, even if more damage follows. One covers a batch, or any number of lost offset rows.
 const PROBES_MAX: usize = 256;

@@ -16,9 +16,12 @@ use tokio::time::timeout;
 
 use super::{
     PartitionReader, Reader, Source, loading::THROTTLE_MAX, records::MESSAGE_OVERHEAD_MAX,
-    remote::offset, scan::sent_bytes,
+    scan::sent_bytes,
 };
-use crate::{Error, Fetch, Fetched, More, Proof, Throttle, directory::lookup::undemanded, may};
+use crate::{
+    Error, Fetch, Fetched, More, Proof, Throttle, contract::offset, directory::lookup::undemanded,
+    may,
+};
 
 /// A fetch scans at least so long for its first match, even if it is not to wait.
 const SEARCH_TIME_MIN: Duration = Duration::from_millis(250);

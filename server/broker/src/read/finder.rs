@@ -6,8 +6,8 @@ use futures::FutureExt as _;
 use kelda_proto::batch::timestamp_of;
 use kelda_types::PartitionNumber;
 
-use super::{PartitionReader, Reader, remote::offset};
-use crate::{Bounds, Error, Proof, Start, may};
+use super::{PartitionReader, Reader};
+use crate::{Bounds, Error, Proof, Start, contract::offset, may};
 
 /// The search for the highest timestamp multiplies its step by this until it overshoots.
 const STEP_GROWTH: i64 = 16;

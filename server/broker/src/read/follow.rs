@@ -7,8 +7,8 @@ use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
 use kelda_storage::Damage;
 use tokio::time::timeout;
 
-use super::{PartitionReader, Reader, remote::offset};
-use crate::{Error, More, Proof, Start, may};
+use super::{PartitionReader, Reader};
+use crate::{Error, More, Proof, Start, contract::offset, may};
 
 /// A client may have its offset from a follower, which can apply an entry a moment before its leader.
 const APPLY_GRACE: Duration = Duration::from_millis(200);

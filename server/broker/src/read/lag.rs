@@ -12,8 +12,8 @@ use kelda_storage::Search;
 use kelda_types::Offset;
 use tokio::time::sleep;
 
-use super::{Reader, local::LocalReader};
-use crate::{Error, compaction::bytes_before, partition::Partition, read::remote::LEADERS_AT_ONCE};
+use super::{Reader, local::LocalReader, rows::bytes_before};
+use crate::{Error, partition::Partition, read::remote::LEADERS_AT_ONCE};
 
 /// The answers of logs to [`Reader::ask_logs`].
 pub(crate) type Logs = BTreeMap<PartitionId, ReadResponse>;

@@ -12,7 +12,7 @@ use kelda_types::Offset;
 use tokio::time::{Instant, sleep};
 
 use super::{PartitionReader, Reader, local::LocalReader};
-use crate::{Error, ReadBatch, tier::cold::Purpose, timing::POLL_INTERVAL};
+use crate::{Error, ReadBatch, log::cold::Purpose, timing::POLL_INTERVAL};
 
 /// How long a unary read waits for the rate limit. Its turn behind a reader of many partitions may come after its deadline.
 pub(super) const THROTTLE_MAX: Duration = Duration::from_secs(2);
@@ -87,7 +87,7 @@ impl LocalReader {
                 done => return done,
             }
             // The next read tells the outcome.
-            let _ = self.log.load_cold(from, Purpose::Urgent).boxed().await;
+            let _ = self.log.cold.load(&self.log, from, Purpose::Urgent).await;
         }
     }
 }

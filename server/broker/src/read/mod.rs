@@ -16,8 +16,8 @@ pub(super) mod pages;
 mod pick;
 pub(super) mod records;
 pub(super) mod remote;
+pub(super) mod rows;
 mod scan;
-pub(super) mod sparse;
 mod tiered;
 mod times;
 
@@ -46,6 +46,7 @@ use tokio::{
 use crate::{
     Bounds, Error, Fetch, Fetched, More, Proof, ReadBatch, Start,
     blocking::Decompression,
+    contract,
     directory::{
         Directory,
         lookup::{TopicLookup, undemanded},
@@ -330,7 +331,7 @@ impl Reader {
             let left = deadline.saturating_duration_since(Instant::now());
             if waited || gap.is_some() || !is_all || bytes >= wanted || left.is_zero() {
                 return Ok(Fetched {
-                    from: gap.map_or(from, |gap| remote::offset(gap.to_offset)),
+                    from: gap.map_or(from, |gap| contract::offset(gap.to_offset)),
                     gap,
                     batches,
                     permit,

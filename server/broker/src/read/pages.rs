@@ -18,13 +18,9 @@ use kelda_storage::Damage;
 use kelda_types::{Offset, lock::Locked as _};
 
 use super::{
-    Reader,
-    base::BaseVersion,
-    local::LocalReader,
-    records::PageRecord,
-    remote::{offset, read_batches},
+    Reader, base::BaseVersion, local::LocalReader, records::PageRecord, remote::read_batches,
 };
-use crate::{Error, ReadBatch};
+use crate::{Error, ReadBatch, contract::offset};
 
 /// Memory of the cache: two of the largest batches.
 const CACHE_BYTES: usize = 36 << 20;

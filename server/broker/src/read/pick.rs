@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kelda_machine::consumer_group::PartitionId;
 
-use super::{Reader, records::PageRecord, remote::offset};
-use crate::{Error, TableError};
+use super::{Reader, records::PageRecord};
+use crate::{Error, TableError, contract::offset};
 
 impl Reader {
     /// What `take` makes of the records at these ascending offsets.

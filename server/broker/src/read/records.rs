@@ -10,8 +10,8 @@ use kelda_proto::{
 };
 use prost::encoding::encoded_len_varint;
 
-use super::{scan, sparse::Places};
-use crate::ReadBatch;
+use super::scan;
+use crate::{ReadBatch, calls::sparse::Places};
 
 /// Most bytes that a front end may add to the records of one message.
 pub const MESSAGE_OVERHEAD_MAX: usize = 128;

@@ -21,8 +21,12 @@ use tokio::time::timeout;
 
 use super::Reader;
 use crate::{
-    Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, log::Log, partition::Partition,
-    route::LeaderCall, tier::cold::Purpose,
+    Bounds, Error, More, ReadBatch, Start,
+    contract::offset,
+    directory::TopicHandle,
+    log::{Log, cold::Purpose},
+    partition::Partition,
+    route::LeaderCall,
 };
 
 /// How long one request waits for records; the next one follows.
@@ -273,10 +277,10 @@ impl Reader {
                 response.size_bytes = reader.bytes_from(offset(*from)).boxed().await?;
             }
             Some(Question::LoadOffset(at)) => {
-                log.load_cold(offset(*at), Purpose::Read).boxed().await?;
+                log.cold.load(log, offset(*at), Purpose::Read).await?;
             }
             Some(Question::UrgentLoadOffset(at)) => {
-                log.load_cold(offset(*at), Purpose::Urgent).boxed().await?;
+                log.cold.load(log, offset(*at), Purpose::Urgent).await?;
             }
             Some(Question::Scan(scan)) => {
                 let id = PartitionId::new(request.topic_id, request.partition);
@@ -354,11 +358,6 @@ pub(crate) fn read_error(status: &rpc::Status) -> Error {
         })
     };
     range().unwrap_or(error)
-}
-
-/// An offset of the contract; none of a node is negative.
-pub(crate) fn offset(offset: i64) -> Offset {
-    Offset(u64::try_from(offset).unwrap_or_default())
 }
 
 pub(crate) fn position(start: Start) -> v1::StartPosition {

@@ -25,9 +25,8 @@ use super::{
     local::LocalReader,
     pages::{PAGE_BYTES, Packed, Page},
     records::{PageRecord, RECORD_OVERHEAD_MAX},
-    remote::offset,
 };
-use crate::{Error, Start, timing::CATCH_UP_TIMEOUT};
+use crate::{Error, Start, contract::offset, timing::CATCH_UP_TIMEOUT};
 
 /// A slice ends with the record that takes it beyond this: about a millisecond.
 const SLICE_FUEL: u64 = 50_000;

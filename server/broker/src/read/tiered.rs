@@ -55,7 +55,7 @@ impl LocalReader {
         while let Some(object) =
             raft_group.with_state(|it| skip_early(it.tier_objects(), since, &mut rest))
         {
-            let segments = self.log.segments_of(&object).await?;
+            let segments = self.log.cold.segments_of(&self.log, &object).await?;
             let Some(segment) = skip_early(&segments, since, &mut rest) else {
                 rest.start = Offset(object.end_offset);
                 continue;

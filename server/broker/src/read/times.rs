@@ -8,9 +8,8 @@ use kelda_types::{LogIndex, Offset, OffsetRow};
 use super::{
     base::rows_from,
     local::{LocalReader, batch_headers},
-    remote::offset,
 };
-use crate::{Bounds, Error, ReadBatch};
+use crate::{Bounds, Error, ReadBatch, contract::offset};
 
 /// Headers of entries that a search by time reads in one go, and holds in memory.
 const SEARCH_HEADS: usize = 64;

@@ -21,18 +21,17 @@ use kelda_types::{
 };
 
 use super::{
-    SchemaError,
-    checker::cut,
     dependents::Search,
     versions::{self, Plan},
 };
 use crate::{
-    ConsumerGroups, Error, Proof, Stats, TopicAdmin,
+    ConsumerGroups, Error, Proof, SchemaError, Stats, TopicAdmin,
     blocking::{Abandoned, Decompression},
     contract::count,
     directory::lookup::TopicLookup,
     may,
     readiness::Readiness,
+    validation::checker::cut,
 };
 
 /// A list of decoded values is closed at this size.

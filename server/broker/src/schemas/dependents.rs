@@ -17,9 +17,8 @@ use kelda_types::lock::Locked as _;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
-use super::SchemaError;
 use crate::{
-    ConsumerGroups, Error, Visibility,
+    ConsumerGroups, Error, SchemaError, Visibility,
     blocking::{Abandoned, Decompression},
     consumer_groups::filters::GroupFilter,
 };

@@ -17,8 +17,7 @@ use kelda_telemetry::clock;
 use kelda_types::access::AUDIT_TOPIC;
 use sha2::{Digest as _, Sha256};
 
-use super::{SchemaError, cache::Compiled};
-use crate::{Error, blocking::Abandoned};
+use crate::{Error, SchemaError, blocking::Abandoned, validation::cache::Compiled};
 
 /// Highest number of a restored version, so that counting on from it cannot overflow.
 const RESTORED_VERSION_MAX: i32 = 1 << 30;

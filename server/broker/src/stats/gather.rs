@@ -12,7 +12,7 @@ use kelda_types::NodeId;
 use tokio::task::coop::consume_budget;
 
 use super::Stats;
-use crate::cluster::measure;
+use crate::{cluster::measure, peer};
 
 pub(super) type Logs = BTreeMap<PartitionId, MeasuredLog>;
 
@@ -76,7 +76,7 @@ impl Stats {
         if node == self.raft_groups.node() {
             return Some(self.measure_here(request).await);
         }
-        measure::ask(&self.raft_groups, node, request).await
+        peer::measure(&self.raft_groups, node, request).await
     }
 
     /// Answers for this node.

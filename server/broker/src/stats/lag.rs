@@ -29,7 +29,7 @@ use super::{
     sees_all,
     stalls::{self, Stalled},
 };
-use crate::{Visibility, cluster::measure::NODE_TIMEOUT, consumer_groups::coordinated_tables};
+use crate::{Visibility, consumer_groups::coordinated_tables, peer::NODE_TIMEOUT};
 
 /// A snapshot is valid for some hundred times the processor time that it took.
 const VALID_PER_GROUP: Duration = Duration::from_millis(10);

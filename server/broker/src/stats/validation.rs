@@ -5,7 +5,7 @@ use kelda_types::lock::Locked as _;
 use tokio::time::timeout;
 
 use super::{Stats, add};
-use crate::cluster::measure::NODE_TIMEOUT;
+use crate::peer::NODE_TIMEOUT;
 
 impl Stats {
     /// Waits a moment until all nodes have carried out the changes of the catalog that this one has.

@@ -20,12 +20,14 @@ use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    KeyReader, checked_key,
+    KeyReader,
     entry::memory,
-    partition_of,
     reads::{PAGE_BYTES, UNRESERVED_BYTES_MAX},
 };
-use crate::Error;
+use crate::{
+    Error,
+    produce::table_rules::{checked_key, partition_of},
+};
 
 /// Hides the round trips to leaders on other nodes.
 const KEYS_AT_ONCE: u64 = 16;

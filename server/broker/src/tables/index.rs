@@ -1,6 +1,9 @@
 //! The key index of a replica, as its users see it. `indexer.rs` keeps it current.
 
 use std::{
+    any::Any,
+    collections::HashMap,
+    future::ready,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,11 +13,18 @@ use std::{
 
 use kelda_consensus::{PartitionGroup, PartitionView};
 use kelda_machine::key_index::KeyIndex;
+use kelda_proto::v1::ErrorReason;
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::{sync::Notify, time::timeout};
 
-use super::hash::KeyHasher;
-use crate::{Error, TableError, produce::pending::Key};
+use crate::{
+    Error, TableError,
+    log::{
+        Answer, Log,
+        keys::{KeyHasher, Keys},
+        pending::Key,
+    },
+};
 
 /// How long a call waits for an index that is behind its log.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,14 +32,14 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 const FAR_BEHIND: u64 = 1 << 20;
 
 /// The memory of all key indexes of a node.
-pub(crate) struct Budget {
-    pub(crate) limit_bytes: u64,
+pub(super) struct Budget {
+    pub(super) limit_bytes: u64,
     keys: AtomicU64,
     bytes: AtomicU64,
 }
 
-pub(crate) struct Index {
-    pub(crate) hasher: KeyHasher,
+pub(super) struct Index {
+    pub(super) hasher: KeyHasher,
     partition: Key,
     raft_group: PartitionGroup,
     state: Mutex<State>,
@@ -44,10 +54,10 @@ pub(super) struct State {
 }
 
 /// The index of the records before `end`.
-pub(crate) struct Loaded {
-    pub(crate) keys: KeyIndex,
-    pub(crate) end: Offset,
-    pub(crate) budget: Arc<Budget>,
+pub(super) struct Loaded {
+    pub(super) keys: KeyIndex,
+    pub(super) end: Offset,
+    pub(super) budget: Arc<Budget>,
     pub(super) misplaced_records: u64,
     /// The offset after the last lost record.
     pub(super) lost_before: Offset,
@@ -68,7 +78,7 @@ impl Budget {
         self.keys.load(Relaxed)
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 }
@@ -105,19 +115,61 @@ impl Drop for Loaded {
     }
 }
 
-impl Index {
-    pub(crate) fn new(partition: Key, raft_group: PartitionGroup) -> Self {
-        Self {
-            hasher: KeyHasher::default(),
-            partition,
-            raft_group,
-            state: Mutex::default(),
-            changed: Notify::new(),
-        }
+pub(crate) fn new_index(partition: Key, raft_group: PartitionGroup) -> Box<dyn Keys> {
+    Box::new(Index {
+        hasher: KeyHasher::default(),
+        partition,
+        raft_group,
+        state: Mutex::default(),
+        changed: Notify::new(),
+    })
+}
+
+impl Log {
+    pub(super) fn index(&self) -> &Index {
+        let index = (self.accumulator.index() as &dyn Any).downcast_ref();
+        index.expect("each log is opened with new_index")
+    }
+}
+
+impl Keys for Index {
+    fn hasher(&self) -> &KeyHasher {
+        &self.hasher
     }
 
+    fn revisions<'a>(&'a self, hashes: &'a [u128]) -> Answer<'a, (Offset, Vec<Option<Offset>>)> {
+        let end = self.raft_group.view().end;
+        if let Ok(FAR_BEHIND..) = self.peek(|it| end.0.saturating_sub(it.end.0)) {
+            return Box::pin(ready(Err(self.loading())));
+        }
+        Box::pin(self.current(|loaded| {
+            let revisions = hashes.iter().map(|it| loaded.keys.revision(*it));
+            (loaded.end, revisions.collect())
+        }))
+    }
+
+    fn may_overflow(&self, bytes: u64) -> bool {
+        self.peek(|it| it.budget.bytes() + bytes > it.budget.limit_bytes)
+            .unwrap_or_else(|error| error.reason() == ErrorReason::KeyIndexFull)
+    }
+
+    fn add_growth(&self, hashes: HashMap<u128, bool>, bytes: u64) -> Answer<'_, u64> {
+        let adding = self.current(move |loaded| {
+            let growth = |(hash, expires): (&u128, &bool)| loaded.keys.growth(*hash, *expires);
+            let added: u64 = hashes.iter().map(growth).sum();
+            let grows = added > 0 || loaded.keys.has_history();
+            if grows && loaded.budget.bytes() + bytes + added > loaded.budget.limit_bytes {
+                return Err(self.full(&loaded.budget));
+            }
+            Ok(bytes + added)
+        });
+        Box::pin(async { adding.await? })
+    }
+}
+
+impl Index {
     /// Looks at the index once it has all records that this replica had applied at the call.
-    pub(crate) async fn current<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
+    pub(super) async fn current<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
         let end = self.raft_group.view().end;
         let waiting = async {
             loop {
@@ -134,18 +186,6 @@ impl Index {
         };
         let looked = timeout(LOAD_TIMEOUT, waiting).await;
         looked.unwrap_or_else(|_| Err(self.loading()))
-    }
-
-    /// As [`Index::current`], for a caller that holds up others: it fails at once while the index has far to go.
-    pub(crate) async fn current_soon<T>(
-        &self,
-        look: impl FnOnce(&Loaded) -> T,
-    ) -> Result<T, Error> {
-        let end = self.raft_group.view().end;
-        match self.peek(|it| end.0.saturating_sub(it.end.0)) {
-            Ok(FAR_BEHIND..) => Err(self.loading()),
-            _ => self.current(look).await,
-        }
     }
 
     /// Fails if this replica has lost the lead during a call and taken a snapshot, after which live keys look trimmed.
@@ -165,7 +205,7 @@ impl Index {
     }
 
     /// Looks at the index as far as it has come. Fails if there is none.
-    pub(crate) fn peek<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
+    pub(super) fn peek<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
         let state = self.state.locked();
         let failure = || state.failure.clone().unwrap_or_else(|| self.loading());
         state.loaded.as_ref().map(look).ok_or_else(failure)
@@ -194,7 +234,7 @@ impl Index {
         })
     }
 
-    pub(crate) fn full(&self, budget: &Budget) -> Error {
+    pub(super) fn full(&self, budget: &Budget) -> Error {
         Error::Table(TableError::IndexFull {
             topic: self.partition.topic.clone(),
             partition: self.partition.number,

@@ -14,10 +14,12 @@ use tokio::{task::yield_now, time::sleep};
 
 use super::{
     entry::expire_time_ms,
-    hash::KeyHasher,
     index::{Budget, Index, Loaded, State},
 };
-use crate::{Error, Reader, log::Log};
+use crate::{
+    Error, Reader,
+    log::{Log, keys::KeyHasher},
+};
 
 const READ_BYTES: usize = 512 << 10;
 /// A read yields about so many records at most, however well they are compressed.

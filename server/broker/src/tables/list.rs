@@ -14,8 +14,8 @@ use kelda_proto::{
 };
 use kelda_types::PartitionNumber;
 
-use super::{KeyReader, checked_key, entry::memory, token};
-use crate::{Error, directory::TopicHandle};
+use super::{KeyReader, entry::memory, token};
+use crate::{Error, directory::TopicHandle, produce::table_rules::checked_key};
 
 const PAGE_TIME: Duration = Duration::from_secs(1);
 /// A scan is far cheaper for each key than the walk, but each round may repeat the keys that have changed.

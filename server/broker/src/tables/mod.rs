@@ -1,12 +1,11 @@
 //! Tables: reads and writes by key, at the node that the client calls (ADR 0057).
 //!
 //! A read goes to `leader.rs` at the key's partition. A write is a produce, whose condition the leader checks in
-//! `produce/accumulator/conditions.rs`.
+//! `log/accumulator/conditions.rs`.
 
 mod batch_get;
 mod entry;
 mod get;
-pub(crate) mod hash;
 pub(crate) mod index;
 mod indexer;
 mod keep;
@@ -21,15 +20,12 @@ mod writes;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use get::Getter;
 use index::Budget;
 use kelda_machine::protocol::THIRD;
 use kelda_proto::{
     internal::v1::{TableRequest, TableResponse, table_request::Question},
-    limits::RECORD_BYTES_MAX,
-    partitioner::partition_for_key,
     v1::{self, ErrorReason},
 };
 use kelda_telemetry::Metrics;
@@ -183,20 +179,4 @@ impl Tables {
         };
         self.metrics.tables().key_call(operation, outcome);
     }
-}
-
-/// The key or prefix in this field of a request.
-pub(crate) fn checked_key(field: &'static str, key: Option<&Bytes>) -> Result<Bytes, Error> {
-    match key {
-        None => Err(Error::invalid(field, "must be given")),
-        Some(key) if key.len() > RECORD_BYTES_MAX => {
-            let rule = format!("must have at most {RECORD_BYTES_MAX} bytes");
-            Err(Error::invalid(field, rule))
-        }
-        Some(key) => Ok(key.clone()),
-    }
-}
-
-pub(crate) fn partition_of(topic: &TopicHandle, key: &[u8]) -> PartitionNumber {
-    PartitionNumber(partition_for_key(key, topic.partition_count()).cast_signed())
 }

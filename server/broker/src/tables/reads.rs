@@ -15,8 +15,13 @@ use kelda_proto::{
 use kelda_telemetry::Trace;
 use kelda_types::{Amount, PartitionNumber};
 
-use super::{Tables, checked_key, entry::amount, partition_of, token};
-use crate::{Cost, Error, Proof, Reader, TableError, Throttle, directory::TopicHandle, may};
+use super::{Tables, entry::amount, token};
+use crate::{
+    Cost, Error, Proof, Reader, TableError, Throttle,
+    directory::TopicHandle,
+    may,
+    produce::table_rules::{checked_key, partition_of},
+};
 
 const PAGE_SIZE_DEFAULT: u64 = 1000;
 const PAGE_SIZE_MAX: u64 = 10_000;

@@ -15,8 +15,11 @@ use kelda_proto::{
 use kelda_types::Offset;
 use tokio::time::{Instant, timeout_at};
 
-use super::{KeyReader, checked_key, entry::amount, partition_of, token};
-use crate::{Cost, Error, More, PartitionReader, TableError, Throttled};
+use super::{KeyReader, entry::amount, token};
+use crate::{
+    Cost, Error, More, PartitionReader, TableError, Throttled,
+    produce::table_rules::{checked_key, partition_of},
+};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 /// A stream keeps a buffer of the size of its largest message.

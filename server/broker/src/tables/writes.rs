@@ -3,8 +3,11 @@
 use kelda_admission::Client;
 use kelda_proto::{internal::v1::KeyCondition, limits::SESSION_ID_BYTES_MAX, v1};
 
-use super::{Tables, checked_key, partition_of};
-use crate::{Acks, Content, Cost, Error, Produce, Proof, Session, Throttle, may};
+use super::Tables;
+use crate::{
+    Acks, Content, Cost, Error, Produce, Proof, Session, Throttle, may,
+    produce::table_rules::{checked_key, partition_of},
+};
 
 /// A put, or a delete.
 #[derive(Debug)]

@@ -16,7 +16,11 @@ use kelda_types::NodeId;
 use tokio::{sync::watch, time::sleep};
 
 use super::{Tier, TierState};
-use crate::{cluster::measure, directory::Directory, log::Log, maintenance::deleting::logs};
+use crate::{
+    directory::{Directory, logs},
+    log::Log,
+    peer,
+};
 
 /// If the marker comes or goes for all nodes, they have this long to report it before anything moves.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -115,7 +119,7 @@ async fn works_only_on(other: NodeId, tier: &Tier, raft_groups: &Groups) -> bool
             check_tier,
             ..MeasureRequest::default()
         };
-        let response = measure::ask(raft_groups, other, &request).await;
+        let response = peer::measure(raft_groups, other, &request).await;
         let Some(status) = response.and_then(|it| it.node?.tier) else {
             return false;
         };

@@ -4,15 +4,16 @@
 //! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
 
 pub(crate) mod cold;
-pub(crate) mod deleted;
+mod deleted;
 pub(crate) mod hand_over;
 mod metered;
-pub(crate) mod probe;
+mod probe;
 mod rate;
-pub(crate) mod sweep;
+mod sweep;
 pub(crate) mod upload;
 
 use std::{
+    any::Any,
     fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -35,6 +36,7 @@ use tokio::{
 use crate::{
     Resources,
     catalog::{RESPONSE_TIMEOUT, commit, wait_for_version},
+    directory::Directory,
     log::Log,
 };
 
@@ -190,13 +192,6 @@ impl Tier {
 
     pub(crate) fn config(&self) -> Option<&TierConfig> {
         self.config.as_ref()
-    }
-
-    /// Makes uploads and cold reads leave room for a producer of any topic, and for its readers.
-    pub(crate) fn note_produce(&self) {
-        if self.config.is_some() {
-            self.traffic.note_produce(Instant::now());
-        }
     }
 
     /// Whether this node has seen the cluster's marker in its store. An outage does not change that.
@@ -370,6 +365,37 @@ impl Tier {
             wait_for_version(&self.catalog, changed.version).await.ok()
         });
         matches!(timeout(RESPONSE_TIMEOUT, applied).await, Ok(Some(())))
+    }
+}
+
+/// Checks the store of tiered topics, and uploads and deletes their objects.
+pub(crate) fn spawn_tasks(
+    tasks: &mut JoinSet<()>,
+    resources: &Resources,
+    tier: &Arc<Tier>,
+    directory: &watch::Receiver<Arc<Directory>>,
+) {
+    let (tier, raft_groups) = (|| Arc::clone(tier), || resources.raft_groups.clone());
+    let (config, background) = (&resources.config, &resources.threads.background);
+    let (storage, interval) = (resources.storage.clone(), config.retention_interval);
+    let uploading = upload::run(tier(), directory.clone(), raft_groups(), storage, interval);
+    tasks.spawn_on(uploading, background);
+    let handing_over = hand_over::run(tier(), directory.clone(), raft_groups());
+    tasks.spawn_on(handing_over, background);
+    let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
+        return;
+    };
+    let probing = probe::run(tier(), Arc::clone(&resources.metrics));
+    tasks.spawn_on(probing, background);
+    let sweeping = sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
+    tasks.spawn_on(sweeping, background);
+    tasks.spawn_on(deleted::run(tier(), raft_groups(), delay), background);
+}
+
+impl Log {
+    fn tier(&self) -> &Tier {
+        let tier = (&*self.cold as &dyn Any).downcast_ref();
+        tier.expect("each log is opened with the tier")
     }
 }
 

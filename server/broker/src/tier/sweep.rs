@@ -22,7 +22,11 @@ use tokio::{
 };
 
 use super::{NAMES_AT_ONCE, Tier};
-use crate::{directory::Directory, log::Log, maintenance::deleting::logs, timing::POLL_INTERVAL};
+use crate::{
+    directory::{Directory, logs},
+    log::Log,
+    timing::POLL_INTERVAL,
+};
 
 const SWEEPS_AT_ONCE: usize = 4;
 const RETRY: Duration = Duration::from_secs(5);

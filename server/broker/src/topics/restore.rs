@@ -24,10 +24,9 @@ use super::{
 };
 use crate::{
     Error, Proof, Violation,
-    contract::describe_topic,
+    contract::{describe_topic, offset},
     directory::{TopicHandle, check_name},
     may,
-    read::remote::offset,
 };
 
 /// The end of the year 9999, where timestamps end.

@@ -15,7 +15,7 @@ use kelda_proto::{
 use kelda_types::{NodeId, PartitionNumber, access::Principal};
 
 use super::{TopicAdmin, check_not_own};
-use crate::{Error, cluster::measure};
+use crate::{Error, peer};
 
 /// Whose share a deleted topic takes while its objects wait. Other topics have none, since older nodes lack the field.
 pub(super) fn deleter(topic: &Topic, caller: Option<&Principal>) -> u32 {
@@ -56,7 +56,7 @@ impl TopicAdmin {
             node: true,
             ..MeasureRequest::default()
         };
-        let response = measure::ask(&self.raft_groups, node, &request).await;
+        let response = peer::measure(&self.raft_groups, node, &request).await;
         let stats = response.and_then(|it| it.node);
         stats.is_some_and(|it| {
             it.tier
@@ -103,7 +103,7 @@ impl TopicAdmin {
         };
         let asking = leaders
             .into_iter()
-            .map(|it| measure::ask(&self.raft_groups, NodeId(it), &request));
+            .map(|it| peer::measure(&self.raft_groups, NodeId(it), &request));
         let responses = join_all(asking).await;
         for log in responses.into_iter().flatten().flat_map(|it| it.logs) {
             if log.topic_id == topic.id.0

@@ -14,12 +14,13 @@ use kelda_types::{Offset, PartitionNumber, TopicId};
 use super::TopicAdmin;
 use crate::{
     Bounds, Error, Proof,
+    contract::offset,
     log::Log,
     may,
     partition::Partition,
     read::{
         offsets::partition_offset,
-        remote::{LEADERS_AT_ONCE, offset, read_error},
+        remote::{LEADERS_AT_ONCE, read_error},
     },
     route::LeaderCall,
 };

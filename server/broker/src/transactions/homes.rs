@@ -30,6 +30,7 @@ use tokio::time::timeout;
 use super::home::{STAGE_TIMEOUT, Tenure, held_tenures};
 use crate::{
     Error, TopicAdmin, TransactionError,
+    consumer_groups::Transactor,
     directory::lookup::TopicLookup,
     partition::Partition,
     peer::is_passing,
@@ -197,6 +198,20 @@ impl Homes {
             },
             is_in_doubt: AtomicBool::new(false),
         }
+    }
+}
+
+impl Transactor for Homes {
+    fn exists(&self, create: bool) -> BoxFuture<'_, Result<bool, Error>> {
+        self.exists(create)
+    }
+
+    fn run(&self, plan: TransactionPlan) -> BoxFuture<'_, Result<TransactResponse, Error>> {
+        self.run(plan).boxed()
+    }
+
+    fn ask<'a>(&'a self, ids: &'a [TransactionId]) -> BoxFuture<'a, Vec<TransactionId>> {
+        self.ask(ids).boxed()
     }
 }
 

@@ -28,14 +28,17 @@ use kelda_machine::{
     catalog::{Node, TopicRange},
     placement::{self, Change, Move, Placer, Reason, Wanted},
 };
-use kelda_proto::{internal::v1::ReplicaSet, v1};
+use kelda_proto::{
+    internal::v1::ReplicaSet,
+    v1::{self, RetentionHold},
+};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _};
 use tokio::sync::Notify;
 use watch::LastSent;
 
 use crate::{
     Error, Proof, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
-    directory::lookup::TopicLookup, may, readiness::Readiness, route::Router,
+    directory::lookup::TopicLookup, log::Log, may, readiness::Readiness, route::Router,
     tier::hand_over::nodes_without_store, to_the_end::ChangeRunner,
 };
 
@@ -75,6 +78,9 @@ fn lacks_replica(catalog: &CatalogView, partition: &placement::Partition) -> boo
     replicas.filter_map(|id| catalog.node(*id)).count() < partition.replication_factor
 }
 
+/// Asks retention which consumer group holds a log, and since when.
+type HoldOf = fn(&Log) -> Option<(RetentionHold, tokio::time::Instant)>;
+
 /// Decides where replicas and leaders belong, and moves them there.
 pub struct Placement {
     catalog: CatalogGroup,
@@ -90,9 +96,11 @@ pub struct Placement {
     lagging_replicas: Mutex<BTreeSet<(RaftGroupId, NodeId)>>,
     /// Asks for a report, since a consumer group has begun or ceased to hold the retention of a partition.
     pub(crate) holds_changed: Arc<Notify>,
+    pub(super) hold_of: HoldOf,
 }
 
 impl Placement {
+    #[allow(clippy::too_many_arguments, reason = "one for each part")]
     pub(crate) fn new(
         catalog: CatalogGroup,
         raft_groups: Groups,
@@ -101,6 +109,7 @@ impl Placement {
         health: NodeHealth,
         readiness: Arc<Readiness>,
         changes: ChangeRunner,
+        hold_of: HoldOf,
     ) -> Self {
         Self {
             overviews: Overviews::new(catalog.clone(), raft_groups.clone(), Arc::clone(&lookup)),
@@ -108,6 +117,7 @@ impl Placement {
             last_sent: LastSent::default(),
             lagging_replicas: Mutex::default(),
             holds_changed: Arc::default(),
+            hold_of,
             catalog,
             raft_groups,
             lookup,

@@ -156,7 +156,7 @@ impl Reporting {
             .partitions()
             .filter_map(|it| Some((it, it.raft_group.led()?)));
         let partitions: Vec<_> = led
-            .map(|(it, led)| self.describe(it, &led, measure))
+            .map(|(it, led)| self.describe(placement, it, &led, measure))
             .collect();
         self.lacks_followers = self.lags.is_empty()
             && partitions
@@ -189,7 +189,13 @@ impl Reporting {
         taken
     }
 
-    fn describe(&mut self, partition: &Partition, led: &Led, measure: bool) -> PartitionReport {
+    fn describe(
+        &mut self,
+        placement: &Placement,
+        partition: &Partition,
+        led: &Led,
+        measure: bool,
+    ) -> PartitionReport {
         let raft_group = &partition.raft_group;
         let members = &led.members;
         let log = partition.log().ok();
@@ -220,7 +226,7 @@ impl Reporting {
             term: led.term,
             membership_index: led.membership_index.0,
             lagging: lagging.copied().map(Into::into).collect(),
-            retention_hold: log.and_then(|log| Some(log.holding.locked().present()?.0)),
+            retention_hold: log.and_then(|log| Some((placement.hold_of)(log)?.0)),
         }
     }
 }

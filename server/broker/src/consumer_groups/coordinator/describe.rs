@@ -18,10 +18,8 @@ use super::{
 };
 use crate::{
     Error,
-    read::{
-        lag::{Logs, Source},
-        remote::offset,
-    },
+    contract::offset,
+    read::lag::{Logs, Source},
 };
 
 /// How long the leaders of partitions may take to say where their logs end.

@@ -20,7 +20,7 @@ use super::{
     takers::Served,
     warnings::Warnings,
 };
-use crate::{Error, blocking::run_blocking, consumer_groups::random};
+use crate::{Error, blocking::run_blocking, random};
 
 /// Changes that nobody waits for are written after this. So a record that is found and then leased costs one commit, not two.
 const LAZY: Duration = Duration::from_millis(100);

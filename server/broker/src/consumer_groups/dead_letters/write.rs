@@ -22,10 +22,10 @@ use tokio::{
 use super::{PARTITION, format, read_letter, topic_name};
 use crate::{
     Acks, Content, Error, Produce, Producer, Proof, Reader, TopicAdmin,
+    consumer_groups::Transactor,
     directory::{TopicHandle, lookup::TopicLookup},
     may,
     produce::shares::Shares,
-    transactions::Homes,
 };
 
 /// Pause between two attempts to create the homes, each of which may take seconds to fail.
@@ -36,7 +36,7 @@ pub(crate) struct DeadLetterWriter {
     lookup: Arc<TopicLookup>,
     topics: Arc<TopicAdmin>,
     producer: Arc<Producer>,
-    homes: Arc<Homes>,
+    homes: Arc<dyn Transactor>,
     /// When the homes could last not be created. It is locked during an attempt.
     create_failed_at: Mutex<Option<Instant>>,
     /// Plain records are never decompressed, so they need no turn of a real client.
@@ -48,7 +48,7 @@ impl DeadLetterWriter {
         lookup: Arc<TopicLookup>,
         topics: Arc<TopicAdmin>,
         producer: Arc<Producer>,
-        homes: Arc<Homes>,
+        homes: Arc<dyn Transactor>,
     ) -> Self {
         Self {
             client: Arc::default(),

@@ -10,9 +10,9 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::{
     consumer_groups::coordinator::Coordinator,
-    log::Log,
+    log::{Log, pending::Key},
     partition::{AnyMachine, Partition},
-    produce::pending::Key,
+    tables::index::new_index,
     tier::Tier,
     transactions::home::Replica,
 };
@@ -31,7 +31,13 @@ pub(super) async fn open(
         Ok(MachineKind::Log | MachineKind::Unspecified) => {
             let opened = raft_groups.open_partition(id, founders).await?;
             let key = Key::new(topic, number);
-            let log = Log::new(key, opened, stopped.clone(), Arc::clone(tier));
+            let log = Log::new(
+                key,
+                opened,
+                stopped.clone(),
+                Arc::clone(tier) as _,
+                new_index,
+            );
             any((log.raft_group.group().clone(), log))
         }
         Ok(MachineKind::Table) => {

@@ -24,15 +24,15 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{
-    accumulator::Fallback,
-    pending::{Failure, Key, Pending, Placed},
-    wide::Pace,
-};
 use crate::{
     Error,
     directory::lookup::TopicLookup,
-    log::Log,
+    log::{
+        Log,
+        accumulator::Fallback,
+        pending::{Failure, Key, Pending, Placed},
+        wide::Pace,
+    },
     peer::{is_passing, not_leader, peer_client},
     route::{Place, Router},
     timing::{POLL_INTERVAL, ROUTE_TIMEOUT},

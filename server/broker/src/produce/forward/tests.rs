@@ -10,7 +10,7 @@ use kelda_proto::{
 use tokio::sync::{Semaphore, oneshot};
 
 use super::*;
-use crate::produce::pending::{Checked, Origin, ResponseReceiver};
+use crate::log::pending::{Checked, Origin, ResponseReceiver};
 
 fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
     let (sender, response) = oneshot::channel();

@@ -21,13 +21,13 @@ use kelda_telemetry::clock;
 use kelda_types::{Amount, PartitionNumber, TopicId};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
-use super::{PERMIT_BYTES_MIN, Producer, pending::Origin};
+use super::{PERMIT_BYTES_MIN, Producer};
 use crate::{
     Cost, Error, Proof, Throttle,
-    log::{Log, note_history, unavailable},
+    contract::offset,
+    log::{Log, note_history, pending::Origin, unavailable},
     may,
     partition::Partition,
-    read::remote::offset,
     route::{LeaderCall, Router},
     timing::ROUTE_TIMEOUT,
 };

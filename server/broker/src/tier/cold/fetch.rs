@@ -66,7 +66,7 @@ impl Run {
         Some(run)
     }
 
-    /// As [`Log::read_cold`]. The batches end before the next damage.
+    /// As `ColdStore::read`. The batches end before the next damage.
     pub(super) fn read(
         &self,
         from: Offset,
@@ -95,11 +95,12 @@ impl Run {
 impl Fetch {
     pub(super) fn new(log: &Log, object: &TierObject) -> Self {
         let name = log
-            .tier
+            .tier()
             .place(log)
             .map(|place| names::object(&place.folder(), object));
         Self {
-            tier: Arc::clone(&log.tier),
+            tier: Arc::downcast(Arc::clone(&log.cold) as _)
+                .expect("each log is opened with the tier"),
             object: *object,
             name,
         }

@@ -5,6 +5,7 @@ mod cache;
 mod fetch;
 
 use std::{
+    ops::Range,
     sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
@@ -14,18 +15,25 @@ use kelda_machine::{
     consumer_group::PartitionId,
     partition::tier::{is_page, object_from},
 };
-use kelda_proto::{internal::v1::TierObject, v1::ErrorReason};
+use kelda_proto::internal::v1::TierObject;
 use kelda_storage::Damage;
 use kelda_tier::object::{Block, Index};
-use kelda_types::Offset;
+use kelda_types::{Offset, lock::Locked as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::{
     cache::{Cache, Key, Miss, WAIT, Want},
     fetch::{Fetch, Run},
 };
-use super::rate::RateLimit;
-use crate::{Error, ReadBatch, log::Log, timing::POLL_INTERVAL};
+use super::{Tier, rate::RateLimit};
+use crate::{
+    Error, ReadBatch,
+    log::{
+        Answer, Log,
+        cold::{ColdStore, LOADING, Purpose},
+    },
+    timing::POLL_INTERVAL,
+};
 
 /// With its index, a segment of 16 MiB takes five requests.
 const RUN_BYTES: usize = 4 << 20;
@@ -34,8 +42,8 @@ const RUN_TURN: Duration = Duration::from_secs(8);
 /// Memory for pages, and as much for indexes.
 const LOOKUP_BYTES: usize = 8 << 20;
 const LOOKUP_TURN: Duration = Duration::from_millis(100);
-/// The limit that the error of a read names while its records are on their way. No client gets that error.
-const LOADING: &str = "loads from the tier";
+/// How long the node's status shows a damaged object after the last read of it. The alert lasts as long.
+const DAMAGE_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// The caches of a node, from its first cold read on.
 #[derive(Default)]
@@ -44,6 +52,10 @@ pub(super) struct Cold {
     /// When a failure of the store was logged last.
     warned: Mutex<Option<Instant>>,
 }
+
+/// The last damage that a read has met in an object of a log, and when.
+#[derive(Default)]
+struct LastDamage(Mutex<Option<(Range<i64>, Instant)>>);
 
 struct Caches {
     pages: Arc<Cache<Arc<[TierObject]>>>,
@@ -60,35 +72,57 @@ struct Lookup<'a> {
     purpose: Purpose,
 }
 
-/// Why a value is needed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    Read,
-    ReadAhead,
-    /// The caller has a deadline, and cannot wait for the rate limit.
-    Urgent,
+impl ColdStore for Tier {
+    fn read<'a>(
+        &'a self,
+        log: &'a Log,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+    ) -> Answer<'a, Vec<ReadBatch>> {
+        Box::pin(async move {
+            let read = log.read_cold(offsets.start, offsets.end, bytes_max).await;
+            if read.as_ref().is_err_and(Error::is_tier_outage) {
+                self.note_failure();
+            }
+            if let Ok([.., last]) = read.as_deref() {
+                // The store has served these offsets, so their object is back.
+                let (from, to) = (i64::from(offsets.start), i64::from(last.end_offset()));
+                let mut damage = log.state::<LastDamage>().0.locked();
+                damage.take_if(|it| it.0.start < to && from < it.0.end);
+            }
+            read
+        })
+    }
+
+    fn load<'a>(&self, log: &'a Log, at: Offset, purpose: Purpose) -> Answer<'a, ()> {
+        log.load_cold(at, purpose).boxed()
+    }
+
+    fn segments_of<'a>(
+        &self,
+        log: &'a Log,
+        object: &'a TierObject,
+    ) -> Answer<'a, Arc<[TierObject]>> {
+        log.segments_of(object).boxed()
+    }
+
+    fn note_produce(&self) {
+        if self.config.is_some() {
+            self.traffic.note_produce(Instant::now());
+        }
+    }
 }
 
-impl Error {
-    /// Whether a read has begun to load its records from the store. Repeat it after [`crate::PartitionReader::load`].
-    pub fn is_loading(&self) -> bool {
-        self.reason() == ErrorReason::Overloaded
-            && self.reply().get::<String>("limit").as_deref() == Some(LOADING)
-    }
-
-    /// Whether a read has failed because the store of tiered topics does.
-    pub fn is_tier_outage(&self) -> bool {
-        self.reason() == ErrorReason::TierUnavailable
-    }
+/// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
+/// Only a leader would notice a repair.
+pub(crate) fn recent_damage(log: &Log) -> Option<Range<i64>> {
+    let (offsets, met) = log.state::<LastDamage>().0.locked().clone()?;
+    let is_kept = i64::from(log.bounds().log_start) < offsets.end;
+    (is_kept && log.may_lead() && met.elapsed() < DAMAGE_AGE_MAX).then_some(offsets)
 }
 
 impl Log {
-    /// Batches from the one that holds the cold offset `from`, while they begin below `to`: about `bytes_max`, and at least one.
-    ///
-    /// # Errors
-    /// [`Error::is_loading`] unless they are at hand. Only the leader reads: it loads a run once for the readers of all nodes,
-    /// and a follower may have another store, or list objects that a trim has deleted.
-    pub(crate) async fn read_cold(
+    async fn read_cold(
         &self,
         from: Offset,
         to: Offset,
@@ -111,11 +145,7 @@ impl Log {
         }
     }
 
-    /// Waits until a read at this offset has an outcome. Safe to cancel.
-    ///
-    /// # Errors
-    /// [`Error::is_loading`] after a second, so that a call of another node stays short.
-    pub(crate) async fn load_cold(&self, at: Offset, purpose: Purpose) -> Result<(), Error> {
+    async fn load_cold(&self, at: Offset, purpose: Purpose) -> Result<(), Error> {
         if !self.raft_group.view().is_cold(at) {
             return Ok(());
         }
@@ -125,14 +155,7 @@ impl Log {
         }
     }
 
-    /// The descriptions of the segments in a page, with the trimmed ones. A segment gives itself, without a request.
-    ///
-    /// # Errors
-    /// As a read of its records, except that it waits for the store.
-    pub(crate) async fn segments_of(
-        &self,
-        object: &TierObject,
-    ) -> Result<Arc<[TierObject]>, Error> {
+    async fn segments_of(&self, object: &TierObject) -> Result<Arc<[TierObject]>, Error> {
         if !is_page(object) {
             return Ok(Arc::from([*object]));
         }
@@ -200,15 +223,19 @@ impl Log {
             end => end,
         };
         self.raft_group.group().metrics().tier().damaged();
-        self.damaged_in(start.into()..end.into(), damage, is_in_tier)
+        let offsets = i64::from(start)..end.into();
+        if is_in_tier {
+            *self.state::<LastDamage>().0.locked() = Some((offsets.clone(), Instant::now()));
+        }
+        self.damaged_in(offsets, damage, is_in_tier)
     }
 }
 
 impl<'a> Lookup<'a> {
     fn new(log: &'a Log, purpose: Purpose) -> Result<Self, Miss> {
-        let config = log.tier.config().ok_or(Miss::Outage)?;
-        let rate = || RateLimit::new(&log.tier.traffic, config.read_bytes_per_second);
-        let caches = log.tier.cold.caches.get_or_init(|| Caches {
+        let config = log.tier().config().ok_or(Miss::Outage)?;
+        let rate = || RateLimit::new(&log.tier().traffic, config.read_bytes_per_second);
+        let caches = log.tier().cold.caches.get_or_init(|| Caches {
             pages: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN, rate()),
             indexes: Cache::new(config.runtime.clone(), LOOKUP_BYTES, LOOKUP_TURN, rate()),
             runs: Cache::new(config.runtime.clone(), config.read_bytes, RUN_TURN, rate()),

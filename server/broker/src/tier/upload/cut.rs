@@ -9,7 +9,7 @@ use kelda_proto::{
 };
 use kelda_storage::{self as storage, BatchRead, Damage, Search};
 use kelda_tier::object;
-use kelda_types::{LogIndex, Offset, OffsetRow, lock::Locked as _};
+use kelda_types::{LogIndex, Offset, OffsetRow};
 
 use super::objects::Failure;
 use crate::{Error, log::Log, read::local::batch_headers};
@@ -81,7 +81,7 @@ impl Cut {
     /// Counts a batch of the only replica as lost, as a move does, if its own bytes fail their checksum. It waits until the disk
     /// needs the space. Other damage may pass, or leave records that a salvage can save.
     async fn give_up(log: &Log, at: Offset) -> Option<Self> {
-        let (raft_group, is_pressed) = (&log.raft_group, log.uploads.locked().is_pressed);
+        let (raft_group, is_pressed) = (&log.raft_group, log.uploads().is_pressed);
         if !is_pressed || !raft_group.group().members().learners.is_empty() {
             return None;
         }

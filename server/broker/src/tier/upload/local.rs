@@ -8,11 +8,11 @@ use kelda_consensus::PartitionView;
 use kelda_machine::topic_config::Effective;
 use kelda_proto::internal::v1::tier_command::{Action, Lost};
 use kelda_storage::{Search, Storage};
-use kelda_types::{NodeId, Offset, lock::Locked as _};
+use kelda_types::{NodeId, Offset};
 use tokio::time::{Instant, timeout};
 
 use super::objects::{Failure, Folder, commit};
-use crate::{log::Log, maintenance::retention::first_local_match};
+use crate::{log::Log, read::rows::first_local_match};
 
 /// A disk is tight while its room above the floor is less than the floor, this part of its data, or so many segments.
 const TIGHT_PART: u64 = 16;
@@ -98,7 +98,7 @@ impl Inputs {
         if !has_gap && local_start(view) >= self.uploaded_end {
             return Duration::MAX;
         }
-        let status = log.uploads.locked();
+        let status = log.uploads();
         let Some(last) = status.checked.as_ref().filter(|it| it.inputs == *self) else {
             return Duration::ZERO;
         };
@@ -159,7 +159,7 @@ pub(super) async fn apply_retention(log: &Log, inputs: Inputs) -> Result<(), Fai
         start = start.max(first_local_match(log, &view, search).await?.0);
     }
     raise(log, start).await?;
-    log.uploads.locked().checked = Some(Box::new(Checked {
+    log.uploads().checked = Some(Box::new(Checked {
         inputs,
         at: Instant::now(),
         end_bytes: view.end_bytes,
@@ -213,12 +213,12 @@ pub(super) async fn release(log: &Arc<Log>) -> Result<(), Failure> {
             .filter(|_| start <= state.tier().uploaded_end)
     });
     if let Some(object) = newest {
-        let is_seen = log.uploads.locked().seen.as_deref() == Some(&object);
+        let is_seen = log.uploads().seen.as_deref() == Some(&object);
         if !is_seen {
             folder.spawn(|it| it.check(object)).await??;
-            log.uploads.locked().seen = Some(Box::new(object));
+            log.uploads().seen = Some(Box::new(object));
         }
-    } else if !log.tier.confirm_store().await {
+    } else if !log.tier().confirm_store().await {
         // A full follower has only the marker to go by: the descriptions stand behind the records that it refuses.
         return Err(Failure::Unverified);
     }

@@ -17,7 +17,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use kelda_consensus::{Groups, PartitionView};
 use kelda_machine::topic_config::Effective;
 use kelda_storage::{Search, Storage};
-use kelda_types::{Offset, lock::Locked as _};
+use kelda_types::Offset;
 use tokio::{
     sync::{Semaphore, watch},
     task::{JoinSet, coop::consume_budget},
@@ -34,7 +34,6 @@ use super::{Tier, rate::RateLimit};
 use crate::{
     directory::{self, Directory},
     log::{Log, Stopped},
-    maintenance::deleting,
 };
 
 /// Pause between two checks while a Raft group is awake. It grows by as much again for every so many logs.
@@ -113,7 +112,7 @@ pub(crate) async fn run(
 fn tiered_logs(directory: &Directory) -> Vec<(Arc<Log>, Effective)> {
     let mut logs = Vec::new();
     for topic in directory.topics().filter(|it| it.topic.was_tiered()) {
-        let here = deleting::logs(topic).into_iter();
+        let here = directory::logs(topic).into_iter();
         logs.extend(here.map(|log| (Arc::clone(log), topic.config)));
     }
     logs
@@ -133,7 +132,7 @@ impl Uploader {
             wait = wait.min(self.check_local(log, config, pressure));
             match pressure.filter(|_| config.tiered) {
                 Some(pressure) => wait = wait.min(self.check_upload(log, config, pressure).await),
-                None => log.uploads.locked().note_nothing_due(),
+                None => log.uploads().note_nothing_due(),
             }
         }
         wait
@@ -148,7 +147,7 @@ impl Uploader {
         let (view, pending) = (log.raft_group.view(), log.pending_bytes());
         let is_whole = pending >= self.segment_bytes || pipeline::is_page_due(log);
         let is_pressed = pressure != Pressure::None;
-        log.uploads.locked().is_pressed = is_pressed;
+        log.uploads().is_pressed = is_pressed;
         let spacing = self.retention_interval.min(WAIT_MAX) * INTERVALS_PER_SHORT;
         let wait = if is_whole || is_pressed && pending > self.segment_bytes / URGENT_PART {
             Duration::ZERO
@@ -161,23 +160,19 @@ impl Uploader {
                 true => Duration::ZERO,
                 false => local::time_left(log, config, oldest_pending(log, &view).await),
             };
-            left.max(log.uploads.locked().shorts.wait(spacing, Instant::now()))
+            left.max(log.uploads().shorts.wait(spacing, Instant::now()))
         };
         if !wait.is_zero() {
-            log.uploads.locked().note_nothing_due();
+            log.uploads().note_nothing_due();
             return wait;
         }
-        log.uploads.locked().note_due(view.upload_from()..view.end);
+        log.uploads().note_due(view.upload_from()..view.end);
         let (uploaded, budget) = (Arc::clone(log), self.budget.clone());
         let uploading = async move {
             let until = if is_whole { Offset(0) } else { view.end };
             pipeline::upload(&uploaded, &budget, until).await?;
             if !is_whole {
-                uploaded
-                    .uploads
-                    .locked()
-                    .shorts
-                    .take(spacing, Instant::now());
+                uploaded.uploads().shorts.take(spacing, Instant::now());
             }
             Ok::<_, Failure>(())
         };
@@ -198,7 +193,7 @@ impl Uploader {
         });
         let inputs = inputs.filter(|_| wait.is_zero());
         if inputs.is_none() && log.raft_group.releasable() <= view.keep_from.offset {
-            log.uploads.locked().releasing.forget_failures();
+            log.uploads().releasing.forget_failures();
             return wait;
         }
         let (released, releases) = (Arc::clone(log), Arc::clone(&self.releases));
@@ -220,7 +215,7 @@ impl Uploader {
         job: fn(&mut Status) -> &mut Job,
         work: BoxFuture<'static, Result<(), Failure>>,
     ) -> Duration {
-        if let Err(wait) = job(&mut log.uploads.locked()).begin(Instant::now()) {
+        if let Err(wait) = job(&mut log.uploads()).begin(Instant::now()) {
             return wait;
         }
         let log = Arc::clone(log);
@@ -233,10 +228,10 @@ impl Uploader {
                 result = work => result.err(),
             };
             if matches!(failure, Some(Failure::Store(_))) {
-                log.tier.note_failure();
+                log.tier().note_failure();
             }
             let error = failure.map(|error| error.to_string());
-            let is_news = job(&mut log.uploads.locked()).end(error.clone(), Instant::now());
+            let is_news = job(&mut log.uploads()).end(error.clone(), Instant::now());
             if let Some(error) = error.filter(|_| is_news) {
                 tracing::warn!(topic = log.topic, partition = log.number.0, %error, "records of a tiered topic must stay on the disk for now: run kelda doctor");
             }
@@ -247,7 +242,7 @@ impl Uploader {
 
 /// The append time of the first record that is not uploaded.
 async fn oldest_pending(log: &Log, view: &PartitionView) -> i64 {
-    let (from, known) = (view.upload_from(), log.uploads.locked().oldest_pending);
+    let (from, known) = (view.upload_from(), log.uploads().oldest_pending);
     if let Some((_, appended_ms)) = known.filter(|(at, _)| *at == from) {
         return appended_ms;
     }
@@ -257,6 +252,6 @@ async fn oldest_pending(log: &Log, view: &PartitionView) -> i64 {
     let appended_ms = row.ok().flatten().map_or(0, |row| {
         raft_group.appended_at(&row, raft_group.group().now_ms())
     });
-    log.uploads.locked().oldest_pending = Some((from, appended_ms));
+    log.uploads().oldest_pending = Some((from, appended_ms));
     appended_ms
 }

@@ -58,8 +58,8 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn of(log: &Log) -> Result<Self, Failure> {
-        let config = log.tier.config().ok_or(Failure::NoStore)?;
-        let place = log.tier.place(log).filter(|_| log.tier.is_verified());
+        let config = log.tier().config().ok_or(Failure::NoStore)?;
+        let place = log.tier().place(log).filter(|_| log.tier().is_verified());
         let place = place.ok_or(Failure::Unverified)?;
         Ok(Self {
             store: Arc::clone(&config.store),
@@ -71,7 +71,7 @@ impl Folder {
 
     /// The same, for one put.
     pub(super) async fn for_put(log: &Log) -> Result<Self, Failure> {
-        match log.tier.begin_upload().await {
+        match log.tier().begin_upload().await {
             true => Self::of(log),
             false => Err(Failure::Unverified),
         }

@@ -13,7 +13,7 @@ use kelda_machine::partition::{
 };
 use kelda_proto::internal::v1::tier_command::{Action, Lost};
 use kelda_tier::page;
-use kelda_types::{Offset, lock::Locked as _};
+use kelda_types::Offset;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::sleep,
@@ -36,7 +36,7 @@ type Step = (Offset, BoxFuture<'static, Result<Action, Failure>>);
 
 /// Uploads all full segments, and all records before `until`.
 pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<(), Failure> {
-    let segment_bytes = log.tier.config().ok_or(Failure::NoStore)?.segment_bytes;
+    let segment_bytes = log.tier().config().ok_or(Failure::NoStore)?.segment_bytes;
     // A restore may have added compacted records after the topic became tiered.
     if let Some(base) = log.raft_group.compaction().base {
         return Err(Failure::Compacted(base.end_offset));
@@ -53,12 +53,12 @@ pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<
                 return Err(Failure::Overtaken);
             }
             add_pages(log, budget).await?;
-            log.uploads.locked().uploading.forget_failures();
+            log.uploads().uploading.forget_failures();
         }
         Ok(())
     };
     let ended = try_join(cutting.boxed(), committing.boxed()).await;
-    log.uploads.locked().has_abandoned_puts |= ended.is_err();
+    log.uploads().has_abandoned_puts |= ended.is_err();
     ended?.0
 }
 
@@ -87,7 +87,7 @@ async fn cut_all(
             return Err(Failure::TooManyObjects);
         }
         let bytes = bytes.min(segment_bytes as u64);
-        let is_due = || log.may_lead() && log.uploads.locked().is_due();
+        let is_due = || log.may_lead() && log.uploads().is_due();
         budget.rate.take(log.topic_id, bytes, is_due).await;
         let permit = budget.take(bytes).await;
         // The wait may have been long.
@@ -106,7 +106,7 @@ async fn cut_all(
             };
             ready(Ok(Action::SkipLost(lost))).boxed()
         } else {
-            let pause = log.uploads.locked().uploading.pause();
+            let pause = log.uploads().uploading.pause();
             let task = folder.spawn(|folder| put(folder, cut, permit, pause));
             async move { task.await? }.boxed()
         };
@@ -131,7 +131,9 @@ async fn put(
 }
 
 fn page_segments(log: &Log) -> usize {
-    log.tier.config().map_or(usize::MAX, |it| it.page_segments)
+    log.tier()
+        .config()
+        .map_or(usize::MAX, |it| it.page_segments)
 }
 
 pub(super) fn is_page_due(log: &Log) -> bool {

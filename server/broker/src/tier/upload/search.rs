@@ -9,7 +9,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_machine::partition::tier::{is_page, last_row};
 use kelda_proto::internal::v1::TierObject;
 use kelda_storage::Search;
-use kelda_types::{Offset, OffsetRow, lock::Locked as _};
+use kelda_types::{Offset, OffsetRow};
 
 use super::objects::{Failure, Folder};
 use crate::log::Log;
@@ -31,7 +31,7 @@ pub(crate) fn first_match(log: &Log, search: Search) -> Option<(Offset, OffsetRo
         find(objects, search).zip(objects.first().copied())
     })?;
     let whole = |it: TierObject| (Offset(it.start_offset), last_row(&it));
-    let mut status = log.uploads.locked();
+    let mut status = log.uploads();
     status.first_page.take_if(|it| it.page != first);
     if !is_page(&found) {
         return Some(whole(found));
@@ -64,7 +64,7 @@ fn find(objects: &[TierObject], search: Search) -> Option<TierObject> {
 
 /// The page that a search has lacked. The caller must pass it to [`load_pages`].
 pub(crate) fn take_wanted_page(log: &Arc<Log>) -> Option<(Arc<Log>, TierObject)> {
-    let mut status = log.uploads.locked();
+    let mut status = log.uploads();
     let wanted = status.first_page.as_mut().filter(|it| !it.is_requested)?;
     wanted.is_requested = true;
     Some((Arc::clone(log), wanted.page))
@@ -90,7 +90,7 @@ async fn load(log: Arc<Log>, page: TierObject) -> Result<(), Failure> {
         folder.spawn(|it| it.read_page(page)).await?
     };
     let read: Result<Vec<TierObject>, Failure> = reading.await;
-    let mut status = log.uploads.locked();
+    let mut status = log.uploads();
     // After a failure, the next search asks again.
     if let Some(mut wanted) = status.first_page.take_if(|it| it.page == page) {
         wanted.segments = read?;

@@ -1,6 +1,10 @@
 //! The state of a replica's uploads, and the sizes of its two tiers.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 use kelda_proto::internal::v1::TierObject;
 use kelda_telemetry::{Metrics, TierUsage};
@@ -17,7 +21,7 @@ use crate::{directory::Directory, log::Log};
 
 /// None of it is replicated or stored.
 #[derive(Default)]
-pub(crate) struct Status {
+pub(super) struct Status {
     pub(super) uploading: Job,
     pub(super) releasing: Job,
     pub(super) shorts: Shorts,
@@ -65,42 +69,37 @@ impl Status {
     }
 }
 
+pub(crate) fn upload_lag(log: &Log) -> UploadLag {
+    let (bytes, status) = (log.pending_bytes(), log.uploads());
+    let error = status.uploading.error().or(status.releasing.error());
+    UploadLag {
+        bytes,
+        overdue: status
+            .due
+            .map_or(Duration::ZERO, |(since, _)| since.elapsed()),
+        error: error.map(str::to_owned),
+    }
+}
+
 impl Log {
+    pub(super) fn uploads(&self) -> MutexGuard<'_, Status> {
+        self.state::<Mutex<Status>>().locked()
+    }
+
     /// Whether a put of this replica may be under way.
-    pub(crate) fn is_uploading(&self) -> bool {
-        self.uploads.locked().uploading.is_running()
+    pub(in crate::tier) fn is_uploading(&self) -> bool {
+        self.uploads().uploading.is_running()
     }
 
     /// Whether an upload has ended without the outcome of its puts, since the last call.
-    pub(crate) fn take_abandoned_puts(&self) -> bool {
-        std::mem::take(&mut self.uploads.locked().has_abandoned_puts)
-    }
-
-    pub(crate) fn upload_lag(&self) -> UploadLag {
-        let (bytes, status) = (self.pending_bytes(), self.uploads.locked());
-        let error = status.uploading.error().or(status.releasing.error());
-        UploadLag {
-            bytes,
-            overdue: status
-                .due
-                .map_or(Duration::ZERO, |(since, _)| since.elapsed()),
-            error: error.map(str::to_owned),
-        }
-    }
-
-    /// Bytes of its batches in both tiers. Each counts once.
-    pub(crate) fn retained_bytes(&self) -> u64 {
-        let view = self.raft_group.view();
-        match view.is_cold(view.log_start) {
-            true => view.tier.bytes + view.end_bytes.saturating_sub(view.tier.uploaded_end_bytes),
-            false => self.raft_group.stored_bytes(),
-        }
+    pub(in crate::tier) fn take_abandoned_puts(&self) -> bool {
+        std::mem::take(&mut self.uploads().has_abandoned_puts)
     }
 
     /// The bytes that this node has appended as the leader since the last call.
     pub(super) fn take_growth(&self) -> u64 {
         let end = self.may_lead().then(|| self.raft_group.view().end_bytes);
-        let before = std::mem::replace(&mut self.uploads.locked().end_bytes, end);
+        let before = std::mem::replace(&mut self.uploads().end_bytes, end);
         end.zip(before)
             .map_or(0, |(end, before)| end.saturating_sub(before))
     }
@@ -140,7 +139,7 @@ fn usage(directory: &Directory) -> Option<TierUsage> {
         sum.stored_bytes += log.raft_group.view().tier.bytes;
         sum.local_bytes += log.raft_group.stored_bytes();
         if config.tiered {
-            let lag = log.upload_lag();
+            let lag = upload_lag(&log);
             sum.pending_bytes += lag.bytes;
             sum.upload_lag = sum.upload_lag.max(lag.overdue);
         }

@@ -17,9 +17,9 @@ use kelda_telemetry::Span;
 use kelda_types::{Offset, TopicId};
 
 use super::queue::Taken;
-use crate::{
-    log::note_history,
-    produce::pending::{Failure, Pending, placed},
+use crate::log::{
+    note_history,
+    pending::{Failure, Pending, placed},
 };
 
 /// Uncompressed batches up to this size may be joined.

@@ -4,7 +4,8 @@ use kelda_consensus::PartitionView;
 use kelda_storage::{Error, Search};
 use kelda_types::{Offset, Since, lock::Locked as _};
 
-use crate::{compaction::bytes_before, log::Log};
+use super::State;
+use crate::{log::Log, read::rows::bytes_before};
 
 /// Whether a search that has found this offset among the offset rows must go on in the base.
 pub(super) fn decides(view: &PartitionView, found: Offset) -> bool {
@@ -22,7 +23,7 @@ pub(super) async fn first_since(
     since: Since,
 ) -> Result<Option<(Offset, i64)>, Error> {
     let start = view.log_start;
-    let oldest = *log.compaction.oldest.locked();
+    let oldest = *log.state::<State>().oldest.locked();
     if let Some((_, time_ms)) = oldest.filter(|(at, time_ms)| since.matches(*at, *time_ms)) {
         return Ok(Some((start, time_ms)));
     }
@@ -53,7 +54,7 @@ pub(super) async fn first_since(
         });
     }
     if end == start {
-        *log.compaction.oldest.locked() = found;
+        *log.state::<State>().oldest.locked() = found;
     }
     Ok(Some((end, found.map_or(row.append_time_ms, |it| it.1))))
 }

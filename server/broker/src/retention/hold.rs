@@ -26,7 +26,7 @@ const MARKS_MAX: usize = 256;
 
 /// What a log remembers of the holds on it.
 #[derive(Default)]
-pub(crate) struct Holding {
+pub(super) struct Holding {
     by_size: Marks,
     by_age: Marks,
     present: Option<Present>,
@@ -121,7 +121,7 @@ impl Holding {
     }
 
     /// The hold that the last round has found, and since when there has been one of its kind.
-    pub(crate) fn present(&self) -> Option<(RetentionHold, Instant)> {
+    pub(super) fn present(&self) -> Option<(RetentionHold, Instant)> {
         self.present.as_ref().map(|it| (it.hold.clone(), it.since))
     }
 }

@@ -68,11 +68,11 @@ impl SchemaError {
         (dependents.groups.len() + others, names.collect())
     }
 
-    pub(super) fn invalid(cause: impl Display) -> Self {
+    pub(crate) fn invalid(cause: impl Display) -> Self {
         Self::Invalid(cause.to_string())
     }
 
-    pub(super) fn not_found(topic: &str, version: i32) -> Self {
+    pub(crate) fn not_found(topic: &str, version: i32) -> Self {
         Self::NotFound {
             topic: topic.to_owned(),
             version,

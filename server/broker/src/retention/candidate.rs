@@ -11,9 +11,11 @@ use tokio::{
     time::Instant,
 };
 
-use super::hold::Holding;
+use super::{State, hold::Holding};
 use crate::{directory::TopicHandle, log::Log};
 
+/// Released log filters name it.
+const LOG_TARGET: &str = "kelda_broker::maintenance::candidate";
 /// How long a log waits for a coordinator before it deletes what it must. Elections and restarts take less.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(60);
 /// How long it waits for a damaged partition of `__groups`, which opens again if a read error passes.
@@ -27,7 +29,7 @@ pub(super) struct Candidate {
     pub(super) deletion: Deletion,
     /// When the consumer groups were asked last.
     asked: Instant,
-    /// See [`Log::deleting`].
+    /// See [`State::deleting`].
     unanswered: OwnedMutexGuard<Option<(u64, Instant)>>,
 }
 
@@ -39,12 +41,14 @@ impl Candidate {
         by_age: Offset,
         by_size: Offset,
     ) -> Option<Self> {
-        let mut unanswered = Arc::clone(&log.deleting).try_lock_owned().ok()?;
+        let mut unanswered = Arc::clone(&log.state::<State>().deleting)
+            .try_lock_owned()
+            .ok()?;
         let view = log.raft_group.view();
         let (start, end) = (view.log_start, by_age.max(by_size));
         if end <= start || topic.topic.is_held() || hides_objects(topic, &view) {
             *unanswered = None;
-            *log.holding.locked() = Holding::default();
+            *log.state::<State>().holding.locked() = Holding::default();
             return None;
         }
         Some(Self {
@@ -74,13 +78,13 @@ impl Candidate {
     /// The consumer groups are about to be asked.
     pub(super) fn begin_round(&mut self) {
         self.asked = Instant::now();
-        let holding = self.log.holding.locked();
+        let holding = self.log.state::<State>().holding.locked();
         self.deletion.overdue_end_offset = holding.overdue_end(&self.deletion, self.asked);
     }
 
     /// How far the log deletes, given the lowest hold. `changed` hears when a hold begins or ends.
     pub(super) fn end_offset(&self, hold: Option<&Hold>, changed: &Arc<Notify>) -> i64 {
-        let (deletion, mut holding) = (&self.deletion, self.log.holding.locked());
+        let (deletion, mut holding) = (&self.deletion, self.log.state::<State>().holding.locked());
         if let Some(hold) = hold.filter(|_| !deletion.keep_until_settled) {
             return holding.note(deletion, hold, self.asked, changed);
         }
@@ -129,11 +133,11 @@ impl Candidate {
         let trimmed = log.trim(end).await;
         match &trimmed {
             Err(error) => {
-                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed");
+                tracing::warn!(target: LOG_TARGET, topic = log.topic, partition = log.number.0, %error, "retention failed");
             }
             Ok(()) if self.deletion.keep_until_settled => {}
             Ok(()) => {
-                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %end, "deleted old records");
+                tracing::info!(target: LOG_TARGET, topic = log.topic, partition = log.number.0, log_start = %end, "deleted old records");
             }
         }
         trimmed.is_ok()

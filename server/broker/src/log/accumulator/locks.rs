@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     Error, TableError, TransactionError,
-    produce::pending::{Checked, Failure, Pending},
+    log::pending::{Checked, Failure, Pending},
     timing::ROUTE_TIMEOUT,
 };
 
@@ -264,16 +264,12 @@ impl Inner {
             }),
             Some(Demand::KeyCondition(demand)) => {
                 let (index, topic_id) = (self.index(), self.key.topic_id);
-                let hash = index.hasher.hash(&condition.key);
-                match index
-                    .current_soon(|it| (it.end, it.keys.revision(hash)))
-                    .await?
-                {
-                    (indexed, _) if indexed != end => Err(TransactionError::Conflict.into()),
-                    (_, revision) if holds(demand, revision) => Ok(()),
-                    (_, revision) => {
-                        Err(TableError::RevisionMismatch { revision, topic_id }.into())
-                    }
+                let hash = index.hasher().hash(&condition.key);
+                let (indexed, revisions) = index.revisions(&[hash]).await?;
+                match revisions[0] {
+                    _ if indexed != end => Err(TransactionError::Conflict.into()),
+                    revision if holds(demand, revision) => Ok(()),
+                    revision => Err(TableError::RevisionMismatch { revision, topic_id }.into()),
                 }
             }
             None => Err(Error::invalid("condition", "must be given")),

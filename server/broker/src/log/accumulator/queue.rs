@@ -9,7 +9,7 @@ use super::{
     locks::Needed,
     steps::{Step, Steps},
 };
-use crate::produce::pending::Pending;
+use crate::log::pending::Pending;
 
 /// An entry is closed when it has this many bytes; a larger batch is an entry of its own.
 pub(super) const ENTRY_BYTES: usize = 1 << 20;

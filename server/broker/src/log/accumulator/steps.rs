@@ -13,7 +13,10 @@ use super::{
     Accumulator, EAGER_BYTES, Fallback, Inner, Wake, entry,
     queue::{ENTRY_BATCHES_MAX, ENTRY_BYTES},
 };
-use crate::{Error, log::unavailable, produce::wide::Pace};
+use crate::{
+    Error,
+    log::{unavailable, wide::Pace},
+};
 
 /// Steps that may wait in one queue. Publishes and drops hold no permit that would bound them.
 const STEPS_MAX: usize = 2 * STAGES_MAX;

@@ -10,7 +10,7 @@ use kelda_proto::{
 use kelda_schema::{Schema, json};
 use kelda_validate::{Batch, Options, TEXT_BYTES_MAX};
 
-use super::{SchemaCache, cache::Compiled};
+use super::cache::{Compiled, SchemaCache};
 use crate::{Error, blocking::Abandoned};
 
 /// So many bytes with few, cheap rules are checked on a thread that serves connections.
@@ -168,7 +168,7 @@ impl Pass<'_> {
 }
 
 /// Shortens a text that may quote a record.
-pub(super) fn cut(text: &str) -> String {
+pub(crate) fn cut(text: &str) -> String {
     let mut ends = (0..=text.len().min(TEXT_BYTES_MAX)).rev();
     ends.find_map(|end| text.get(..end))
         .unwrap_or_default()

@@ -19,14 +19,15 @@ use refusals::Refusals;
 use tokio::{sync::Notify, time::timeout};
 
 use super::{
+    keys::{Keys, NewKeys},
     pending::{Key, Pending},
     wide::Pace,
 };
-use crate::{tables::index::Index, timing::POLL_INTERVAL};
+use crate::timing::POLL_INTERVAL;
 
-pub(super) use locks::lock_hash;
+pub(crate) use locks::lock_hash;
 pub(crate) use refusals::Fallback;
-pub(super) use steps::{Action, Stage};
+pub(crate) use steps::{Action, Stage};
 
 mod conditions;
 mod entry;
@@ -47,7 +48,8 @@ struct Inner {
     queue: Mutex<Queue>,
     more: Notify,
     /// Most partitions never need one.
-    index: OnceLock<Box<Index>>,
+    index: OnceLock<Box<dyn Keys>>,
+    new_keys: NewKeys,
 }
 
 /// What is owed for batches that were pushed.
@@ -65,7 +67,7 @@ pub(crate) struct Accumulator {
 
 impl Accumulator {
     /// In front of `raft_group`, which is that of the partition `key`.
-    pub(crate) fn new(raft_group: PartitionGroup, key: Key) -> Self {
+    pub(crate) fn new(raft_group: PartitionGroup, key: Key, new_keys: NewKeys) -> Self {
         Self {
             inner: Arc::new(Inner {
                 raft_group,
@@ -73,12 +75,13 @@ impl Accumulator {
                 queue: Mutex::default(),
                 more: Notify::new(),
                 index: OnceLock::new(),
+                new_keys,
             }),
         }
     }
 
     /// The key index against which it checks conditions.
-    pub(crate) fn index(&self) -> &Index {
+    pub(crate) fn index(&self) -> &dyn Keys {
         self.inner.index()
     }
 
@@ -128,9 +131,9 @@ impl Accumulator {
 }
 
 impl Inner {
-    fn index(&self) -> &Index {
-        let new = || Box::new(Index::new(self.key.clone(), self.raft_group.clone()));
-        self.index.get_or_init(new)
+    fn index(&self) -> &dyn Keys {
+        let new = || (self.new_keys)(self.key.clone(), self.raft_group.clone());
+        self.index.get_or_init(new).as_ref()
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

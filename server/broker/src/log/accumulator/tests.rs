@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::produce::pending::{Checked, Failure, Origin, Placed, ResponseReceiver};
+use crate::log::pending::{Checked, Failure, Origin, Placed, ResponseReceiver};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -95,7 +95,7 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
     let (_storage, raft_group) = partition().await;
     let now = raft_group.group().term();
     let earlier = now - 1;
-    let accumulator = Accumulator::new(raft_group, key());
+    let accumulator = Accumulator::new(raft_group, key(), |_, _| panic!("no condition"));
     // Between the two, another node may have led and taken later batches.
     let ((before, refused), (after, taken)) = (pending(), pending());
     accumulator.submit(before, earlier, &Arc::new(NoFallback));
@@ -121,6 +121,7 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
         queue: Mutex::default(),
         more: Notify::new(),
         index: OnceLock::new(),
+        new_keys: |_, _| panic!("no condition"),
     };
     let mut responses = Vec::new();
     for term in [3, 3, 4] {

@@ -12,8 +12,7 @@ use kelda_proto::{
 use kelda_types::Offset;
 use prost::Message as _;
 
-use super::remote::offset;
-use crate::ReadBatch;
+use crate::{ReadBatch, contract::offset};
 
 /// The fields that only a sparse [`StoredBatch`] has.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,7 +25,7 @@ pub struct Sparse {
 }
 
 /// The offset and the append time of each record of a batch. It does not end with the batch.
-pub(super) struct Places<'a> {
+pub(crate) struct Places<'a> {
     next_offset: i64,
     append_time_ms: i64,
     holes: &'a [u64],
@@ -35,7 +34,7 @@ pub(super) struct Places<'a> {
 
 impl Places<'_> {
     #[inline]
-    pub(super) fn advance(&mut self) -> (i64, i64) {
+    pub(crate) fn advance(&mut self) -> (i64, i64) {
         if let ([hole, holes @ ..], [delta_ms, deltas_ms @ ..]) = (self.holes, self.deltas_ms) {
             self.next_offset += hole.cast_signed();
             self.append_time_ms = self.append_time_ms.wrapping_add(*delta_ms);
@@ -46,7 +45,7 @@ impl Places<'_> {
     }
 
     /// Passes the records before an offset, and returns their number.
-    pub(super) fn skip_to(&mut self, offset: i64) -> u64 {
+    pub(crate) fn skip_to(&mut self, offset: i64) -> u64 {
         let mut passed = 0;
         while let [hole, ..] = self.holes {
             if self.next_offset + hole.cast_signed() >= offset {
@@ -68,7 +67,7 @@ impl ReadBatch {
     }
 
     /// `None` if the part is not a sparse batch with the offsets of the row.
-    pub(super) fn from_carry(row: CarryRow, part: Bytes) -> Option<Self> {
+    pub(crate) fn from_carry(row: CarryRow, part: Bytes) -> Option<Self> {
         let mut sparse = SparseBatch::decode(part.clone()).ok()?;
         let stored = StoredBatch {
             base_offset: row.start_offset.cast_signed(),
@@ -120,7 +119,7 @@ impl ReadBatch {
     }
 
     /// Only for a batch of this node's replica.
-    pub(super) fn source(&self) -> Source {
+    pub(crate) fn source(&self) -> Source {
         match self.sparse.as_ref().and_then(|it| it.carry.clone()) {
             Some((row, part)) => Source::Carry(row, part),
             None => Source::Batch {
@@ -131,7 +130,7 @@ impl ReadBatch {
         }
     }
 
-    pub(super) fn places(&self) -> Places<'_> {
+    pub(crate) fn places(&self) -> Places<'_> {
         let sparse = self.sparse.as_deref();
         Places {
             next_offset: self.base_offset.into(),

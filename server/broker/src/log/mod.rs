@@ -1,11 +1,22 @@
 //! The log of a partition: the state machine that takes records and serves them.
+//!
+//! It names no feature. A feature keeps its own state in [`Log::state`], and the log calls it through `cold.rs` or `keys.rs`.
+
+pub(super) mod accumulator;
+pub(super) mod cold;
+pub(super) mod keys;
+pub(super) mod pending;
+mod states;
+pub(super) mod wide;
 
 use std::{
+    any::Any,
     ops::Range,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use kelda_consensus::{Group, PartitionGroup, PartitionView, ProposeError};
 use kelda_proto::internal::v1::{PartitionCommand, partition_command};
 use kelda_storage::{self as storage, Damage};
@@ -15,18 +26,16 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{
-    Bounds, Error, compaction,
-    maintenance::hold::Holding,
-    produce::{accumulator::Accumulator, pending::Key},
-    tables::index::Index,
-    tier::{Tier, upload},
+use self::{
+    accumulator::Accumulator, cold::ColdStore, keys::NewKeys, pending::Key, states::States,
 };
+use super::{Bounds, Error};
 
 /// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the node's status shows a damaged object after the last read of it. The alert lasts as long.
-const TIER_DAMAGE_AGE_MAX: Duration = Duration::from_secs(3600);
+
+/// The result of a call through a trait that a feature implements.
+pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
 /// The records of a partition that runs on this node.
 pub(super) struct Log {
@@ -36,20 +45,14 @@ pub(super) struct Log {
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     pub(super) backlog: Mutex<Backlog>,
-    pub(super) compaction: compaction::Status,
-    pub(super) holding: Mutex<Holding>,
-    pub(super) tier: Arc<Tier>,
-    pub(super) uploads: Mutex<upload::status::Status>,
-    /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
-    pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
+    pub(super) cold: Arc<dyn ColdStore>,
+    states: States,
     /// The damaged records that were logged last. Consumer groups try them again and again.
     logged_damage: Mutex<Range<i64>>,
-    /// The last damage that a read has met in an object, and when.
-    tier_damage: Mutex<Option<(Range<i64>, Instant)>>,
     stopped: watch::Sender<Stopped>,
 }
 
-/// What retention found last in a log that keeps its records until they are settled.
+/// A produce checks this in a log that keeps its records until they are settled. Each deletion of settled records renews it.
 #[derive(Default)]
 pub(super) struct Backlog {
     pub(super) checked: Option<Instant>,
@@ -77,21 +80,18 @@ impl Log {
         key: Key,
         raft_group: PartitionGroup,
         stopped: watch::Sender<Stopped>,
-        tier: Arc<Tier>,
+        cold: Arc<dyn ColdStore>,
+        new_keys: NewKeys,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic: key.topic.clone(),
             topic_id: key.topic_id,
             number: key.number,
             backlog: Mutex::default(),
-            compaction: compaction::Status::default(),
-            holding: Mutex::default(),
-            tier,
-            uploads: Mutex::default(),
-            deleting: Arc::default(),
+            cold,
+            states: States::default(),
             logged_damage: Mutex::default(),
-            tier_damage: Mutex::default(),
-            accumulator: Accumulator::new(raft_group.clone(), key),
+            accumulator: Accumulator::new(raft_group.clone(), key, new_keys),
             raft_group,
             stopped,
         })
@@ -101,9 +101,18 @@ impl Log {
         bounds(&self.raft_group.view())
     }
 
-    /// Its key index, which stays empty unless the topic has one.
-    pub(super) fn index(&self) -> &Index {
-        self.accumulator.index()
+    /// A feature's state for this replica, of a type that the feature defines. The first call creates it.
+    pub(super) fn state<T: Any + Default + Send + Sync>(&self) -> &T {
+        self.states.get()
+    }
+
+    /// Bytes of its batches in both tiers. Each counts once.
+    pub(super) fn retained_bytes(&self) -> u64 {
+        let view = self.raft_group.view();
+        match view.is_cold(view.log_start) {
+            true => view.tier.bytes + view.end_bytes.saturating_sub(view.tier.uploaded_end_bytes),
+            false => self.raft_group.stored_bytes(),
+        }
     }
 
     /// Whether this node leads it, or did when it fell quiet.
@@ -157,9 +166,6 @@ impl Log {
         if std::mem::replace(&mut *self.logged_damage.locked(), offsets.clone()) != offsets {
             tracing::error!(topic = self.topic, partition = self.number.0, from_offset = offsets.start, to_offset = offsets.end, %damage, "stored records are damaged");
         }
-        if is_in_tier {
-            *self.tier_damage.locked() = Some((offsets.clone(), Instant::now()));
-        }
         Error::DamagedRecords {
             topic: self.topic.clone(),
             partition: self.number,
@@ -167,21 +173,6 @@ impl Log {
             damage,
             is_in_tier,
         }
-    }
-
-    /// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
-    /// Only a leader would notice a repair.
-    pub(super) fn tier_damage(&self) -> Option<Range<i64>> {
-        let (offsets, met) = self.tier_damage.locked().clone()?;
-        let is_kept = i64::from(self.bounds().log_start) < offsets.end;
-        (is_kept && self.may_lead() && met.elapsed() < TIER_DAMAGE_AGE_MAX).then_some(offsets)
-    }
-
-    /// The store has served these offsets, so their object is back.
-    pub(super) fn forget_tier_damage(&self, from: Offset, to: Offset) {
-        let (from, to) = (i64::from(from), i64::from(to));
-        let mut damage = self.tier_damage.locked();
-        damage.take_if(|it| it.0.start < to && from < it.0.end);
     }
 
     /// The error for records that no replica can give.

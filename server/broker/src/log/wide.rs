@@ -47,7 +47,7 @@ impl Pacer {
     }
 
     /// The pace of a produce with records for so many partitions.
-    pub(super) fn pace(&self, partitions: usize) -> Pace<'_> {
+    pub(crate) fn pace(&self, partitions: usize) -> Pace<'_> {
         if partitions > NARROW_MAX {
             Pace::Paced(self, HOLD_MAX)
         } else {
@@ -58,7 +58,7 @@ impl Pacer {
 
 impl Pace<'_> {
     /// The pace of a partition that is led here. `is_lone` says whether it has no other replica.
-    pub(super) fn here(self, is_lone: impl FnOnce() -> bool) -> Self {
+    pub(crate) fn here(self, is_lone: impl FnOnce() -> bool) -> Self {
         match self {
             Self::Paced(pacer, _) if is_lone() => Self::Paced(pacer, LONE_HOLD_MAX),
             pace => pace,
@@ -66,7 +66,7 @@ impl Pace<'_> {
     }
 
     /// Runs the task that `make` returns to its end. It takes its memory only when it starts.
-    pub(super) fn spawn<F>(self, runtime: &Handle, make: impl FnOnce() -> F + Send + 'static)
+    pub(crate) fn spawn<F>(self, runtime: &Handle, make: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {

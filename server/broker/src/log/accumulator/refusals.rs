@@ -9,7 +9,7 @@ use kelda_consensus::ProposeError;
 use kelda_types::lock::Locked as _;
 
 use super::{entry::End, queue::Queue};
-use crate::produce::pending::{Failure, Key, Pending};
+use crate::log::pending::{Failure, Key, Pending};
 
 /// Takes over the batches that a Raft group has refused. The accumulator knows no more of routing than this.
 pub(crate) trait Fallback: Send + Sync + 'static {

@@ -1,5 +1,7 @@
 //! The arguments and results of the verbs: the contract's messages, checked and with this module's own types.
 
+pub(super) mod sparse;
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,7 +9,7 @@ use kelda_admission::Room;
 use kelda_proto::v1;
 use kelda_types::{Offset, PartitionNumber, TopicId};
 
-use crate::read::sparse::Sparse;
+use self::sparse::Sparse;
 
 /// Records to append.
 #[derive(Clone, Debug)]

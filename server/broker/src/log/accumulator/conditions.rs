@@ -12,8 +12,10 @@ use kelda_types::Offset;
 use super::{Inner, queue::Taken};
 use crate::{
     Error, TableError,
-    produce::pending::{Failure, Pending, placed},
-    tables::hash::KeyHasher,
+    log::{
+        keys::KeyHasher,
+        pending::{Failure, Pending, placed},
+    },
 };
 
 /// What the one record of a write does to its key.
@@ -29,12 +31,9 @@ impl Inner {
         let batches = std::mem::take(&mut taken.batches).into_iter();
         let (writes, others): (Vec<_>, Vec<_>) = batches.partition(Pending::is_conditional);
         let index = self.index();
-        let changes: Vec<_> = writes.iter().map(|it| change(it, &index.hasher)).collect();
-        let looking = index.current_soon(|loaded| {
-            let revisions = changes.iter().map(|it| loaded.keys.revision(it.hash));
-            (loaded.end, revisions.collect::<Vec<_>>())
-        });
-        let (end, revisions) = match looking.await {
+        let changes: Vec<_> = writes.iter().map(|it| change(it, index.hasher())).collect();
+        let hashes: Vec<_> = changes.iter().map(|it| it.hash).collect();
+        let (end, revisions) = match index.revisions(&hashes).await {
             Ok(found) => found,
             Err(error) => {
                 let failure = Failure::Broker(Box::new(error));

@@ -22,7 +22,6 @@ use tokio::{
     time::Instant,
 };
 
-use super::outcome::Conditions;
 use crate::{Error, timing::ROUTE_TIMEOUT};
 
 /// A partition of one topic, and of no other that gets its name later.
@@ -54,7 +53,7 @@ pub(crate) struct Checked {
 
 impl Checked {
     /// The batch as a stage has it.
-    pub(super) fn staged(&self) -> (BatchHeader, Part) {
+    pub(crate) fn staged(&self) -> (BatchHeader, Part) {
         let header = BatchHeader {
             compression: self.compression.into(),
             record_count: self.summary.record_count,
@@ -119,33 +118,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    pub(super) fn new(
-        batch: Checked,
-        conditions: &Conditions,
-        response: oneshot::Sender<Result<Placed, Failure>>,
-        permit: &Arc<OwnedSemaphorePermit>,
-        trace: Trace,
-        origin: Origin,
-    ) -> Self {
-        Self {
-            batch,
-            session: conditions.session.clone(),
-            expected_offset: conditions.expected_offset,
-            idempotency: conditions.idempotency,
-            key_condition: conditions.key_condition,
-            transaction: conditions.transaction,
-            schema_revision: conditions.schema_revision,
-            response,
-            permit: Arc::clone(permit),
-            trace,
-            deadline: Instant::now() + ROUTE_TIMEOUT,
-            origin,
-            is_acked: false,
-        }
-    }
-
     /// Keeps a wait for a lock from using up the time of an acked batch. It has enough for one more wait, and a search after that.
-    pub(super) fn renew_if_acked(&mut self, now: Instant) {
+    pub(crate) fn renew_if_acked(&mut self, now: Instant) {
         if self.is_acked {
             self.deadline = now + 2 * ROUTE_TIMEOUT;
         }
@@ -161,27 +135,27 @@ impl Pending {
         let _ = self.response.send(result);
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.batch.records.len()
     }
 
-    pub(super) fn is_conditional(&self) -> bool {
+    pub(crate) fn is_conditional(&self) -> bool {
         self.key_condition.is_some()
     }
 
     /// Whether its partition would recognise it, if it were sent twice.
-    pub(super) fn may_repeat(&self) -> bool {
+    pub(crate) fn may_repeat(&self) -> bool {
         self.session.is_some() || self.idempotency.is_some()
     }
 
     /// Whether this node forwards it if the Raft group refuses it. Otherwise the node that sent it searches on.
-    pub(super) fn may_go_on(&self) -> bool {
+    pub(crate) fn may_go_on(&self) -> bool {
         self.origin == Origin::Client
     }
 }
 
 /// The answer to a batch whose part has this outcome, and so many records in front of it.
-pub(super) fn placed(outcome: Outcome, records_before: u64) -> Result<Placed, Failure> {
+pub(crate) fn placed(outcome: Outcome, records_before: u64) -> Result<Placed, Failure> {
     let (base_offset, append_time_ms) = match outcome {
         Outcome::Appended {
             base_offset,

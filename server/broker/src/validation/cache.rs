@@ -17,8 +17,7 @@ use kelda_validate::Validator;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::SchemaError;
-use crate::{Error, blocking::run_blocking};
+use crate::{Error, SchemaError, blocking::run_blocking};
 
 /// Memory of all compiled schemas, about.
 const CACHE_BYTES_MAX: usize = 128 << 20;
@@ -34,9 +33,9 @@ pub(crate) struct SchemaCache {
 }
 
 /// A schema with its rules.
-pub(super) struct Compiled {
-    pub(super) schema: Schema,
-    pub(super) validator: Validator,
+pub(crate) struct Compiled {
+    pub(crate) schema: Schema,
+    pub(crate) validator: Validator,
 }
 
 /// Hash of the descriptor set, and name of the message.
@@ -68,7 +67,7 @@ impl SchemaCache {
         Ok(self.compiled(topic).await?.map(|it| it.schema.clone()))
     }
 
-    pub(super) async fn compiled(&self, topic: &Topic) -> Result<Option<Arc<Compiled>>, Error> {
+    pub(crate) async fn compiled(&self, topic: &Topic) -> Result<Option<Arc<Compiled>>, Error> {
         let Some((current, newest)) = topic.current_schema().zip(topic.schema_versions().last())
         else {
             return Ok(None);
@@ -106,20 +105,20 @@ impl SchemaCache {
 }
 
 impl Compiled {
-    pub(super) fn new(descriptor_set: &[u8], message_name: &str) -> Result<Self, SchemaError> {
+    pub(crate) fn new(descriptor_set: &[u8], message_name: &str) -> Result<Self, SchemaError> {
         let schema = Schema::load(descriptor_set, message_name).map_err(SchemaError::invalid)?;
         let validator = Validator::new(&schema).map_err(SchemaError::invalid)?;
         Ok(Self { schema, validator })
     }
 
     /// Refuses it if it has a rule that the broker cannot check.
-    pub(super) fn require_enforced(&self) -> Result<(), SchemaError> {
+    pub(crate) fn require_enforced(&self) -> Result<(), SchemaError> {
         let refusal = self.validator.refusal();
         refusal.map_or(Ok(()), |it| Err(SchemaError::Invalid(it)))
     }
 
     /// The protocol from which on all nodes can compile it.
-    pub(super) fn protocol(&self) -> u32 {
+    pub(crate) fn protocol(&self) -> u32 {
         match self.validator.is_known_to_0_3() {
             true => SECOND,
             false => THIRD,

@@ -15,12 +15,14 @@ use super::candidate::Candidate;
 use crate::{
     ConsumerGroups,
     consumer_groups::deletions::Plan,
-    directory::{Directory, TopicHandle},
-    log::{Backlog, Log, Stopped},
+    contract::offset,
+    directory::{Directory, logs},
+    log::{Backlog, Log},
     produce::backlog::{BacklogGate, is_filling},
-    read::remote::offset,
 };
 
+/// Released log filters name it.
+const LOG_TARGET: &str = "kelda_broker::maintenance::deleting";
 /// A queue gives a long backlog up in rounds of some seconds. After so many, retention chooses the records anew.
 const ROUNDS_MAX: usize = 10;
 /// Trims that wait for their commit at a time.
@@ -41,17 +43,6 @@ pub(crate) struct Deleter {
 
 /// A trim that has overtaken a consumer group, and its candidate if that is unfinished.
 type Overtaken = (Deletion, Option<Candidate>);
-
-/// The logs of a topic that run on this node.
-pub(crate) fn logs(topic: &TopicHandle) -> Vec<&Arc<Log>> {
-    let logs = topic
-        .slots()
-        .iter()
-        .flatten()
-        .filter_map(|partition| partition.log().ok());
-    logs.filter(|log| *log.stopped().borrow() == Stopped::No)
-        .collect()
-}
 
 impl Deleter {
     /// Trims the logs, and starts their purges.
@@ -76,7 +67,7 @@ impl Deleter {
                 match self.consumer_groups.evict(&plan, &deletions).boxed().await {
                     Ok(plan) => self.trim_all(&plan, queued).await,
                     Err(error) => {
-                        tracing::warn!(%error, "retention waits, since a queue cannot give its records up");
+                        tracing::warn!(target: LOG_TARGET, %error, "retention waits, since a queue cannot give its records up");
                         Vec::new()
                     }
                 }
@@ -105,11 +96,11 @@ impl Deleter {
         candidates.retain(|it| !it.deletion.keep_until_settled);
         if candidates.len() < count {
             let partitions = count - candidates.len();
-            tracing::warn!(partitions, %error, "retention waits, since not all consumer groups can be asked");
+            tracing::warn!(target: LOG_TARGET, partitions, %error, "retention waits, since not all consumer groups can be asked");
         }
         if !candidates.is_empty() {
             let partitions = candidates.len();
-            tracing::warn!(partitions, %error, "retention goes on without the consumer groups that cannot be asked: their waiting records may be lost");
+            tracing::warn!(target: LOG_TARGET, partitions, %error, "retention goes on without the consumer groups that cannot be asked: their waiting records may be lost");
         }
     }
 
@@ -151,6 +142,7 @@ impl Deleter {
         }
         if hold.is_unfinished || hold.offset < deletion.oversize_end_offset {
             tracing::warn!(
+                target: LOG_TARGET,
                 topic = log.topic,
                 partition = log.number.0,
                 consumer_group = hold.group,

@@ -2,33 +2,58 @@
 //! groups first. The check reads only offset rows, descriptions of objects, and at most two carries of a base. Trims and purges
 //! run beside it, so that no log waits for another.
 
-use std::{sync::Arc, time::Duration};
+pub(super) mod age;
+mod base;
+mod candidate;
+pub(super) mod deleting;
+mod hold;
+pub(super) mod key_expiry;
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kelda_consensus::{CatalogGroup, Groups, PartitionView, Sleep};
+use kelda_proto::v1::RetentionHold;
 use kelda_storage::{self as storage, Search};
-use kelda_types::{Offset, OffsetRow};
+use kelda_types::{Offset, OffsetRow, lock::Locked as _};
 use tokio::{
     sync::watch,
     task::JoinSet,
-    time::{sleep, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 
-use super::{
+use self::{
     age::AgeClock,
-    base,
     candidate::{Candidate, hides_objects},
-    deleting::{self, Deleter},
-    key_expiry,
+    deleting::Deleter,
+    hold::Holding,
 };
 use crate::{
-    directory::{Directory, TopicHandle},
+    Resources,
+    directory::{self, Directory, TopicHandle},
     log::Log,
+    produce::backlog::BacklogGate,
+    read::rows::first_local_match,
     route::Leaders,
     tier::upload::search as cold,
 };
 
+/// Released log filters name it.
+const LOG_TARGET: &str = "kelda_broker::maintenance::retention";
 /// How often the clock is checked while nothing else changes.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The state of retention in one replica. None of it is stored.
+#[derive(Default)]
+struct State {
+    holding: Mutex<Holding>,
+    /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
+    deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
+    /// The offset and append time of the first record when retention last read the base. No present record is older.
+    oldest: Mutex<Option<(Offset, i64)>>,
+}
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug)]
@@ -67,9 +92,29 @@ struct Known {
     outlook: Outlook,
 }
 
+/// Deletes old records at intervals, and settled ones whenever producers wait at `gate`.
+pub(crate) fn spawn_tasks(
+    tasks: &mut JoinSet<()>,
+    resources: &Resources,
+    deleter: Deleter,
+    gate: Arc<BacklogGate>,
+    leaders: Arc<Leaders>,
+) {
+    let background = &resources.threads.background;
+    tasks.spawn_on(deleter.clone().free_backlogs(gate), background);
+    let raft_groups = (resources.raft_groups.clone(), resources.catalog.clone());
+    let interval = resources.config.retention_interval;
+    tasks.spawn_on(run(deleter, raft_groups, leaders, interval), background);
+}
+
+/// The hold of a consumer group on a log, and since when there has been one of its kind.
+pub(crate) fn hold_of(log: &Log) -> Option<(RetentionHold, Instant)> {
+    log.state::<State>().holding.locked().present()
+}
+
 /// Checks for old records, and for a catalog whose log has grown, every `interval`. While all groups of this node are asleep
 /// nothing changes but the time, and until that makes a batch too old nothing is checked twice.
-pub(crate) async fn run(
+async fn run(
     deleter: Deleter,
     (raft_groups, catalog): (Groups, CatalogGroup),
     leaders: Arc<Leaders>,
@@ -98,6 +143,7 @@ pub(crate) async fn run(
             if forgotten > before {
                 let sessions = forgotten - before;
                 tracing::info!(
+                    target: LOG_TARGET,
                     sessions,
                     "forgot producer sessions that were idle for long: duplicates from them are no longer detected"
                 );
@@ -143,7 +189,7 @@ async fn check_all(
     let (mut candidates, mut crowded, mut keyed) = (Vec::new(), Vec::new(), Vec::new());
     let mut pages = Vec::new();
     for topic in directory.topics() {
-        for log in deleting::logs(topic) {
+        for log in directory::logs(topic) {
             // What the leader deletes is deleted here too, once it is applied.
             outlook.settled &= log.check_purged();
             if log.may_lead() {
@@ -182,7 +228,7 @@ fn check_catalog(catalog: &CatalogGroup, purge: &mut JoinSet<()>) -> bool {
         let catalog = catalog.clone();
         purge.spawn(async move {
             if let Err(error) = catalog.purge().await {
-                tracing::warn!(%error, "cannot delete the old log of the catalog yet");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot delete the old log of the catalog yet");
             }
         });
     }
@@ -195,7 +241,7 @@ async fn forget_sessions(logs: Vec<Arc<Log>>) {
         if let Some(bytes_max) = log.raft_group.session_bytes_max()
             && let Err(error) = log.forget_sessions(bytes_max).await
         {
-            return tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
+            return tracing::warn!(target: LOG_TARGET, topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
         }
     }
 }
@@ -219,7 +265,7 @@ async fn check(
         }
         Err(error) => {
             outlook.settled = false;
-            tracing::error!(topic = log.topic, partition = log.number.0, %error, "retention failed");
+            tracing::error!(target: LOG_TARGET, topic = log.topic, partition = log.number.0, %error, "retention failed");
         }
     }
     outlook
@@ -343,26 +389,4 @@ async fn first_match(
             row,
         ),
     })
-}
-
-/// The offset of the first batch in the log that may match, and the first readable row that does.
-pub(crate) async fn first_local_match(
-    log: &Log,
-    view: &PartitionView,
-    search: Search,
-) -> Result<(Offset, Option<OffsetRow>), storage::Error> {
-    let store = log.raft_group.store();
-    let (offset, row) = match store.find(search).await {
-        Ok(Some(row)) => (row.base_offset, Some(row)),
-        Err(error) if !error.is_corrupt() => return Err(error),
-        // The last rows may be lost without a trace.
-        _ => {
-            let rows = store.bracket(search).await?;
-            (
-                rows.before.map_or(view.log_start, |row| row.end_offset()),
-                rows.after,
-            )
-        }
-    };
-    Ok((offset.min(view.end), row))
 }

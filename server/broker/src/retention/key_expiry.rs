@@ -7,11 +7,13 @@ use kelda_proto::internal::v1::partition_command::{Append, Command};
 
 use crate::log::Log;
 
+/// Released log filters name it.
+const LOG_TARGET: &str = "kelda_broker::maintenance::key_expiry";
 /// Partitions whose entries share a commit.
 const LOGS_AT_ONCE: usize = 64;
 
 /// Proposes appends without batches to these logs, while their keys need any.
-pub(super) async fn run(logs: Vec<Arc<Log>>) {
+pub(crate) async fn run(logs: Vec<Arc<Log>>) {
     stream::iter(logs)
         .for_each_concurrent(LOGS_AT_ONCE, expire)
         .await;
@@ -24,7 +26,7 @@ async fn expire(log: Arc<Log>) {
             ..Append::default()
         };
         if let Err(error) = log.carry_out(Command::Append(append)).await {
-            return tracing::debug!(topic = log.topic, partition = log.number.0, %error, "idempotency keys stay until the next check");
+            return tracing::debug!(target: LOG_TARGET, topic = log.topic, partition = log.number.0, %error, "idempotency keys stay until the next check");
         }
     }
 }
