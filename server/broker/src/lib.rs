@@ -1,49 +1,91 @@
 //! The verbs: produce, fetch, topics, consumer groups, status. Knows what a call means; knows nothing of openraft or redb, and
 //! serves no gRPC.
 //!
+//! `core/` has partitions, routing, produce and read, and uses nothing in `features/`. `ARCHITECTURE.md` draws the order of both.
+//!
 //! Each verb is a method of one part, and a part holds only the parts that it uses. `wiring.rs` builds them in the order of
-//! their dependencies, and [`Broker`] hands them to `rpc`. Start reading at `produce/mod.rs`, `read/mod.rs` or `topics/mod.rs`.
+//! their dependencies, and [`Broker`] hands them to `rpc`. Start reading at `core/produce/mod.rs` or `core/read/mod.rs`.
 //! Every verb fails with an [`Error`] that names one fact.
 
-mod access;
-mod audit;
+// The two folders are not modules: a module's path is the target of its log lines, which users filter and match.
+
+#[path = "core/blocking.rs"]
 mod blocking;
+#[path = "core/calls/mod.rs"]
 mod calls;
+#[path = "core/catalog.rs"]
 mod catalog;
-mod cluster;
-mod compaction;
-mod consumer_groups;
+#[path = "core/contract.rs"]
 mod contract;
+#[path = "core/directory/mod.rs"]
 mod directory;
+#[path = "core/error/mod.rs"]
 mod error;
-mod jobs;
+#[path = "core/log/mod.rs"]
 mod log;
-mod maintenance;
+#[path = "core/partition.rs"]
 mod partition;
+#[path = "core/peer.rs"]
 mod peer;
+#[path = "core/produce/mod.rs"]
 mod produce;
+#[path = "core/proof/mod.rs"]
 mod proof;
+#[path = "core/quotas/mod.rs"]
 mod quotas;
+#[path = "core/random.rs"]
 mod random;
+#[path = "core/read/mod.rs"]
 mod read;
+#[path = "core/readiness.rs"]
 mod readiness;
-mod retention;
+#[path = "core/route.rs"]
 mod route;
-mod schemas;
+#[path = "core/space.rs"]
 mod space;
-mod stats;
-mod tables;
+#[path = "core/tenure.rs"]
 mod tenure;
+#[path = "core/timing.rs"]
+mod timing;
+#[path = "core/to_the_end.rs"]
+mod to_the_end;
+#[path = "core/validation/mod.rs"]
+mod validation;
+
+#[path = "features/access/mod.rs"]
+mod access;
+#[path = "features/audit.rs"]
+mod audit;
+#[path = "features/cluster/mod.rs"]
+mod cluster;
+#[path = "features/compaction/mod.rs"]
+mod compaction;
+#[path = "features/consumer_groups/mod.rs"]
+mod consumer_groups;
+#[path = "features/jobs/mod.rs"]
+mod jobs;
+#[path = "features/maintenance/mod.rs"]
+mod maintenance;
+#[path = "features/retention/mod.rs"]
+mod retention;
+#[path = "features/schemas/mod.rs"]
+mod schemas;
+#[path = "features/stats/mod.rs"]
+mod stats;
+#[path = "features/tables/mod.rs"]
+mod tables;
+#[path = "features/tier/mod.rs"]
+mod tier;
+#[cfg(feature = "tomorrow")]
+#[path = "features/tomorrow.rs"]
+mod tomorrow;
+#[path = "features/topics/mod.rs"]
+mod topics;
+#[path = "features/transactions/mod.rs"]
+mod transactions;
+
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-mod tier;
-mod timing;
-mod to_the_end;
-#[cfg(feature = "tomorrow")]
-mod tomorrow;
-mod topics;
-mod transactions;
-mod validation;
 mod wiring;
 
 use std::{sync::Arc, time::Duration};

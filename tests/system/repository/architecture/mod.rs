@@ -3,6 +3,7 @@
 //! The rules read sources as text, in tokens: fast, and blind to what a macro makes. `planted.rs` breaks every
 //! rule on purpose, because a rule that cannot fail is worth nothing.
 
+mod broker;
 pub(crate) mod planted;
 mod proofs;
 pub(crate) mod rules;
@@ -33,7 +34,7 @@ fn check(rule: fn(&Source) -> Vec<Violation>) {
 
 #[test]
 fn the_parts_of_the_broker_form_no_circle() {
-    check(rules::broker_parts);
+    check(broker::order);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Breaks every rule on purpose, and keeps each where it is easily broken by mistake.
 
-use super::rules;
 use super::source::{Source, Violation};
 use super::tokens::tokenize;
+use super::{broker, rules};
 
 /// Lines at which a rule finds something in a source.
 fn lines(rule: fn(&Source) -> Vec<Violation>, path: &str, text: &str) -> Vec<usize> {
@@ -15,33 +15,36 @@ fn lines(rule: fn(&Source) -> Vec<Violation>, path: &str, text: &str) -> Vec<usi
 #[test]
 fn a_circle_among_the_parts_of_the_broker_is_found() {
     let found = |file: &str, text: &str| {
-        lines(
-            rules::broker_parts,
-            &format!("server/broker/src/{file}"),
-            text,
-        )
+        let path = format!("server/broker/src/{file}.rs");
+        lines(broker::order, &path, text)
     };
-    for text in ["use crate::broker::route::not_led;", "struct A(Router);"] {
-        for file in [
-            "log.rs",
-            "partition.rs",
-            "directory/lookup.rs",
-            "produce/accumulator/mod.rs",
-            "produce/pending.rs",
-            "produce/wide.rs",
-        ] {
-            assert_eq!(found(file, text), [1], "{file}: {text}");
-        }
-        assert_eq!(found("produce/forward/mod.rs", text), [0; 0], "{text}");
+    // Each text is wrong in the first file, and right in the second.
+    let (log, tier, tables) = ("core/log/mod", "features/tier/mod", "features/tables/get");
+    for (wrong, right, text) in [
+        (log, "core/produce/mod", "use crate::route::Router;"),
+        ("core/directory/lookup", tier, "use crate::route::not_led;"),
+        (log, tables, "use crate::{Error as E, tier::{cold::{A}}};"),
+        (log, tables, "use crate::Tables as T;"),
+        (log, "core/log/keys", "use super::tables::A;"),
+        (log, tables, "fn a() { self::super::tier::b() }"),
+        (log, tables, "mod a { use super::super::Tables; }"),
+        (log, tables, "use super::*;"),
+        (log, tables, "use super::{self as root};"),
+        (log, "wiring", "use crate as root;"),
+        (log, tier, "use crate::Config;"),
+        (tier, tables, "use crate::ConsumerGroups;"),
+        (tier, tables, "use crate::access::A;"),
+        (tier, "core/produce/tests", "use crate::Broker;"),
+        (tier, tables, "use crate::log::L; impl L { pub(super) fn }"),
+        (tables, log, "use crate::log::L; impl L { pub(crate) fn }"),
+        ("core/tier/mod", tier, ""),
+        ("features/unknown", "lib", ""),
+    ] {
+        assert_eq!(found(wrong, text), [1], "{wrong}: {text}");
+        assert_eq!(found(right, text), [0; 0], "{right}: {text}");
     }
-    for text in ["use crate::broker::Broker;", "impl Broker {}"] {
-        assert_eq!(found("read/mod.rs", text), [1], "{text}");
-        for file in ["lib.rs", "wiring.rs", "tests.rs", "produce/tests.rs"] {
-            assert_eq!(found(file, text), [0; 0], "{file}: {text}");
-        }
-    }
-    for text in ["Failure::Broker(error)", "mod tests { use super::Broker; }"] {
-        assert_eq!(found("produce/mod.rs", text), [0; 0], "{text}");
+    for text in ["Failure::Broker(error)", "mod tests { use crate::Broker; }"] {
+        assert_eq!(found(log, text), [0; 0], "{text}");
     }
 }
 

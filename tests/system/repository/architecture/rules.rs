@@ -125,19 +125,6 @@ const TRANSLATORS: [&str; 2] = ["server/connect", "server/rest"];
 
 const CLOCK: &str = "server/telemetry/src/clock.rs";
 
-/// What the router looks into. If any of it used the router, each would import the other.
-const BELOW_ROUTER: [&str; 6] = [
-    "server/broker/src/log.rs",
-    "server/broker/src/partition.rs",
-    "server/broker/src/directory/",
-    "server/broker/src/produce/accumulator",
-    "server/broker/src/produce/pending",
-    "server/broker/src/produce/wide",
-];
-
-/// The files that define and build `Broker`.
-const BROKER_MAKERS: [&str; 2] = ["server/broker/src/lib.rs", "server/broker/src/wiring.rs"];
-
 /// Finds libraries outside their rooms.
 pub(crate) fn libraries(source: &Source) -> Vec<Violation> {
     if !source.is_rust_in(&SHIPPED) {
@@ -220,33 +207,6 @@ fn status_name(tokens: &[Token]) -> Option<&str> {
         }
     }
     None
-}
-
-/// Finds names that would make the parts of the broker import each other in a circle.
-pub(crate) fn broker_parts(source: &Source) -> Vec<Violation> {
-    if !source.is_rust_in(&["server/broker/src/"]) {
-        return Vec::new();
-    }
-    let is_below_router = source.is_rust_in(&BELOW_ROUTER);
-    let is_part = !source.is_rust_in(&BROKER_MAKERS) && !source.path.contains("/test");
-    let tokens = source.tokens();
-    let mut violations = Vec::new();
-    for (at, token) in tokens.iter().enumerate() {
-        let is_test = token.modules.iter().any(|module| module == "tests");
-        // `Failure::Broker(..)` is a variant, and not the struct.
-        let is_variant = tokens.get(at + 1).is_some_and(|next| next.text == "(");
-        let message = match token.text.as_str() {
-            "route" | "Router" if is_below_router => {
-                "the router depends on this file: define a trait here, as `Fallback` is"
-            }
-            "Broker" if is_part && !is_test && !is_variant => {
-                "a part may not name `Broker`: pass it the parts that it uses in wiring.rs"
-            }
-            _ => continue,
-        };
-        violations.push(source.violation(token.line, message));
-    }
-    violations
 }
 
 /// Finds uses of the wall clock.

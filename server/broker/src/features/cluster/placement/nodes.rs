@@ -216,7 +216,7 @@ impl Placement {
         }
     }
 
-    /// Waits until a node that is to go votes on the catalog no more, see `broker/maintenance/members.rs`.
+    /// Waits until a node that is to go votes on the catalog no more, see `broker/features/maintenance/members.rs`.
     async fn take_vote(&self, node: NodeId) -> Result<(), Error> {
         let raft_group = self.catalog.group();
         let deadline = Instant::now() + VOTE_TIMEOUT;

@@ -1,6 +1,6 @@
 //! Topics by name with their running partitions: the catalog, carried out on this node.
 //!
-//! One task follows the catalog, see `broker/maintenance/reconcile/`. It opens the groups of new partitions and only then publishes a
+//! One task follows the catalog, see `broker/features/maintenance/reconcile/`. It opens the groups of new partitions and only then publishes a
 //! new directory, so whoever finds a partition can use it.
 
 pub(super) mod lookup;
