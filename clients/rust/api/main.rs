@@ -9,9 +9,11 @@ use std::{env, fs};
 use rustdoc_types::{Attribute, Crate, Id, Item, ItemEnum, StructKind, VariantKind};
 
 /// The broker's own messages and its bounds of requests, and traits that no program on stable Rust can name.
-const IGNORED: [&str; 5] = [
+const IGNORED: [&str; 6] = [
     "kelda_proto::internal",
     "impl kelda_proto::codec::Guard for",
+    // The adapters for the broker's hidden traits in `kelda_proto::handlers`.
+    "Service for T",
     "core::marker::Freeze",
     "core::marker::StructuralPartialEq",
     "core::marker::UnsafeUnpin",
