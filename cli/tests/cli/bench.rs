@@ -132,6 +132,7 @@ fn every_measurement_first_names_the_sides_that_are_not_optimised() {
             lines.next().is_some_and(|it| it.starts_with(&warning))
         };
         assert_eq!(names("this program"), is_slow, "{ended:?}");
+        assert_eq!(names("the node"), is_slow, "{ended:?}");
         assert!(!ended.stdout.contains("optimised"), "{ended:?}");
     }
 }

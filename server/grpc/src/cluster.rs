@@ -29,6 +29,15 @@ pub(super) struct Cluster {
     pub(super) stopping: CancellationToken,
 }
 
+/// Lets `kelda bench` warn. Profiles mix levels, so this crate, which serves each record, stands for the node.
+fn with_build<T>(mut response: tonic::Response<T>) -> tonic::Response<T> {
+    if matches!(env!("OPT_LEVEL"), "0" | "1") {
+        let metadata = response.metadata_mut();
+        metadata.insert("kelda-unoptimised", 1_u32.into());
+    }
+    response
+}
+
 /// The response of `GetStatus`. Its digest is the one that the legacy port gives for a secret id.
 pub(super) async fn node_status(
     node: &Arc<NodeStatus>,
@@ -45,7 +54,7 @@ pub(super) async fn node_status(
 impl ClusterService for Cluster {
     async fn get_status(&self, ((), request): Call<GetStatus>) -> Reply<GetStatus> {
         match visibility(&request, &[]).await {
-            Ok(visible) => respond(node_status(&self.status, visible).await),
+            Ok(visible) => respond(node_status(&self.status, visible).await).map(with_build),
             // Libraries choose a node by this call, and take a refusal to mean that it serves. Its health is no secret.
             Err(_) if !self.status.is_ready() => respond(Err(Error::NotReady)),
             Err(refusal) => Err(refusal),
