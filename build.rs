@@ -51,7 +51,8 @@ const FILES: [&str; 37] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
+    println!("cargo:rerun-if-changed=proto/kelda");
+    println!("cargo:rerun-if-changed=proto/google");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let mut compiler = protox::Compiler::new([tomorrow(&out)?, "proto".into()])?;
     compiler.include_source_info(true).include_imports(true);
