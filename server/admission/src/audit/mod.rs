@@ -1,4 +1,4 @@
-//! The audit events of a node, until `broker/audit.rs` has written them to their topic. A call never waits for that.
+//! The audit events of a node, until `broker/features/audit.rs` has written them to their topic. A call never waits for that.
 //!
 //! No caller can displace the events of another: `queue.rs` sees to that while they wait, and `shares.rs` in the topic. Nor can
 //! it hide a change of its own: changes have their own shares, and `pace.rs` slows a caller that exceeds them.
