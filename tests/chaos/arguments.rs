@@ -1,142 +1,104 @@
-//! What to inject, and how often.
+//! What to inject, and how many times.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, Result, ensure};
+use support::faults::Plan;
 
-use support::{
-    faults::Kind, group_faults::Kind as GroupKind, transaction_faults::Kind as TransactionKind,
-};
+use crate::suites::SUITES;
 
-/// The clients of a run, and their topic. Each choice has a report of its own.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Clients {
-    Grpc,
-    GrpcAndKafka,
-    OfTieredTopic,
-}
-
-/// The run with Kafka's clients injects this share of the faults of each kind.
-const KAFKA_SHARE: f64 = 0.5;
-/// The same for the run with a tiered topic.
-const TIER_SHARE: f64 = 0.2;
+/// Of each fault in a run that has no name.
+const ROUNDS: u32 = 10;
 
 /// The command line.
 pub(crate) struct Arguments {
-    pub(crate) kinds: Vec<Kind>,
-    pub(crate) kafka_kinds: Vec<Kind>,
-    pub(crate) tier_kinds: Vec<Kind>,
-    pub(crate) group_kinds: Vec<GroupKind>,
-    pub(crate) transaction_kinds: Vec<TransactionKind>,
-    /// Where the report goes.
+    pub(crate) runs: Vec<Run>,
     pub(crate) results: PathBuf,
-    /// As they were given.
-    given: String,
-    pub(crate) scale: f64,
+    /// It repeats these runs.
+    pub(crate) command: String,
+}
+
+pub(crate) struct Run {
+    pub(crate) name: String,
+    /// Empty if it is only printed.
+    pub(crate) file: &'static str,
+    pub(crate) plan: Plan,
 }
 
 impl Arguments {
-    pub(crate) fn parse(given: impl Iterator<Item = String>) -> anyhow::Result<Self> {
-        let given: Vec<String> = given.collect();
-        let mut arguments = Self {
-            kinds: Vec::new(),
-            kafka_kinds: Vec::new(),
-            tier_kinds: Vec::new(),
-            group_kinds: Vec::new(),
-            transaction_kinds: Vec::new(),
-            results: PathBuf::from("bench/results"),
-            given: given.join(" "),
-            scale: 1.0,
+    pub(crate) fn parse(given: &[String]) -> Result<Self> {
+        let command = match given {
+            [] => "make chaos".to_owned(),
+            _ => format!("make chaos CHAOS=\"{}\"", given.join(" ")),
         };
-        let mut given = given.into_iter();
+        let (mut scale, mut nodes, mut results) = (1.0, 0, PathBuf::from("bench/results"));
+        let (mut given, mut words) = (given.iter(), Vec::new());
         while let Some(word) = given.next() {
+            let mut value = || given.next().context(format!("{word} needs a value"));
             match word.as_str() {
-                "--scale" => {
-                    let scale = given.next().context("--scale needs a factor")?;
-                    arguments.scale = scale.parse().context("--scale needs a number")?;
-                }
-                "--results" => {
-                    let results = given.next().context("--results needs a directory")?;
-                    arguments.results = results.into();
-                }
-                "groups" => arguments.group_kinds.extend(GroupKind::ALL),
-                "kafka" => arguments.kafka_kinds.extend(Kind::WITH_KAFKA),
-                name if name.starts_with("kafka-") => {
-                    arguments
-                        .kafka_kinds
-                        .push(kind_after("kafka-", &Kind::WITH_KAFKA, name)?);
-                }
-                "tiering" => arguments.tier_kinds.extend(Kind::WITH_TIER),
-                name if name.starts_with("tiering-") => {
-                    arguments
-                        .tier_kinds
-                        .push(kind_after("tiering-", &Kind::WITH_TIER, name)?);
-                }
-                "transactions" => arguments.transaction_kinds.extend(TransactionKind::ALL),
-                name if name.starts_with("transactions-") => {
-                    arguments.transaction_kinds.push(transaction_kind(name)?);
-                }
-                name => match GroupKind::ALL.into_iter().find(|kind| kind.name() == name) {
-                    Some(kind) => arguments.group_kinds.push(kind),
-                    None => arguments.kinds.push(kind(name)?),
-                },
+                "--scale" => scale = value()?.parse().context("--scale needs a number")?,
+                "--nodes" => nodes = value()?.parse().context("--nodes needs a number")?,
+                "--results" => results = value()?.into(),
+                word => words.push(word),
             }
         }
-        if arguments.kinds.is_empty()
-            && arguments.group_kinds.is_empty()
-            && arguments.kafka_kinds.is_empty()
-            && arguments.tier_kinds.is_empty()
-            && arguments.transaction_kinds.is_empty()
-        {
-            arguments.transaction_kinds = TransactionKind::ALL.to_vec();
-            arguments.kafka_kinds = Kind::WITH_KAFKA.to_vec();
-            arguments.tier_kinds = Kind::WITH_TIER.to_vec();
-            arguments.group_kinds = GroupKind::ALL.to_vec();
-            arguments.kinds = Kind::ALL.to_vec();
+        if words.is_empty() {
+            words.extend(SUITES.iter().filter(|it| !it.1.is_empty()).map(|it| it.0));
         }
-        Ok(arguments)
+        let mut runs = Vec::new();
+        for word in words {
+            runs.extend(Run::all_of(word, scale).with_context(|| format!("cannot run {word}"))?);
+        }
+        for run in runs.iter_mut().filter(|it| nodes > it.plan.nodes) {
+            // The result files are those of three nodes.
+            (run.plan.nodes, run.file) = (nodes, "");
+        }
+        Ok(Self {
+            runs,
+            results,
+            command,
+        })
+    }
+}
+
+impl Run {
+    fn all_of(word: &str, scale: f64) -> Result<Vec<Self>> {
+        if let Some((workloads, faults)) = word.split_once(':') {
+            let plan = Plan::new(workloads, faults)?;
+            let rounds = ROUNDS * plan.faults.len() as u32;
+            return Ok(vec![Self::new(word, "", plan, rounds, scale)]);
+        }
+        let mut runs = Vec::new();
+        for (suite, file, entries) in SUITES {
+            for &(name, rounds, words) in entries {
+                let is_short = word == name && matches!(suite, "log" | "groups");
+                if is_short || word == suite || word == format!("{suite}-{name}") {
+                    let (workloads, faults) = words.split_once(':').unwrap_or((suite, name));
+                    let plan = Plan::new(workloads, faults)?;
+                    runs.push(Self::new(name, file, plan, rounds, scale));
+                }
+            }
+        }
+        ensure!(!runs.is_empty(), "docs/internals/faults.md lists the words");
+        Ok(runs)
     }
 
-    /// What repeats this run.
-    pub(crate) fn command(&self) -> String {
-        match self.given.as_str() {
-            "" => "make chaos".to_owned(),
-            given => format!("make chaos CHAOS=\"{given}\""),
-        }
-    }
-
-    /// How often to inject a fault: once at least.
-    pub(crate) fn count(&self, kind: Kind, clients: Clients) -> u32 {
-        let share = match clients {
-            Clients::Grpc => 1.0,
-            Clients::GrpcAndKafka => KAFKA_SHARE,
-            Clients::OfTieredTopic => TIER_SHARE,
+    fn new(name: &str, file: &'static str, mut plan: Plan, rounds: u32, scale: f64) -> Self {
+        let rounds = ((f64::from(rounds) * scale).round() as u32).max(1);
+        let seconds = match (file, name) {
+            (_, "rebalance-members") => 10.0,
+            ("chaos-groups", _) => 600.0,
+            _ => 0.0,
         };
-        let count = f64::from(kind.count()) * share * self.scale;
-        // A number that is too large is the largest there is.
-        (count.round() as u32).max(1)
+        plan.faults = Vec::from_iter(plan.faults.into_iter().cycle().take(rounds as usize));
+        plan.pace = Duration::from_secs_f64(scale * seconds) / rounds;
+        plan.is_long = true;
+        let name = name.to_owned();
+        Self { name, file, plan }
     }
-}
 
-fn kind_after(prefix: &str, kinds: &[Kind], name: &str) -> anyhow::Result<Kind> {
-    let is_named = |kind: &Kind| name.strip_prefix(prefix) == Some(kind.name());
-    let names = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(", ");
-    let kind = kinds.iter().copied().find(is_named);
-    kind.with_context(|| format!("{name} is no kind of fault: {prefix} goes before {names}"))
-}
-
-fn transaction_kind(name: &str) -> anyhow::Result<TransactionKind> {
-    let is_named = |kind: &TransactionKind| name.strip_prefix("transactions-") == Some(kind.name());
-    let names = TransactionKind::ALL.map(TransactionKind::name).join(", ");
-    let kind = TransactionKind::ALL.into_iter().find(is_named);
-    kind.with_context(|| format!("{name} is no kind of fault: transactions- goes before {names}"))
-}
-
-fn kind(name: &str) -> anyhow::Result<Kind> {
-    let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.name() == name) else {
-        let names = Kind::ALL.map(Kind::name).join(", ");
-        let of_groups = GroupKind::ALL.map(GroupKind::name).join(", ");
-        bail!("{name} is no kind of fault: there are {names}, and groups for {of_groups}");
-    };
-    Ok(kind)
+    /// Whether it mostly waits, so that it can share the machine.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.file == "chaos-groups" && self.name != "rebalance-members"
+    }
 }

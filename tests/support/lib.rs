@@ -7,7 +7,6 @@ pub mod cluster;
 pub mod disk;
 pub mod faults;
 pub mod files;
-pub mod group_faults;
 pub mod issuer;
 pub mod kafka;
 pub mod objects;
@@ -23,9 +22,9 @@ pub mod releases;
 pub mod rot;
 pub mod seaweed;
 pub mod secure;
-pub mod transaction_faults;
 pub mod transcript;
 pub mod wait;
+pub mod workloads;
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 

@@ -32,7 +32,18 @@ impl Power {
         vec![
             ("LD_PRELOAD".to_owned(), self.library.clone()),
             ("UNDO".to_owned(), logs.display().to_string()),
+            ("SLOW".to_owned(), format!("{}.slow", logs.display())),
         ]
+    }
+
+    /// Makes the writes of a node slow, or fast again.
+    pub fn slow_down(&self, name: &str, is_slow: bool) {
+        let file = self.directory.path().join(format!("{name}.slow"));
+        let changed = match is_slow {
+            true => fs::write(file, ""),
+            false => fs::remove_file(file),
+        };
+        changed.expect("it is ours");
     }
 
     /// Kills the nodes together, and returns how many writes of blocks they have lost.

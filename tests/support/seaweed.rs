@@ -165,7 +165,7 @@ impl Seaweed {
         Some(objects)
     }
 
-    fn port(&self, name: &str) -> u16 {
+    pub(crate) fn port(&self, name: &str) -> u16 {
         self.ports[PORTS
             .iter()
             .position(|it| *it == name)

@@ -42,11 +42,15 @@ impl Node {
         let places = files::places(volume, entry);
         let places: Vec<String> = places.iter().map(usize::to_string).collect();
         let library = calls::library(self.directory().parent().expect("it is of a cluster"));
-        self.options.environment = vec![
-            ("LD_PRELOAD".to_owned(), library.display().to_string()),
+        let environment = &mut self.options.environment;
+        // A second copy of the library would wait for the locks of the first.
+        if !environment.iter().any(|it| it.1.ends_with("calls.so")) {
+            environment.push(("LD_PRELOAD".to_owned(), library.display().to_string()));
+        }
+        environment.extend([
             ("UNREADABLE_FILE".to_owned(), volume.display().to_string()),
             ("UNREADABLE".to_owned(), places.join(",")),
-        ];
+        ]);
     }
 
     /// Flips one bit of a group; the node must not run.

@@ -1,14 +1,14 @@
-//! Real nodes in processes of their own, which tests kill, pause, cut off and start again, and a load to do it under.
+//! Real nodes in processes of their own, which tests kill, pause, cut off and start again.
 //!
 //! - [`Cluster`] starts nodes of the binary `kelda` and cleans up behind them; if its test fails it keeps their
 //!   directory and shows the ends of their logs.
 //! - [`Node`] is one of them.
 //! - [`Network`] puts each node into a network of its own and cuts what they say to each other.
 //! - [`Proxy`] stands between nodes, or between a client and a node, and cuts and delays what passes.
-//! - [`Workload`] writes and reads through any node that answers, and records it for the checker.
 #![allow(unused_imports, reason = "each test binary uses some of it")]
 
 mod binary;
+mod calls;
 mod clock;
 mod damage;
 mod leases;
@@ -18,23 +18,22 @@ mod node;
 pub mod operator;
 mod ports;
 mod proxy;
-mod workload;
 
 pub use binary::Build;
+pub use calls::{attempt, channel, is_transient, reason};
 pub use clock::Clock;
 pub use damage::Damage;
 pub use network::Network;
 pub use node::{Node, Options};
 pub use ports::Ports;
 pub use proxy::{Direction, Proxy};
-pub use workload::{Settings, Verdict, Workload, channel};
 
 use std::{
     fs::Permissions,
-    net::SocketAddr,
-    ops::{Index, IndexMut},
+    net::{Ipv4Addr, SocketAddr},
+    ops::{Index, IndexMut, Range},
     os::unix::fs::PermissionsExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use kelda_proto::v1::{
@@ -44,7 +43,7 @@ use kelda_proto::v1::{
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
-use super::{disk::SmallDisk, wait::eventually};
+use super::{disk::SmallDisk, power::Power, wait::eventually};
 
 /// Writes keys into a file that nobody else can read, and returns its path.
 pub fn key_file(directory: &TempDir, name: &str, keys: &str) -> String {
@@ -63,6 +62,9 @@ pub struct Cluster {
     network: Option<Network>,
     /// Of each node, if they have clocks of their own.
     clocks: Vec<Clock>,
+    power: Option<Power>,
+    /// Nodes that have left for good.
+    retired: Vec<Node>,
 }
 
 impl Cluster {
@@ -104,23 +106,9 @@ impl Cluster {
 
     /// The same with a network that can be cut; nothing where this user may not make one.
     pub async fn start_apart(count: usize) -> Option<Self> {
-        Self::start_apart_with(count, |options| options).await
-    }
-
-    /// The same with changed options for each.
-    pub async fn start_apart_with(
-        count: usize,
-        change: impl Fn(Options) -> Options,
-    ) -> Option<Self> {
-        let network = Network::create(count)?;
-        let nodes = (0..count).map(|at| Options {
-            host: network.address(at),
-            space: Some(network.space(at)),
-            ..Options::new(&format!("node{}", at + 1), &Ports::alone())
-        });
-        let nodes = nodes.map(change).collect();
         let mut cluster = Self::empty();
-        cluster.network = Some(network);
+        cluster.give_network(count)?;
+        let nodes = (0..count).map(|at| cluster.options(at)).collect();
         cluster.found(nodes).await;
         Some(cluster)
     }
@@ -128,15 +116,79 @@ impl Cluster {
     /// The same as [`Cluster::start`] with clocks that can be wrong; nothing without a C compiler.
     pub async fn start_with_clocks(count: usize) -> Option<Self> {
         let mut cluster = Self::empty();
-        let clocks: Option<Vec<Clock>> = (0..count).map(|_| Clock::make()).collect();
-        cluster.clocks = clocks?;
-        let nodes = (1..).zip(&cluster.clocks).map(|(number, clock)| Options {
-            environment: clock.environment(),
-            ..Options::new(&format!("node{number}"), &Ports::cluster())
-        });
-        let nodes = nodes.collect();
+        cluster.give_clocks(count)?;
+        let nodes = (0..count).map(|at| cluster.options(at)).collect();
         cluster.found(nodes).await;
         Some(cluster)
+    }
+
+    pub(crate) fn give_network(&mut self, count: usize) -> Option<()> {
+        Network::create(count).map(|it| self.network = Some(it))
+    }
+
+    pub(crate) fn give_clocks(&mut self, count: usize) -> Option<()> {
+        Option::from_iter((0..count).map(|_| Clock::make())).map(|it| self.clocks = it)
+    }
+
+    pub(crate) fn give_power(&mut self) {
+        self.power = Some(Power::on());
+    }
+
+    /// The options of a new node, with the network, clock and power that the cluster was given.
+    pub(crate) fn options(&self, at: usize) -> Options {
+        let name = format!("node{}", at + 1);
+        let mut options = match &self.network {
+            Some(network) => Options {
+                host: network.address(at),
+                space: Some(network.space(at)),
+                ..Options::new(&name, &Ports::alone())
+            },
+            None => Options::new(&name, &Ports::cluster()),
+        };
+        let clock = self.clocks.get(at).into_iter().flat_map(Clock::environment);
+        let power = self.power.iter().flat_map(|it| it.environment(&name));
+        options.environment = clock.chain(power).collect();
+        options
+    }
+
+    /// Where nodes that were started apart reach this process.
+    pub(crate) fn host(&self) -> Option<Ipv4Addr> {
+        self.network.as_ref().map(|it| it.host(1))
+    }
+
+    pub(crate) fn power(&self) -> &Power {
+        self.power.as_ref().expect("it was given")
+    }
+
+    /// Kills nodes, by a power cut if the cluster can have one. Returns how many writes they have lost.
+    pub(crate) fn crash(&mut self, places: Range<usize>) -> usize {
+        let Some(power) = &self.power else {
+            self.nodes[places].iter_mut().for_each(Node::kill);
+            return 0;
+        };
+        power.cut(&mut self.nodes[places])
+    }
+
+    /// Ends all cuts and pauses, starts all nodes, and waits until they serve.
+    pub(crate) async fn heal(&mut self) {
+        self.network.iter_mut().for_each(Network::heal);
+        for node in &mut self.nodes {
+            match node.runs() {
+                true => node.resume(),
+                false => node.start(),
+            }
+        }
+        self.ready().await;
+    }
+
+    pub(crate) fn retire_last(&mut self) {
+        self.retired.extend(self.nodes.pop());
+    }
+
+    /// The data of all nodes, also of the retired ones.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        let all = self.nodes.iter().chain(&self.retired);
+        all.map(|it| it.directory().to_owned()).collect()
     }
 
     /// The clock of a node.
@@ -166,9 +218,7 @@ impl Cluster {
             let seed = self.nodes.first().and_then(Node::cluster_address);
             options.seeds = seed.iter().map(ToString::to_string).collect();
             self.add(options);
-        }
-        for node in &mut self.nodes {
-            node.start();
+            self.nodes.last_mut().expect("it was added").start();
         }
         self.ready().await;
     }
@@ -185,6 +235,8 @@ impl Cluster {
             directory: Some(tempfile::tempdir().expect("a directory")),
             network: None,
             clocks: Vec::new(),
+            power: None,
+            retired: Vec::new(),
         }
     }
 
@@ -224,6 +276,10 @@ impl Cluster {
     /// Where clients reach the nodes, whether they run or not.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(Node::address).collect()
+    }
+
+    pub fn channels(&self) -> Vec<Channel> {
+        self.addresses().into_iter().map(channel).collect()
     }
 
     /// Waits until all nodes that run can serve and agree on how many they are.
@@ -274,6 +330,22 @@ impl Cluster {
             }
         })
         .await
+    }
+
+    /// Places of the nodes that should have a replica of partition 0.
+    pub(crate) async fn holders(&self, topic: &str) -> Vec<usize> {
+        let (ids, topic) = (self.ids().await, self.topic(0, topic).await);
+        let replicas = topic.partitions[0].replicas.iter();
+        Vec::from_iter(replicas.filter_map(|it| ids.iter().position(|id| *id == it.node_id)))
+    }
+
+    /// Lets a node lead partition 0. With more than three nodes it may have no replica, and then nothing happens.
+    pub async fn lead(&self, topic: &str, at: usize) {
+        let id = self.ids().await[at];
+        if self.nodes.len() <= 3 || self.holders(topic).await.contains(&at) {
+            let transfer = async || operator::transfer(self, at, topic, id).await.ok();
+            eventually("the node leads", transfer).await;
+        }
     }
 
     async fn leader_now(&self, channel: Channel, name: String) -> Option<usize> {

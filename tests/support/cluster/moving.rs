@@ -14,7 +14,7 @@ use kelda_proto::{
 use prost::Message as _;
 use tonic::{Request, transport::Channel};
 
-use super::{Cluster, Node, workload};
+use super::{Cluster, Node, channel};
 use crate::wait::eventually;
 
 /// What a node logs that has deleted a replica.
@@ -23,7 +23,8 @@ const DELETED: &str = "replica was moved to another node and is deleted here";
 impl Cluster {
     /// Ids of the nodes, in their order.
     pub async fn ids(&self) -> Vec<u64> {
-        let channel = workload::channel(self[0].address());
+        let started = self.nodes.iter().find(|it| it.is_started());
+        let channel = channel(started.expect("a node runs").address());
         let nodes = eventually("nodes are listed", || async {
             let mut service = ClusterServiceClient::new(channel.clone());
             let nodes = service.list_nodes(ListNodesRequest {}).await.ok()?;
@@ -40,7 +41,7 @@ impl Cluster {
 
     /// A topic, as a node sees it.
     pub async fn topic(&self, asked: usize, name: &str) -> Topic {
-        let channel = workload::channel(self[asked].address());
+        let channel = channel(self[asked].address());
         let topic = eventually("a topic is described", || async {
             let name = name.to_owned();
             let mut service = TopicServiceClient::new(channel.clone());
@@ -121,7 +122,7 @@ impl Cluster {
 impl Node {
     /// The service that other nodes call.
     pub fn peer_service(&self) -> PeerServiceClient<Channel> {
-        PeerServiceClient::new(workload::channel(self.peer_address().expect("it has one")))
+        PeerServiceClient::new(channel(self.peer_address().expect("it has one")))
     }
 
     /// A request to that service. `id` is the node's own.

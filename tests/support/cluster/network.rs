@@ -136,7 +136,7 @@ impl Network {
         }
     }
 
-    fn host(&self, host: u8) -> Ipv4Addr {
+    pub(super) fn host(&self, host: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 213, self.number, host)
     }
 

@@ -14,7 +14,7 @@ use kelda_proto::v1::{
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
-use super::{Build, ports::Ports, workload};
+use super::{Build, channel, ports::Ports};
 use crate::wait::eventually;
 
 /// Lines of a log that a failed test shows.
@@ -80,6 +80,9 @@ impl Options {
         let volume_bytes = std::env::var_os("KELDA_TEST_VOLUME_BYTES");
         command.envs(volume_bytes.map(|bytes| ("KELDA_VOLUME_BYTES", bytes)));
         command.envs(self.environment.iter().cloned());
+        let libraries = self.environment.iter().filter(|it| it.0 == "LD_PRELOAD");
+        let libraries = libraries.map(|it| it.1.clone()).reduce(|a, b| a + ":" + &b);
+        command.envs(libraries.map(|all| ("LD_PRELOAD", all)));
         command
     }
 }
@@ -226,6 +229,10 @@ impl Node {
         tasks.filter_map(|task| sleeps(task.ok()?)).sum()
     }
 
+    pub(super) fn is_started(&self) -> bool {
+        self.child.is_some()
+    }
+
     /// Whether it runs; a node that ended by itself fails the test.
     pub fn runs(&mut self) -> bool {
         let Some(child) = &mut self.child else {
@@ -239,7 +246,7 @@ impl Node {
 
     /// Waits until it can serve and knows of this many nodes, and returns its status.
     pub async fn ready(&mut self, nodes: usize) -> GetStatusResponse {
-        let service = ClusterServiceClient::new(workload::channel(self.address()));
+        let service = ClusterServiceClient::new(channel(self.address()));
         let name = format!("{} is ready", self.options.name);
         let status = async |runs: bool| {
             assert!(runs, "only what runs gets ready");
@@ -264,6 +271,12 @@ impl Node {
     pub async fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended().await
+    }
+
+    /// The same, and asserts that it ends well.
+    pub async fn stop(&mut self) {
+        let ended = self.terminate().await;
+        assert!(ended.success(), "it does not stop in order: {ended}");
     }
 
     /// Waits until it ends by itself, and returns how.

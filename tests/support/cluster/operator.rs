@@ -1,11 +1,12 @@
 //! What an operator sees of a cluster and asks of it when it grows and shrinks.
 
 use kelda_proto::v1::{
-    DrainNodeRequest, GetAssignmentPlanRequest, ListNodesRequest, Node, PartitionAssignment,
-    RebalanceRequest, RemoveNodeRequest, TransferLeadershipRequest, WatchClusterRequest,
-    cluster_service_client::ClusterServiceClient, watch_cluster_response::Event,
+    DeleteTopicRequest, DrainNodeRequest, FetchRequest, GetAssignmentPlanRequest, ListNodesRequest,
+    Node, PartitionAssignment, RebalanceRequest, RemoveNodeRequest, StartPosition,
+    TransferLeadershipRequest, WatchClusterRequest, cluster_service_client::ClusterServiceClient,
+    topic_service_client::TopicServiceClient, watch_cluster_response::Event,
 };
-use tonic::{Status, transport::Channel};
+use tonic::{Code, Status, transport::Channel};
 
 use super::Cluster;
 use crate::{connect, wait::eventually};
@@ -83,6 +84,34 @@ pub async fn transfer(
     };
     let mut service = service(cluster, asked).await;
     service.transfer_leadership(request).await.map(|_| ())
+}
+
+/// Reads the first partition of a topic to its end, or until that fails.
+pub(crate) async fn read(cluster: &Cluster, asked: usize, topic: &str) {
+    let mut service = crate::consume_service(&cluster.channels()[asked]);
+    let mut request = FetchRequest {
+        topic: topic.to_owned(),
+        ..Default::default()
+    };
+    while let Ok(read) = service.fetch(request.clone()).await
+        && read.get_ref().next_offset < read.get_ref().end_offset
+    {
+        request.start = Some(StartPosition::at(read.get_ref().next_offset));
+    }
+}
+
+/// Waits until there is no such topic.
+pub(crate) async fn delete_topic(cluster: &Cluster, asked: usize, name: &str) {
+    let service = TopicServiceClient::new(cluster.channels().remove(asked));
+    eventually("the topic is deleted", async || {
+        let request = DeleteTopicRequest {
+            name: name.to_owned(),
+            topic_id: None,
+        };
+        let deleted = service.clone().delete_topic(request).await;
+        deleted.err().filter(|it| it.code() == Code::NotFound)
+    })
+    .await;
 }
 
 /// Empties a node, or takes that back.

@@ -69,7 +69,11 @@ impl Proxy {
 
     /// Listens on this port.
     pub async fn start_on(port: u16, target: SocketAddr) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        Self::start_at((Ipv4Addr::LOCALHOST, port).into(), target).await
+    }
+
+    pub(crate) async fn start_at(address: SocketAddr, target: SocketAddr) -> Self {
+        let listener = TcpListener::bind(address).await;
         let listener = listener.expect("a port");
         let (network, watched) = watch::channel(Network::default());
         Self {

@@ -1,89 +1,75 @@
 //! Data that is not what the node has written.
 
-use tonic::Status;
-
-use super::{Stage, restarts, stage::TOPIC};
+use super::{Hit, Kind, Stage};
 use crate::{
-    cluster::{Damage, operator},
+    cluster::{Damage, Node, operator},
     wait::eventually,
 };
 
-/// The group of partition 0.
+/// The Raft group of partition 0 of the first topic.
 const GROUP: u64 = 1;
 
-/// A node that comes back with a directory of before is found out, and joins as a new one.
-pub(super) async fn put_back(stage: &mut Stage) {
-    let old = stage.leader().await;
-    stage.cluster[old].pause();
-    let copy = stage.cluster[old].copy();
-    stage.cluster[old].resume();
-    stage.get_on().await;
-    stage.workload.mark();
-    stage.cluster[old].kill();
-    stage.cluster[old].put_back(&copy);
-    stage.cluster[old].start();
-    let ended = stage.cluster[old].ended().await;
-    let log = stage.cluster[old].log();
-    assert!(!ended.success() && log.contains("is an old copy"));
-    stage.note_gap().await;
-    restarts::begin_anew(stage, old).await;
-}
+impl Stage<'_> {
+    /// A node comes back without its directory, or is found out with an old one. It joins as a new node.
+    pub(super) async fn lose_disk(&mut self, hit: Hit) {
+        let at = hit.victim;
+        let id = self.cluster.ids().await[at];
+        let mut copy = None;
+        if hit.kind == Kind::PutBack {
+            self.cluster[at].pause();
+            copy = Some(self.cluster[at].copy());
+            self.cluster[at].resume();
+            self.get_on(hit).await;
+        }
+        self.mark();
+        self.cluster.crash(at..at + 1);
+        if let Some(copy) = copy {
+            let node = &mut self.cluster[at];
+            node.put_back(&copy);
+            node.start();
+            assert!(!node.ended().await.success() && node.log().contains("is an old copy"));
+        }
+        self.get_on(hit).await;
+        // Without seeds it would found a cluster of its own.
+        let seed = self.cluster[(at + 1) % self.plan.nodes].cluster_address();
+        let node = &mut self.cluster[at];
+        node.wipe();
+        node.options.seeds = Vec::from_iter(seed.map(|it| it.to_string()));
+        node.start();
+        node.ready(self.plan.nodes + 1).await;
+        // So the next fault meets all replicas again.
+        self.remove_dead(id).await;
+    }
 
-/// A replica that cannot be opened is replaced.
-pub(super) async fn damage(stage: &mut Stage) {
-    let at = stage.leader().await;
-    let before = replaced(stage, at);
-    stage.workload.mark();
-    stage.cluster[at].kill();
-    stage.cluster[at].damage(GROUP, Damage::End);
-    stage.cluster[at].start();
-    stage.note_gap().await;
-    eventually("the damaged replica is replaced", async || {
-        (replaced(stage, at) > before).then_some(())
-    })
-    .await;
-    lead(stage, at).await;
-}
-
-/// One that cannot be read everywhere is replaced once somebody reads it there.
-pub(super) async fn read_error(stage: &mut Stage) {
-    let at = stage.leader().await;
-    let before = replaced(stage, at);
-    stage.workload.mark();
-    stage.cluster[at].kill();
-    stage.cluster[at].make_unreadable(GROUP);
-    stage.cluster[at].start();
-    stage.note_gap().await;
-    stage.ready().await;
-    eventually("the replica is replaced", async || {
-        // Only leaders are read. It may have been found out already.
-        let _ = transfer(stage, at).await;
-        (replaced(stage, at) > before).then_some(())
-    })
-    .await;
-    lead(stage, at).await;
-    // Its disk is well again: other data will be in those places.
-    stage.cluster[at].kill();
-    stage.cluster[at].options.environment.clear();
-    stage.cluster[at].start();
-}
-
-/// Asks for a node to lead the partition.
-async fn transfer(stage: &Stage, at: usize) -> Result<(), Status> {
-    let node = stage.cluster.ids().await[at];
-    operator::transfer(&stage.cluster, at, TOPIC, node).await
-}
-
-/// Waits until a node leads the partition: so it votes again, and the next fault does not hit a group of two.
-async fn lead(stage: &Stage, at: usize) {
-    eventually("the new replica leads", async || {
-        transfer(stage, at).await.ok()
-    })
-    .await;
-}
-
-/// How many damaged replicas a node has replaced.
-fn replaced(stage: &Stage, at: usize) -> usize {
-    let log = stage.cluster[at].log();
-    log.matches("damaged replica was emptied").count()
+    /// A replica that cannot be opened is replaced. So is one that cannot be read everywhere, once somebody reads it there.
+    pub(super) async fn damage(&mut self, hit: Hit) {
+        let (at, topic) = (hit.victim, self.topic());
+        let replaced = |node: &Node| node.log().matches("damaged replica was emptied").count();
+        self.cluster.crash(at..at + 1);
+        let node = &mut self.cluster[at];
+        let (before, sound) = (replaced(node), node.options.environment.clone());
+        match hit.kind {
+            Kind::Damage => node.damage(GROUP, Damage::End),
+            _ => node.make_unreadable(GROUP),
+        }
+        self.heal().await;
+        self.get_on(hit).await;
+        let (cluster, id) = (&self.cluster, self.cluster.ids().await[at]);
+        eventually("the replica is replaced", async || {
+            if hit.kind == Kind::ReadError {
+                // Only leaders are read. It may have been found out already.
+                let _ = operator::transfer(cluster, at, topic, id).await;
+                operator::read(cluster, at, topic).await;
+            }
+            (replaced(&cluster[at]) > before).then_some(())
+        })
+        .await;
+        // So it votes again, and the next fault does not hit a Raft group of two.
+        cluster.lead(topic, at).await;
+        if hit.kind == Kind::ReadError {
+            // Its disk is well again: other data will be in those places.
+            self.cluster[at].kill();
+            self.cluster[at].options.environment = sound;
+        }
+    }
 }

@@ -37,7 +37,7 @@ pub(super) async fn compare(directories: &[PathBuf]) -> (usize, Vec<String>) {
     (compared, found)
 }
 
-pub(super) fn open(directory: &Path) -> Storage {
+pub(crate) fn open(directory: &Path) -> Storage {
     let config = Config {
         data_dir: Some(directory.to_owned()),
         free_floor_bytes: 0,

@@ -12,11 +12,12 @@ use kelda_proto::{
 };
 
 use support::{
-    cluster::{Cluster, Settings, Workload},
+    cluster::Cluster,
     connect,
     reader::{Reader, follow},
     record,
     wait::eventually,
+    workloads::log::{Settings, Workload},
 };
 
 const TOPIC: &str = "orders";

@@ -13,9 +13,10 @@ use kelda_proto::v1::{
 
 use super::ask::{self, TOPIC};
 use support::{
-    cluster::{Cluster, Settings, Workload},
+    cluster::Cluster,
     connect, pages,
     wait::eventually,
+    workloads::log::{Settings, Workload},
 };
 
 const TOPICS: [&str; 3] = ["one", "two", "three"];

@@ -1,7 +1,5 @@
 //! A later version comes into a cluster, node by node, and goes again.
 
-use std::time::Duration;
-
 use kelda_proto::{
     payload,
     v1::{
@@ -11,8 +9,7 @@ use kelda_proto::{
 };
 use support::{
     cluster::{Build, Cluster, channel},
-    faults::Stage,
-    group_faults::{Kind, Plan, run},
+    faults::Plan,
     record,
     releases::{LATEST, THIRD},
     wait::eventually,
@@ -21,25 +18,19 @@ use support::{
 #[ignore = "needs the latest release: make rolling"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn this_build_rolls_through_a_loaded_cluster_of_the_latest_release() {
-    let release = Build::Release(LATEST);
-    let mut stage = Stage::on(Cluster::start_as(release, 3).await, Duration::ZERO).await;
-    // A node upgrades its storage format, so it cannot go back.
-    for at in 0..3 {
-        stage.restart_as(at, Build::This).await;
-    }
-    stage.finish().await.assert_valid();
+    upgrade_under("log", "roll").await;
 }
 
 #[ignore = "needs the latest release: make rolling"]
 #[tokio::test]
 async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_latest_release() {
-    let plan = Plan {
-        rounds: 3,
-        pace: Duration::ZERO,
-    };
-    let outcome = Box::pin(run(Kind::Upgrade, plan)).await;
-    let outcome = outcome.expect("it needs no root");
-    assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
+    upgrade_under("groups", "kill-node+kill-node+kill-node").await;
+}
+
+async fn upgrade_under(workloads: &str, faults: &str) {
+    let mut plan = Plan::new(workloads, faults).unwrap();
+    plan.build = Build::Release(LATEST);
+    plan.survive().await.expect("it needs no root");
 }
 
 #[ignore = "needs release 0.3: make rolling-old"]

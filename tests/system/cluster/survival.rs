@@ -10,106 +10,91 @@ use tokio::net::TcpStream;
 use tonic::{Code, Request};
 
 use super::ask::{self, TOPIC};
-use support::{
-    cluster::Cluster,
-    connect,
-    faults::{Kind, Stage},
-    wait::eventually,
-};
-
-/// Injects a fault some times, and asserts that nothing was lost.
-async fn survive(kind: Kind, count: u32) {
-    let Some(mut stage) = Stage::start(kind, Duration::ZERO).await else {
-        return;
-    };
-    for _ in 0..count {
-        stage.inject(kind).await;
-    }
-    println!("{}: gaps {:?}", kind.name(), stage.gaps());
-    let outcome = stage.finish().await;
-    println!("{:#}", outcome.verdict.json());
-    outcome.assert_valid();
-    assert_eq!(outcome.injected, count);
-}
+use support::{cluster::Cluster, connect, faults::survive, wait::eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_that_are_killed_under_load_lose_nothing() {
-    survive(Kind::KillLeader, 3).await;
+    survive("log", "kill-leader+kill-leader+kill-leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_killed_at_once_under_load_lose_nothing() {
-    survive(Kind::KillAll, 2).await;
+    survive("log", "kill-all+kill-all").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_frozen_under_load_loses_nothing() {
-    survive(Kind::FreezeLeader, 1).await;
+    survive("log", "freeze-leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root: make test-all"]
 async fn a_leader_that_is_cut_off_under_load_loses_nothing() {
-    survive(Kind::CutLeader, 1).await;
+    survive("log", "cut-leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root: make test-all"]
 async fn a_follower_that_is_cut_off_under_load_loses_nothing() {
-    survive(Kind::CutMinority, 1).await;
+    survive("log", "cut-minority").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root: make test-all"]
 async fn a_leader_that_is_not_heard_under_load_loses_nothing() {
-    survive(Kind::MuteLeader, 1).await;
+    survive("log", "mute-leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root: make test-all"]
 async fn a_leader_that_hears_nobody_under_load_loses_nothing() {
-    survive(Kind::DeafenLeader, 1).await;
+    survive("log", "deafen-leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_stopped_in_order_one_after_the_other_under_load_lose_nothing() {
-    survive(Kind::Roll, 1).await;
+    survive("log", "roll").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_loses_its_disk_under_load_loses_nothing() {
-    survive(Kind::Wipe, 1).await;
+    survive("log", "wipe").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_comes_back_with_old_data_loses_nothing() {
-    survive(Kind::PutBack, 1).await;
+    survive("log", "put-back").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_replica_is_damaged_loses_nothing() {
-    survive(Kind::Damage, 1).await;
+    survive("log", "damage").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn a_leader_whose_disk_cannot_read_its_log_loses_nothing() {
-    survive(Kind::ReadError, 1).await;
+    survive("log", "read-error").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_clock_jumps_loses_nothing() {
-    survive(Kind::JumpClock, 1).await;
+    survive("log", "jump-clock").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_of_operators_that_are_given_up_lose_nothing() {
-    survive(Kind::CancelAdmin, 2).await;
+    survive("log", "cancel-admin+cancel-admin").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_joins_and_leaves_for_good_under_load_loses_nothing() {
-    survive(Kind::Grow, 1).await;
+    survive("log", "grow").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workloads_together_survive_a_killed_coordinator_during_a_backup() {
+    survive("groups+jobs+backups", "kill-coordinator").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

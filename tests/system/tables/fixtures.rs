@@ -1,23 +1,13 @@
 //! Calls that the tests of tables share.
 
-use bytes::Bytes;
 use kelda_proto::v1::{
     self, TablePartition, TopicConfig, produce_service_client::ProduceServiceClient,
-    table_service_client::TableServiceClient, topic_service_client::TopicServiceClient,
+    topic_service_client::TopicServiceClient,
 };
 use support::wait::eventually;
 use tonic::{Status, transport::Channel};
 
-/// The name of the topic in all these calls.
-pub(crate) const TOPIC: &str = "table";
-
-pub(crate) fn tables(channel: &Channel) -> TableServiceClient<Channel> {
-    TableServiceClient::new(channel.clone())
-}
-
-pub(crate) fn bytes(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
-}
+pub(crate) use support::workloads::tables::calls::{TOPIC, bytes, keyed, tables};
 
 pub(crate) fn compacted() -> TopicConfig {
     TopicConfig {
@@ -60,15 +50,6 @@ pub(crate) async fn alter(channel: &Channel, config: TopicConfig) -> Result<v1::
     let mut topics = TopicServiceClient::new(channel.clone());
     let updated = topics.update_topic(request).await?;
     Ok(updated.into_inner().topic.unwrap())
-}
-
-/// Without a value, it is a tombstone.
-pub(crate) fn keyed(key: &str, value: Option<&str>) -> v1::LogRecord {
-    v1::LogRecord {
-        key: Some(bytes(key)),
-        value: value.map(bytes),
-        ..Default::default()
-    }
 }
 
 pub(crate) async fn produce(

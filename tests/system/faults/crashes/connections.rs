@@ -7,9 +7,10 @@ use kelda_proto::v1::{GetTopicRequest, topic_service_client::TopicServiceClient}
 use tonic::transport::Channel;
 
 use support::{
-    cluster::{Cluster, Direction, Ports, Proxy, Settings, Workload},
+    cluster::{Cluster, Direction, Ports, Proxy},
     connect,
     wait::eventually,
+    workloads::log::{Settings, Workload},
 };
 
 /// Records between two faults.

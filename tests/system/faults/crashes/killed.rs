@@ -1,6 +1,9 @@
 //! A node in a process of its own that is killed while clients write and read loses nothing.
 
-use support::cluster::{Cluster, Node, Settings, Workload};
+use support::{
+    cluster::{Cluster, Node},
+    workloads::log::{Settings, Workload},
+};
 
 /// Records between two faults.
 const BETWEEN: u64 = 300;

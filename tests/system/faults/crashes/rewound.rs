@@ -4,7 +4,8 @@ use std::{fs, time::Duration};
 
 use support::{
     checker::Rule,
-    cluster::{Cluster, Settings, Workload},
+    cluster::Cluster,
+    workloads::log::{Settings, Workload},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
 //! The rule for accepted work fails on planted histories, and on none that the contract allows.
 
-use support::group_faults::checker::{
+use support::workloads::groups::checker::{
     Job, Mode, Rule,
     Step::{self, Acked, Cancelled, DeadLetter, Expired, MayExpire, Nacked, Scheduled},
     check_fates,

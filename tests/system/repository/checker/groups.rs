@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use support::group_faults::checker::{
+use support::workloads::groups::checker::{
     Answer, Entry, Event, Log, Mode, Report, Rule, Ticket, check,
 };
 

@@ -1,6 +1,6 @@
 //! Each rule about transactions finds its anomaly, and no other rule does.
 
-use support::transaction_faults::checker::{
+use support::workloads::transactions::checker::{
     History, Outcome, Pipe, Progress, Record, Rule, Transaction, check,
 };
 

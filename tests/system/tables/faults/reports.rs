@@ -6,19 +6,19 @@ use support::{
     cluster::Cluster,
     consume_service,
     wait::{eventually, soon},
+    workloads::tables::{
+        admin::{create_table, request_pass},
+        calls::{Call, Condition, Outcome, assert_transient, text},
+    },
 };
 use tonic::{Streaming, transport::Channel};
 
-use super::{
-    admin::{channels, create_table, lead, request_pass},
-    calls::{Call, Condition, Outcome, assert_transient, text},
-};
 use crate::tables::fixtures::{self, TOPIC, keyed, tables};
 
 async fn table_on_three_nodes() -> (Cluster, Vec<Channel>) {
     let cluster = Cluster::start_with(&[["--retention-interval=100ms"]; 3]).await;
     create_table(&cluster, TOPIC).await;
-    let nodes = channels(&cluster);
+    let nodes = cluster.channels();
     (cluster, nodes)
 }
 
@@ -51,11 +51,11 @@ async fn a_deleted_value_does_not_return_on_a_replica_that_has_missed_its_tombst
     // A paused replica still has the key in its index; a killed one has it on its disk.
     let (mut cluster, nodes) = table_on_three_nodes().await;
     let kept = Call::put("kept", "1").answer(&nodes[0]).await.revision();
-    lead(&cluster, 2).await;
+    cluster.lead(TOPIC, 2).await;
     for is_killed in [false, true] {
         let put = Call::put("deleted", "secret").only_if(Condition::Absent);
         assert!(put.answer(&nodes[2]).await.is_written());
-        lead(&cluster, 0).await;
+        cluster.lead(TOPIC, 0).await;
         match is_killed {
             true => cluster[2].kill(),
             false => cluster[2].pause(),
@@ -73,7 +73,7 @@ async fn a_deleted_value_does_not_return_on_a_replica_that_has_missed_its_tombst
             false => cluster[2].resume(),
         }
         cluster.ready().await;
-        lead(&cluster, 2).await;
+        cluster.lead(TOPIC, 2).await;
         assert_eq!(
             Call::get("deleted").answer(&nodes[2]).await,
             Outcome::Absent
@@ -119,7 +119,7 @@ async fn no_node_reads_a_stale_value_or_refuses_the_right_revision() {
     };
     for (at, node) in nodes.iter().enumerate() {
         let writers = soon("the writers end", join_all((0..WRITERS).map(&write)));
-        tokio::join!(writers, lead(&cluster, at), request_pass(node, TOPIC));
+        tokio::join!(writers, cluster.lead(TOPIC, at), request_pass(node, TOPIC));
         let expected = ((at + 1) * WRITERS * INCREMENTS).to_string();
         let read = Call::get("counter").answer(node).await;
         assert!(
@@ -186,7 +186,7 @@ async fn a_watcher_misses_no_expiry_and_hears_of_each_once_across_a_failover() {
         ..Default::default()
     };
     fixtures::alter(&nodes[0], config).await.unwrap();
-    lead(&cluster, 0).await;
+    cluster.lead(TOPIC, 0).await;
     let mut watcher = Watcher::start(&nodes[1]).await;
     soon("the watch begins", watcher.until(|it| !it.token.is_empty())).await;
 

@@ -2,16 +2,16 @@
 
 use kelda_proto::v1::{self, ErrorReason, TopicConfig, topic_service_client::TopicServiceClient};
 use support::{
-    cluster::{Build, Cluster},
+    cluster::{Build, Cluster, is_transient, reason},
     releases::THIRD,
     wait::eventually,
+    workloads::tables::{
+        admin::{request_pass, serve_keys},
+        calls::{Call, Condition, Method, Outcome},
+    },
 };
 use tonic::{Code, Status, transport::Channel};
 
-use super::{
-    admin::{channels, request_pass, serve_keys},
-    calls::{Call, Condition, Method, Outcome, is_transient, reason},
-};
 use crate::tables::fixtures::{TOPIC, alter, indexed};
 
 /// Each setting of tables alone, with its name.
@@ -83,7 +83,7 @@ fn wrong_writes() -> [Call; 2] {
 async fn tables_are_refused_until_all_nodes_have_them_and_no_old_node_ignores_a_condition() {
     let mut cluster = Cluster::start_as(Build::Release(THIRD), 3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
-    let nodes = channels(&cluster);
+    let nodes = cluster.channels();
     // The first node has founded the catalog, so an old node leads it for long.
     for (step, at) in (0..).zip([2, 1, 0]) {
         let mut produce = Call::put("user", &format!("value {step}"));

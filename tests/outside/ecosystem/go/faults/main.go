@@ -1,6 +1,6 @@
 // An idempotent producer and a member of a consumer group for the log checker: faults [-short-timeouts] TOPIC BROKER...
 //
-// It produces each line "PARTITION VALUE" of its input, and prints events for tests/support/cluster/workload/kafka.rs.
+// It produces each line "PARTITION VALUE" of its input, and prints events for tests/support/workloads/log/kafka.rs.
 package main
 
 import (

@@ -1,0 +1,84 @@
+//! Within a minute, every partition whose majority runs must take writes again.
+
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use kelda_proto::{
+    payload,
+    v1::{self, PartitionAssignment, produce_service_client::ProduceServiceClient},
+};
+use tonic::transport::Channel;
+
+use super::Outcome;
+use crate::{
+    cluster::{Cluster, attempt, operator},
+    wait::eventually,
+    workloads::{
+        name_in,
+        operations::{GROWING, MOVING},
+    },
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const ATTEMPT: Duration = Duration::from_secs(5);
+
+/// Known defects of the server, by the only topic that each may stop. Delete a line with its defect.
+const EXPECTED: [(&str, &str); 2] = [
+    (MOVING, "a-kill-during-a-move-leaves-no-leader"),
+    (GROWING, "new-partitions-get-no-leader"),
+];
+
+/// Until `is_judged`, a checker would take a further record for a violation. So its partitions only need a leader here, and
+/// its workload writes. The same always holds for the broker's own topics.
+pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judged: bool) {
+    let (began, ids) = (Instant::now(), cluster.ids().await);
+    let running = Vec::from_iter((0..ids.len()).filter(|at| cluster[*at].runs()));
+    let runs = |id: &u64| running.iter().any(|at| ids[*at] == *id);
+    let (asked, node) = (running[0], &cluster.channels()[running[0]]);
+    let stuck = loop {
+        let all = eventually("partitions are listed", || operator::places(cluster, asked)).await;
+        let stuck = join_all(all.iter().map(async |it| {
+            let live = it.replica_ids.iter().filter(|id| runs(id)).count();
+            // A partition that moves may still need a node that is not listed.
+            let is_excused = running.len() < ids.len()
+                && (live * 2 <= it.replica_ids.len() || it.topic == MOVING);
+            let is_free = is_judged || [MOVING, GROWING].contains(&&*it.topic);
+            let serves = match is_free && !it.topic.starts_with("__") {
+                _ if is_excused => true,
+                true => write(node, it, &all).await,
+                false => it.leader_id.as_ref().is_some_and(runs),
+            };
+            (!serves).then(|| (it.topic.clone(), it.partition))
+        }));
+        let stuck = Vec::from_iter(stuck.await.into_iter().flatten());
+        if stuck.is_empty() || began.elapsed() > LIMIT {
+            break stuck;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+    for same in stuck.chunk_by(|one, other| one.0 == other.0) {
+        let text = format!("no write within {LIMIT:?}: {same:?}");
+        let known = EXPECTED.iter().find(|it| it.0 == same[0].0);
+        let (topic, name) = known.unwrap_or_else(|| panic!("{text}"));
+        outcome.expected.push(format!("{name}: {text}"));
+        // So the run goes on.
+        operator::delete_topic(cluster, asked, topic).await;
+    }
+    if is_judged {
+        cluster.create_topic("last", 1, 1).await;
+    }
+}
+
+async fn write(node: &Channel, to: &PartitionAssignment, all: &[PartitionAssignment]) -> bool {
+    let count = all.iter().filter(|it| it.topic == to.topic).count();
+    let mut record = crate::record("alive");
+    record.key = Some(name_in("alive", to.partition as u32, count as u32).into());
+    let request = v1::ProduceRequest {
+        topic: to.topic.clone(),
+        partition: Some(to.partition),
+        payload: payload::records(vec![record]),
+        ..Default::default()
+    };
+    let mut service = ProduceServiceClient::new(node.clone());
+    attempt(ATTEMPT, service.produce(request)).await.is_ok()
+}

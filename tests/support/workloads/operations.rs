@@ -1,0 +1,188 @@
+//! The work of operators. Each operation begins right before a fault, so that the fault interrupts it.
+
+use std::{
+    process::{Child, Stdio},
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use kelda_proto::v1::{self, topic_service_client::TopicServiceClient};
+use tokio::{task::JoinSet, time::sleep};
+
+use super::{Hooks, random};
+use crate::{
+    PATIENCE,
+    cluster::{Cluster, operator},
+    faults::{Hit, Kind, Outcome, Plan},
+    wait::{eventually, eventually_after, soon},
+};
+
+/// Each round creates these topics anew, and the check of liveness writes to them.
+pub(crate) const MOVING: &str = "moving";
+pub(crate) const GROWING: &str = "growing";
+const SAVED: &str = "saved";
+/// Most of the time that a slow disk takes for a write.
+const WRITE_MS: usize = 250;
+
+/// Moves a replica of the first partition of every topic, and some single replicas to the victim.
+pub(super) struct Moves;
+
+pub(super) struct Partitions {
+    count: i32,
+    /// How long so many partitions have taken to create.
+    takes: Duration,
+    calls: JoinSet<()>,
+}
+
+/// The backup that runs.
+pub(super) struct Backups(Option<Child>);
+
+#[tonic::async_trait(?Send)]
+impl Hooks for Moves {
+    fn topic(&self) -> &'static str {
+        MOVING
+    }
+
+    async fn prepare(&mut self, cluster: &Cluster, _: Kind) {
+        operator::delete_topic(cluster, 0, MOVING).await;
+        cluster.create_topic(MOVING, 4, 1).await;
+    }
+
+    async fn before(&mut self, cluster: &Cluster, hit: Hit) {
+        let (ids, victim) = (cluster.ids().await, hit.victim);
+        let last_step = format!("ReplaceAllVoters({{NodeId({})}})", ids[victim]);
+        let last_steps = || cluster[victim].log().matches(&last_step).count();
+        let before = last_steps();
+        let places = eventually("partitions are listed", || operator::places(cluster, 0)).await;
+        for it in places.iter().filter(|it| it.partition == 0) {
+            let mut holders = cluster.holders(&it.topic).await;
+            if holders.len() == 3 {
+                let spare = (0..ids.len()).find(|at| !holders.contains(at));
+                let leaving = usize::from(holders[0] == victim);
+                holders[leaving] = spare.expect("there is a fourth node");
+                cluster.move_partition(&it.topic, 0, &holders).await;
+            }
+        }
+        // The others then have its entries before its own disk does.
+        let name = &cluster[victim].options.name;
+        cluster.power().slow_down(name, true);
+        join_all((0..4).map(async |it| cluster.move_partition(MOVING, it, &[victim]).await)).await;
+        let has_begun = async || (last_steps() > before).then_some(());
+        eventually_after(PATIENCE, "a move reaches its last step", has_begun).await;
+        sleep(Duration::from_millis((random() % WRITE_MS) as u64)).await;
+        cluster.power().slow_down(name, false);
+    }
+
+    async fn after(&mut self, cluster: &Cluster, _: Hit) {
+        eventually_after(PATIENCE, "all moves end", async || {
+            let places = operator::places(cluster, 0).await?;
+            places.iter().all(|it| it.settled).then_some(())
+        })
+        .await;
+    }
+}
+
+impl Partitions {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self {
+            count: if plan.is_long { 18 } else { 3 },
+            takes: Duration::ZERO,
+            calls: JoinSet::new(),
+        }
+    }
+}
+
+#[tonic::async_trait(?Send)]
+impl Hooks for Partitions {
+    fn topic(&self) -> &'static str {
+        GROWING
+    }
+
+    async fn prepare(&mut self, cluster: &Cluster, _: Kind) {
+        operator::delete_topic(cluster, 0, GROWING).await;
+        let began = Instant::now();
+        cluster.create_topic(GROWING, self.count, 3).await;
+        self.takes = began.elapsed();
+    }
+
+    async fn before(&mut self, cluster: &Cluster, hit: Hit) {
+        let request = v1::AddPartitionsRequest {
+            name: GROWING.to_owned(),
+            partition_count: 2 * self.count,
+            topic_id: None,
+        };
+        let node = cluster.channels().remove(usize::from(hit.victim == 0));
+        self.calls.spawn_local(async move {
+            let mut service = TopicServiceClient::new(node);
+            while let Err(status) = service.add_partitions(request.clone()).await {
+                // The check of liveness deletes the topic after an expected failure.
+                if status.code() == tonic::Code::NotFound {
+                    return;
+                }
+                sleep(Duration::from_millis(200)).await;
+            }
+        });
+        sleep(self.takes * (20 + random() as u32 % 60) / 100).await;
+    }
+
+    async fn after(&mut self, _: &Cluster, _: Hit) {
+        soon("the partitions are added", self.calls.join_next()).await;
+    }
+}
+
+impl Backups {
+    pub(super) async fn start(cluster: &Cluster) -> Self {
+        cluster.create_topic(SAVED, 1, 3).await;
+        Self(None)
+    }
+
+    fn spawn(&mut self, cluster: &Cluster, at: usize, verb: &str) {
+        let mut options = cluster[at].options.clone();
+        options.environment.clear();
+        let mut command = options.command();
+        command.args(["backup", verb]).stdout(Stdio::null());
+        command.arg(cluster.directory().join("backups"));
+        command.env("KELDA_SERVER", cluster[at].address().to_string());
+        command.env("XDG_CONFIG_HOME", cluster.directory());
+        self.0 = Some(command.spawn().expect("the binary starts"));
+    }
+
+    async fn succeeds(&mut self) -> bool {
+        let child = self.0.as_mut().expect("it was started");
+        let look = || std::future::ready(child.try_wait().expect("it is ours"));
+        let ended = eventually_after(PATIENCE, "`kelda backup` ends", look).await;
+        ended.success()
+    }
+}
+
+#[tonic::async_trait(?Send)]
+impl Hooks for Backups {
+    fn topic(&self) -> &'static str {
+        SAVED
+    }
+
+    async fn before(&mut self, cluster: &Cluster, hit: Hit) {
+        self.spawn(cluster, hit.victim, "create");
+        sleep(Duration::from_millis(random() as u64 % 300)).await;
+    }
+
+    /// The fault may have ended the backup. The next one goes on from there.
+    async fn after(&mut self, _: &Cluster, _: Hit) {
+        self.succeeds().await;
+    }
+
+    async fn judge(mut self: Box<Self>, cluster: &Cluster, _: &mut Outcome) {
+        for verb in ["create", "verify"] {
+            self.spawn(cluster, 0, verb);
+            assert!(self.succeeds().await, "`kelda backup {verb}` has failed");
+        }
+    }
+
+    async fn stop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            // Both fail only if it has ended.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
