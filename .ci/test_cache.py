@@ -1,6 +1,7 @@
 """Runs a copy of .ci/cache on a small target folder: python3 .ci/test_cache.py"""
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -19,6 +20,7 @@ class Cache(unittest.TestCase):
             shutil.copy(ROOT / script, self.root / script)
         self.library = self.root / "target/debug/deps/libbytes.rlib"
         self.library.write_bytes(bytes(100_000))
+        self.shell("git init && printf 'target\\n/cache\\nclone' >.gitignore")
 
     def shell(self, command):
         env = os.environ | {"XDG_CACHE_HOME": str(self.root / "cache")}
@@ -31,6 +33,16 @@ class Cache(unittest.TestCase):
         self.library.write_bytes(b"newer")
         self.shell(".ci/cache save && rm -r target && .ci/cache restore")
         self.assertEqual(self.library.read_bytes(), b"newer")
+
+    def test_a_clone_compiles_only_what_has_changed_or_names_its_place(self):
+        shutil.copy(ROOT / "rust-toolchain.toml", self.root)
+        (self.root / "Cargo.toml").write_text("[workspace]\n")
+        self.shell("for name in same edited placed; do cargo new --lib $name; done")
+        (self.root / "placed/src/lib.rs").write_text('pub const A: &str = env!("CARGO_MANIFEST_DIR");')
+        self.shell("cargo build && .ci/cache save && git add . && git checkout-index --all --prefix=clone/")
+        self.shell("cd clone && git init && echo >edited/src/lib.rs && touch -t 200001010000 edited/src/lib.rs")
+        said = self.shell("cd clone && .ci/cache restore && cargo build --color=never")
+        self.assertEqual(set(re.findall(r"Compiling (\w+)", said)), {"edited", "placed"})
 
     def test_a_failed_write_fails_no_run_and_leaves_no_partial_cache(self):
         self.assertIn("the cache is not saved", self.shell("ulimit -f 8 && .ci/cache save"))
