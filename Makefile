@@ -9,8 +9,10 @@ export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-wrapper
 
 # Arguments of `make run`, such as `make run ARGS="--port 9090"`.
 ARGS ?=
-# Which binary `make run` builds: local, or release, which takes three times as long to build.
+# The build of `make run` and `make test`: local, which compiles quickly; release, which runs fast; or dev, that of all other tests.
 PROFILE ?= local
+# The build of benchmarks and `make chaos`: release, or measure, which compiles quickly after a change.
+OPTIMISED ?= release
 # The part of a test's name that `make one` looks for.
 T ?=
 # The suites that `make suite` runs.
@@ -19,9 +21,14 @@ S ?=
 BENCH ?= all
 # Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka", "transactions", "tiering" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
+# For `make test-changed`: steps that have run already, and the time in seconds since the epoch by which it should end.
+SKIP ?=
+DEADLINE ?=
 # The commit of a new release, for `make record-release`.
 COMMIT ?=
 
+# The seed of the property tests. `make test-all` takes a new one.
+export PROPTEST_RNG_SEED ?= 1
 # Seconds that each fuzz target runs.
 export FUZZ_SECONDS ?= 10
 # How many seeds the simulation runs, with which faults (mixed, compaction, transactions, tiering, power, busy, far, rows, storm or large), and from which seed on.
@@ -42,15 +49,19 @@ export LATEST_RELEASE = d052bfb
 export SIMULATION = --workspace --locked --features kelda-simulation/simulated --bin kelda-simulation
 
 STEPS = python3 -B tools/steps
-SUITES := $(filter-out test test-all DEFAULT,$(shell sed -nE 's/^\[(.*)\]$$/\1/p' tests/suites.ini))
+SUITES := $(filter-out test-changed test-all DEFAULT,$(shell sed -nE 's/^\[(.*)\]$$/\1/p' tests/suites.ini))
 # Without root, or with fewer libraries, `make test-all` leaves checks out.
 IS_WHOLE = $(and $(filter 0,$(shell id -u)),$(filter 5,$(words $(CLIENTS))))
 # The words of CHAOS that name faults. Without any, all are injected.
 CHAOS_KINDS = $(strip $(shell echo '$(CHAOS)' | sed -E 's/--[a-z]+ +[^ ]+//g'))
 # The binaries that users run are built without the flags of .cargo/config.toml.
 AS_SHIPPED = RUSTFLAGS="$${RUSTFLAGS:-}"
+# Only a binary that shares its build with the tests has their features.
+FEATURES = $(if $(filter local,$(PROFILE)),--features testing)
+BINARY = target/$(PROFILE:dev=debug)/kelda
+RUNNER = $(if $(filter dev,$(PROFILE)),,$(AS_SHIPPED)) python3 -B tools/runner --profile $(PROFILE)
 # One release build for benchmarks and faults: another set of packages would have other features, and build them anew.
-RELEASE = $(AS_SHIPPED) cargo build --release --locked -p kelda-cli -p kelda-bench
+RELEASE = $(AS_SHIPPED) cargo build --profile $(OPTIMISED) --locked -p kelda-cli -p kelda-bench
 
 # No target makes a file of its name.
 .PHONY: $(SUITES) $(shell sed -nE 's/^([a-z][a-z0-9_-]*):.*/\1/p' Makefile)
@@ -59,11 +70,11 @@ help:
 	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' Makefile | while IFS='|' read -r name text; do printf '  %-13s %s\n' "$$name" "$$text"; done
 
 run: tools ## Builds a broker quickly and runs it on this machine, with its data in ./kelda-data (PROFILE=release for the fast one).
-	@echo "building target/$(PROFILE)/kelda (the first build takes some minutes)"
-	$(AS_SHIPPED) cargo build --profile $(PROFILE) --locked -p kelda-cli
+	@echo "building $(BINARY) (the first build takes about ten minutes on two cores, and longer if it is optimised)"
+	$(AS_SHIPPED) cargo build --profile $(PROFILE) --locked -p kelda-cli $(FEATURES)
 	$(if $(filter local,$(PROFILE)),@echo "this is the profile local: it builds faster and runs slower than make run PROFILE=release")
-	@echo "running target/$(PROFILE)/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
-	@exec target/$(PROFILE)/kelda dev $(ARGS)
+	@echo "running $(BINARY) dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
+	@exec $(BINARY) dev $(ARGS)
 
 check: tools rustfmt-check clippy unit-tests ## Runs format, clippy and the unit tests; needs only Rust and a C compiler.
 
@@ -72,15 +83,18 @@ one: ## Runs the tests that have T in their name, and builds no more than they n
 	@tools/install test
 	@python3 -B tools/runner '$(T)'
 
-test: ## Runs every Rust test that needs no root, a short simulation and the walk-throughs; installs nothing.
+test: ## Tests the state machines, and every feature with real nodes, on the build of make run; installs nothing.
 	@tools/install test
-	@$(STEPS) test
+	@$(RUNNER) --build
+	@$(RUNNER) --built --step quick-tests
+	@echo "these are the tests of tests/system/quick.txt: make test-rust runs all Rust tests that need no root, and make test-all the rest too"
 
-test-all: ## Runs the rest: linters, libraries, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
+test-all: PROPTEST_RNG_SEED := $(shell date +%s)
+test-all: ## Runs everything: all Rust tests, linters, libraries, browser, containers, upgrades, fuzzing; installs its tools.
 	@$(STEPS) $(if $(IS_WHOLE),--record) test-all
 
-test-changed: ## Runs test-all without the suites whose paths are unchanged since its last whole run.
-	@$(STEPS) --changed test-all
+test-changed: ## Runs test-all without the fresh clone, and without the suites that no change since its last whole run concerns.
+	@$(STEPS) --changed $(addprefix --skip=,$(SKIP)) $(addprefix --deadline=,$(DEADLINE)) test-changed
 
 suite: ## Runs one suite with all that it needs: make suite S=name. Without S, lists the suites.
 	@$(STEPS) $(S)
@@ -91,6 +105,7 @@ $(SUITES):
 fmt: tools ## Formats the Rust sources.
 	cargo fmt --all
 	cargo fmt --manifest-path fuzz/Cargo.toml
+	cargo fmt --manifest-path clients/rust/api/Cargo.toml
 
 generate: ## Regenerates the stubs of all libraries from proto/, and docs/use/ten-tasks.md from their examples.
 	@tools/install clients
@@ -102,24 +117,24 @@ package: ## Builds the release binary, and puts a tarball, a Debian package and 
 
 bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and the page of benchmarks (BENCH=name for one case).
 	$(RELEASE)
-	target/release/kelda-bench $(BENCH)
+	target/$(OPTIMISED)/kelda-bench $(BENCH)
 	python3 -B bench/report
 
 chaos: build ## Injects faults into clusters under load for about an hour, and writes bench/results/ (CHAOS="--scale 0.1" for less).
 	@$(if $(filter tiering%,$(or $(CHAOS_KINDS),tiering)),tools/install openssl seaweedfs)
 	$(RELEASE)
 	trap 'python3 -B bench/report' EXIT; \
-		KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)
+		KELDA_TEST_BINARY=$(CURDIR)/target/$(OPTIMISED)/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)
 
 # Measures Kelda beside NATS, Kafka, Redis and RabbitMQ.
 bench-peers: tools
 	$(RELEASE)
-	python3 -B bench/peers --kelda target/release/kelda
+	python3 -B bench/peers --kelda target/$(OPTIMISED)/kelda
 	python3 -B bench/report
 
 bench-console: console-tools
 	$(RELEASE)
-	KELDA=target/release/kelda node bench/console/main.js
+	KELDA=target/$(OPTIMISED)/kelda node bench/console/main.js
 	python3 -B bench/report
 
 # Records all that later builds must keep of a new release, once: make record-release COMMIT=abc1234.

@@ -44,7 +44,7 @@ jobs:
   test-all:
     name: make ${{ github.event_name == 'schedule' && 'test-all' || 'test-changed' }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 180
     # Debian, whose packages tools/install names. Privileged, since the tests cut networks and start a Docker engine.
     container:
       image: rust:bookworm

@@ -16,7 +16,7 @@ driver:
 	@mkdir -p build
 	cp -f $(TARGET)/debug/examples/driver build/driver
 
-# `make test` at the top checks and tests this crate with all features, and `smoke` compiles it without any.
+# `make test-rust` at the top checks and tests this crate with all features, and `smoke` compiles it without any.
 check:
 	@:
 

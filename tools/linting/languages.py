@@ -29,7 +29,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
-    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|mk|patch|pem|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
+    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|mk|patch|pem|png|proptest-regressions|service|svg|toml|tsv|txt|xml|ya?ml)$
     | ^tests/system/cluster/backup/format-\d+/.*\.(group|segment)$
     | ^server/tier/samples/format-\d+/.*\.(page|segment)$
     | ^\.ci/last-whole-run$
@@ -42,7 +42,8 @@ GENERATED = re.compile(
 )
 # The programs, data and protos of releases never change, so no newer linter may judge them. `make buf` guards them.
 FROZEN = re.compile(r"tests/releases/\w+/(clients|data)/.*|server/legacy/proto/.*\.proto")
-# What `make buf`, `make kubernetes` and the Makefiles of the clients and tests/outside/ecosystem check, besides the Go modules.
+# What `make buf`, `make kubernetes` and the Makefiles of the clients and tests/outside/ecosystem check,
+# besides the Go modules.
 CHECKED_ELSEWHERE = re.compile(
     r"""proto/.*\.proto
     | deploy/helm/kelda/templates/\w+\.tpl

@@ -1,23 +1,26 @@
-"""Runs the Rust tests, each in a process of its own and many at once: python3 tools/runner [--ignored] [NAME].
+"""Runs the Rust tests, each in a process of its own and many at once: python3 tools/runner [--step STEP] [NAME].
 
 Most tests with real nodes wait for timeouts, so `cargo test` leaves the cores idle.
 docs/internals/testing.md has the rules.
 """
 
 import argparse
+import itertools
+import os
 import signal
 import sys
 
+import costs
 import discovery
 import schedule
-
-# The summary names this many of the slowest tests.
-SLOWEST = 5
+import selection
 
 
-def report(outcome: schedule.Outcome) -> None:
+def report(outcome: schedule.Outcome, progress: str) -> None:
+    if outcome.verdict == "ok":
+        costs.note(costs.Cost(str(outcome.test), outcome.cpu_seconds, outcome.seconds))
     print(
-        f"{outcome.verdict:7} {outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} s CPU  {outcome.test}",
+        f"{progress:>9} {outcome.verdict:7} {outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} s CPU  {outcome.test}",
         flush=True,
     )
     for line in outcome.output.splitlines():
@@ -30,7 +33,8 @@ def main() -> int:
     parser.add_argument(
         "name", nargs="?", default="", help="run the tests whose path has this in it, also ignored ones"
     )
-    parser.add_argument("--ignored", action="store_true", help="run only the tests that are marked #[ignore]")
+    parser.add_argument("--step", choices=selection.STEPS, help="run only the tests of this step")
+    parser.add_argument("--profile", default="dev", help="any other profile than dev builds only for quick-tests")
     # Cargo would wait for the builds that run beside the tests.
     parser.add_argument("--build", action="store_true", help="only build all tests")
     parser.add_argument("--built", action="store_true", help="run the binaries of the last --build, without Cargo")
@@ -38,28 +42,33 @@ def main() -> int:
     # An exception lets the schedule end the running tests.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    messages = discovery.BUILT.read_text() if arguments.built else discovery.build(arguments.name)
+    is_quick = arguments.profile != "dev"
+    built = discovery.ROOT / f"target/test-binaries-{arguments.profile}.jsonl"
+    targets = discovery.QUICK if is_quick else discovery.selection(discovery.files_with(arguments.name))
+    messages = built.read_text() if arguments.built else discovery.build(arguments.profile, targets)
     if arguments.build:
-        discovery.BUILT.parent.mkdir(exist_ok=True)
-        discovery.BUILT.write_text(messages)
+        built.parent.mkdir(exist_ok=True)
+        built.write_text(messages)
         return 0
-    found = [test for test in discovery.tests_of(messages) if arguments.name in str(test)]
-    tests = [test for test in found if test.ignored == arguments.ignored or (arguments.name and test.ignored)]
+    tests = discovery.tests_of(messages)
+    listing = {"quick-tests": selection.QUICK, "timed-tests": selection.ALONE}.get(arguments.step)
+    if listing and (stale := selection.stale_entries(listing, tests)):
+        sys.exit(f"{listing} names tests that do not exist: {' '.join(stale)}")
+    tests = [it for it in tests if arguments.name in str(it) and arguments.step in (None, selection.step_of(it))]
     if not tests:
-        print(f"no test has {arguments.name!r} in its name", file=sys.stderr)
-        return 1
+        sys.exit(f"no test has {arguments.name!r} in its name")
 
-    outcomes = schedule.run(tests, report)
-    if len(outcomes) > SLOWEST:
-        print("\nslowest:")
-        for outcome in sorted(outcomes, key=lambda outcome: -outcome.seconds)[:SLOWEST]:
-            print(f"{outcome.seconds:13.1f} s  {outcome.test}")
+    count = itertools.count(1)
+    outcomes = schedule.run(tests, lambda outcome: report(outcome, f"{next(count)}/{len(tests)}"))
+    seed = os.environ.get("PROPTEST_RNG_SEED")
     failed = [outcome.test for outcome in outcomes if not outcome.passed]
     for test in failed:
-        print(f"FAILED: make one T={test}")
+        print(f"FAILED: make one T={test}" + (f" PROPTEST_RNG_SEED={seed}" if seed else ""))
     passed = sum(outcome.verdict == "ok" for outcome in outcomes)
-    print(f"{passed} passed, {len(failed)} failed, {len(found) - passed - len(failed)} skipped")
-    return 0 if passed and not failed else 1
+    print(f"{passed} passed, {len(failed)} failed, {len(tests) - passed - len(failed)} skipped")
+    # A whole run skips no test.
+    is_enough = passed == len(tests) if os.environ.get(costs.JOURNAL) else passed > 0
+    return 0 if is_enough and not failed else 1
 
 
 try:

@@ -8,24 +8,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-# The messages of the last whole build.
-BUILT = ROOT / "target/test-binaries.jsonl"
-
-# The binaries of tests/. The longest tests go first, so that the run does not end waiting for one of them.
-INTEGRATION = (
-    "faults",
-    "cluster",
-    "tables",
-    "tiering",
-    "operate",
-    "security",
-    "groups",
-    "typed",
-    "web",
-    "api",
-    "repository",
-)
-FIRST = (*INTEGRATION, "surface", "cli")
+# The modules of this program give their names to its tests.
+SYSTEM = "system"
+# With these, the dependencies have the features of a build of all tests, and the binary those of `make run`.
+SHARED = ["--package=kelda-cli", "--features=kelda-cli/testing"]
+# Cargo builds `kelda`, which the tests with nodes start, only together with the tests of the command line.
+WITH_NODES = [f"--test={SYSTEM}", "--test=cli"]
+QUICK = [*SHARED, "--package=kelda-machine", "--package=kelda-tests", "--lib", *WITH_NODES]
 
 
 @dataclass(frozen=True)
@@ -36,10 +25,11 @@ class Test:
     # Cargo runs a test in the directory of its package.
     directory: Path
     name: str
-    ignored: bool
+    # Why the test is ignored; empty if it is not.
+    ignored: str = ""
 
     def __str__(self) -> str:
-        return f"{self.target}::{self.name}"
+        return self.name if self.target == SYSTEM else f"{self.target}::{self.name}"
 
 
 def library_of(file: str) -> str:
@@ -57,20 +47,17 @@ def selection(files: list[str]) -> list[str]:
     """Returns the arguments with which Cargo builds the tests of these files, and little else."""
     packages = {library_of(file) for file in files}
     if packages and all(packages):
-        # The command line has no library to test. It only gives the dependencies the features of the other tests.
-        return [*sorted(f"--package={name}" for name in packages), "--package=kelda-cli", "--lib"]
+        return [*sorted(f"--package={name}" for name in packages), *SHARED, "--lib"]
     # Any other choice of packages would have other features, and build the large dependencies again.
-    folders = {Path(*Path(file).parts[:2]) for file in files}
-    if folders and all(it.parent.name == "tests" and it.name in INTEGRATION for it in folders):
-        # Cargo builds `kelda`, which these tests start, only together with the tests of the command line.
-        return ["--workspace", *sorted(f"--test={it.name}" for it in folders), "--test=cli"]
+    if files and all(file.startswith(f"tests/{SYSTEM}/") for file in files):
+        return ["--workspace", *WITH_NODES]
     return ["--workspace", "--tests"]
 
 
 def files_with(name: str) -> list[str]:
     """Returns the files that may define a test with this in its path; none if any file may."""
     word = name.rsplit("::", 1)[-1]
-    if word in FIRST or word.startswith("kelda") or not re.fullmatch(r"\w+", word):
+    if word in ("surface", "cli") or word.startswith("kelda") or not re.fullmatch(r"\w+", word):
         return []
     command = ["git", "grep", "--untracked", "-lE", rf"(fn|mod) \w*{word}", "--", "*.rs"]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.splitlines()
@@ -81,10 +68,18 @@ def names(binary: Path, *arguments: str) -> list[str]:
     return [line.removesuffix(": test") for line in listed.splitlines() if line.endswith(": test")]
 
 
-def build(name: str) -> str:
-    """Builds the binaries that may have a test with this in its path, and returns the messages of Cargo."""
+def ignored_in(binary: Path) -> dict[str, str]:
+    """Returns the reasons, which a test program prints only when it is asked to run these tests."""
+    ignored = names(binary, "--ignored")
+    said = subprocess.check_output([binary, "--exact", *ignored], text=True, timeout=60) if ignored else ""
+    reasons = dict(re.findall(r"^test (\S+) \.\.\. ignored, (.+)", said, re.MULTILINE))
+    return {name: reasons.get(name, "ignored") for name in ignored}
+
+
+def build(profile: str, targets: list[str]) -> str:
+    """Returns the messages of Cargo."""
     command = ["cargo", "test", "--locked", "--no-run", "--message-format=json-render-diagnostics"]
-    command += selection(files_with(name))
+    command += [f"--profile={profile}", *targets]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if built.returncode != 0:
         sys.exit(built.returncode)
@@ -97,6 +92,6 @@ def tests_of(messages: str) -> list[Test]:
     for message in map(json.loads, messages.splitlines()):
         if message.get("executable") and message["profile"]["test"]:
             binary, directory = Path(message["executable"]), Path(message["manifest_path"]).parent
-            ignored = set(names(binary, "--ignored"))
-            tests += [Test(binary, message["target"]["name"], directory, it, it in ignored) for it in names(binary)]
-    return sorted(tests, key=lambda test: (FIRST.index(test.target) if test.target in FIRST else len(FIRST), str(test)))
+            target, ignored = message["target"]["name"], ignored_in(binary)
+            tests += [Test(binary, target, directory, it, ignored.get(it, "")) for it in names(binary)]
+    return sorted(tests, key=str)

@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
+import costs
+import selection
 from discovery import Test
 
 TIMEOUT_SECONDS = 600.0
@@ -20,19 +22,8 @@ SKIPPED = "\nskipped: "
 
 # Most tests need a small part of a core, and take one slot.
 SLOTS_PER_CORE = 4
-# The tests with this in their path put nodes under load. They take more slots, and start first.
-HEAVY = (
-    "beside::",
-    "cancelled::",
-    "crashes::killed::",
-    "faults::disk::",
-    "faults::s3::",
-    "faults::transfers_",
-    "moving::",
-    "quiet::",
-    "storage_files::",
-    "survival::",
-)
+# A test that has cost more than this puts nodes under load, and takes more slots.
+HEAVY_CPU_SECONDS = 4.0
 HEAVY_SLOTS = 2
 # Linux allows a process this many open files by default, and macOS only 256.
 OPEN_FILES_MIN = 1024
@@ -120,8 +111,10 @@ def allow_enough_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(OPEN_FILES_MIN, hard), hard))
 
 
-def slots(test: Test) -> int:
-    return HEAVY_SLOTS if any(part in test.name for part in HEAVY) else 1
+def slots(test: Test, cost: costs.Cost, capacity: int) -> int:
+    if selection.is_in(selection.ALONE, test):
+        return capacity
+    return HEAVY_SLOTS if cost.cpu_seconds > HEAVY_CPU_SECONDS else 1
 
 
 def run(
@@ -130,12 +123,16 @@ def run(
     """Runs each test once, and reports it when it ends."""
     allow_enough_open_files()
     capacity = SLOTS_PER_CORE * cores()
-    waiting = deque(sorted(tests, key=lambda test: -slots(test)))
+    recorded = costs.read()
+    cost = {test: recorded.get(str(test), costs.Cost(str(test), 0, 0)) for test in tests}
+    taken = {test: slots(test, cost[test], capacity) for test in tests}
+    # The longest go first, so that the run does not end waiting for one of them.
+    waiting = deque(sorted(tests, key=lambda test: (taken[test] < capacity, -cost[test].seconds)))
     running: list[Running] = []
     outcomes = []
     try:
         while waiting or running:
-            while waiting and sum(slots(it.test) for it in running) + slots(waiting[0]) <= capacity:
+            while waiting and sum(taken[it.test] for it in running) + taken[waiting[0]] <= capacity:
                 running.append(Running(waiting.popleft(), timeout_seconds))
             time.sleep(POLL_SECONDS)
             for over in [it for it in running if it.is_over()]:

@@ -5,9 +5,11 @@ import tempfile
 import time
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import discovery
 import schedule
+import selection
 
 PASS = "echo 'test result: ok. 1 passed'"
 
@@ -22,7 +24,7 @@ class Schedule(unittest.TestCase):
         binary = self.directory / name
         binary.write_text(f"#!/bin/sh\n{body}\n")
         binary.chmod(0o755)
-        return discovery.Test(binary, "script", self.directory, name, ignored=False)
+        return discovery.Test(binary, "script", self.directory, name)
 
     def run_all(self, tests, timeout_seconds=30):
         return {outcome.test.name: outcome for outcome in schedule.run(tests, lambda _: None, timeout_seconds)}
@@ -63,26 +65,47 @@ class Schedule(unittest.TestCase):
         outcomes = self.run_all([self.script(f"meets_{number}", meet) for number in range(count)])
         self.assertEqual([outcome.passed for outcome in outcomes.values()], [True] * count)
 
+    def test_a_timed_test_runs_with_no_other(self):
+        body = f"touch here.$1; sleep 0.2; ls here.*; rm here.$1; {PASS}"
+        with mock.patch.object(selection, "entries", return_value=("script::b::",)):
+            outcomes = self.run_all([self.script(name, body) for name in "abc"])
+        self.assertEqual(outcomes["b"].output.count("here."), 1)
+
+
+def features(edges, *packages):
+    command = ["cargo", "tree", "--locked", f"--edges={edges}", "--prefix=none", "--format={p} {f}"]
+    lines = subprocess.check_output([*command, *packages], cwd=discovery.ROOT, text=True).splitlines()
+    return {line.removesuffix(" (*)") for line in lines if not line.startswith("kelda-cli ")}
+
 
 class Selection(unittest.TestCase):
+    def test_make_test_finds_the_crates_of_make_run_compiled(self):
+        packages = [it for it in discovery.QUICK if it.startswith(("--package", "--features"))]
+        self.assertEqual(features("normal,build", *discovery.SHARED) - features("normal,build,dev", *packages), set())
+
+    def test_a_step_runs_each_selection(self):
+        suites = (discovery.ROOT / "tests/suites.ini").read_text()
+        for step in selection.STEPS:
+            self.assertIn(f"--built --step {step}\n", suites)
+
+    def test_a_list_cannot_name_a_test_that_is_gone(self):
+        test = discovery.Test(Path(), "system", Path(), "api::produce_twice")
+        with mock.patch.object(selection, "entries", return_value=("api::", "api::produce::")):
+            self.assertEqual(selection.stale_entries("list", [test]), ["api::produce"])
+
     def test_a_state_machine_is_tested_without_the_server(self):
         self.assertIn("--package=kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
 
     def test_a_unit_test_builds_one_library_with_the_dependencies_of_all_tests(self):
-        def features(*selection):
-            command = ["cargo", "tree", "--locked", "--edges=normal,build,dev", "--prefix=none", "--format={p} {f}"]
-            lines = subprocess.check_output([*command, *selection], cwd=discovery.ROOT, text=True).splitlines()
-            return {line.removesuffix(" (*)") for line in lines}
-
-        compiled = features("--workspace")
+        compiled = features("normal,build,dev", "--workspace")
         for crate in ("broker", "grpc", "consensus", "node", "storage"):
             *packages, targets = discovery.selection([f"server/{crate}/src/lib.rs"])
             self.assertEqual(targets, "--lib")
-            self.assertEqual(features(*packages) - compiled, set(), "add these to the dev-dependencies of cli/")
+            self.assertEqual(features("normal,build,dev", *packages) - compiled, set(), "see `testing` of cli/")
 
     def test_a_test_with_nodes_gets_its_binary_and_the_broker(self):
         selected = discovery.selection(["tests/system/cluster/quiet.rs"])
-        self.assertEqual(selected, ["--workspace", "--test=cluster", "--test=cli"])
+        self.assertEqual(selected, ["--workspace", "--test=system", "--test=cli"])
 
     def test_a_name_that_may_be_anywhere_builds_all_tests(self):
         for files in ([], ["build.rs"], ["tests/support/lib.rs"], ["server/machine/src/table.rs", "cli/src/main.rs"]):

@@ -1,10 +1,12 @@
-"""Finds the suites that no change since the last whole run concerns, and records such a run."""
+"""Finds the suites that no change since the last whole run concerns."""
 
 from __future__ import annotations
 
+import json
 import subprocess
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
 
 from plan import Plan, Step
@@ -45,13 +47,35 @@ def matches(path: str, patterns: Iterable[str]) -> bool:
     return any(fnmatchcase(path, f"{it}*" if it.endswith("/") else it) for it in patterns)
 
 
-def unaffected(plan: Plan, steps: list[Step], changed: list[str]) -> list[Step]:
-    """Returns the steps that declare paths, of which none has changed."""
+@cache
+def sources(root: Path) -> dict[str, set[str]]:
+    """Returns for each package of the workspace its own paths, and those of the packages that it links."""
+    command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
+    packages = {it["name"]: it for it in json.loads(subprocess.check_output(command, cwd=root))["packages"]}
+
+    @cache
+    def paths(name: str) -> set[str]:
+        package = packages[name]
+        folder = Path(package["manifest_path"]).parent.relative_to(root)
+        # The folder of the root package is the whole repository.
+        own = {f"{folder}/"} if folder.parts else {"build.rs", "proto/"}
+        return own.union(*(paths(it["name"]) for it in package["dependencies"] if "path" in it and it["kind"] != "dev"))
+
+    return {name: paths(name) for name in packages}
+
+
+def unaffected(root: Path, plan: Plan, steps: list[Step], changed: list[str]) -> list[Step]:
+    """Returns the steps that declare paths, if none of these and none of their crates has changed."""
     known = [*plan.known, *(path for step in plan.steps.values() for path in step.paths)]
     for path in changed:
         if not matches(path, known):
             raise UnknownChangesError(f"{path} has changed, and may concern any suite")
-    return [step for step in steps if step.paths and not any(matches(path, step.paths) for path in changed)]
+
+    def is_affected(step: Step) -> bool:
+        paths = set(step.paths).union(*(sources(root)[crate] for crate in plan.crates(step.name)))
+        return any(matches(path, paths) for path in changed)
+
+    return [step for step in steps if step.paths and not is_affected(step)]
 
 
 def clean_commit(root: Path) -> str | None:

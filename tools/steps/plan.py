@@ -9,6 +9,8 @@ from enum import Enum
 
 
 class Lane(Enum):
+    # The step measures or bounds time. Nothing runs beside it.
+    EXCLUSIVE = "exclusive"
     # The step depends on time, or keeps all cores busy. Only background steps run beside it.
     ALONE = "alone"
     # The step mostly waits, so it shares the machine with another one.
@@ -28,6 +30,10 @@ class Step:
     tools: tuple[str, ...] = ()
     # A step without paths runs after every change.
     paths: tuple[str, ...] = ()
+    # The packages that the step links or starts. Without any, it has those of its prerequisites.
+    crates: tuple[str, ...] = ()
+    # CPU seconds.
+    budget: int = 0
     # Two steps with the same lock write to the same folder, and never run at once.
     locks: tuple[str, ...] = ()
     lane: Lane = Lane.SHARED
@@ -50,6 +56,10 @@ class Plan:
                 waiting += self.steps[name].after
         return [step for step in self.steps.values() if step.name in found]
 
+    def crates(self, name: str) -> set[str]:
+        step = self.steps[name]
+        return set(step.crates) - {"none"} if step.crates else {crate for it in step.after for crate in self.crates(it)}
+
 
 def parse(text: str) -> Plan:
     """Raises ValueError for an unknown key, lane or prerequisite, since a misspelt one would silently drop a check."""
@@ -65,6 +75,8 @@ def parse(text: str) -> Plan:
             after=tuple(keys.pop("after", "").split()),
             tools=tuple(keys.pop("tools", "").split()),
             paths=tuple(keys.pop("paths", "").split()),
+            crates=tuple(keys.pop("crates", "").split()),
+            budget=int(keys.pop("budget", "0")),
             locks=tuple(keys.pop("locks", "").split()),
             lane=Lane(keys.pop("lane", "shared")),
         )

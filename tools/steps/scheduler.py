@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from plan import Lane, Step
@@ -80,12 +81,16 @@ def startable(waiting: list[Step], running: list[Step], passed: set[str]) -> Ste
     """Returns the first step that may start. A step that waits for the whole foreground lets no later one pass."""
     locked = {lock for step in running for lock in step.locks}
     lanes = [step.lane for step in running]
+    if Lane.EXCLUSIVE in lanes:
+        return None
     free = 0 if Lane.ALONE in lanes else SLOTS - lanes.count(Lane.SHARED)
     for step in waiting:
         if not passed.issuperset(step.after) or locked.intersection(step.locks):
             continue
         if not step.run:
             return step
+        if step.lane is Lane.EXCLUSIVE:
+            return None if running else step
         if step.lane is Lane.BACKGROUND:
             if lanes.count(Lane.BACKGROUND) < SLOTS:
                 return step
@@ -96,28 +101,28 @@ def startable(waiting: list[Step], running: list[Step], passed: set[str]) -> Ste
     return None
 
 
-def run(steps: list[Step], skipped: set[str]) -> list[Outcome]:
+def run(
+    steps: list[Step], skipped: set[str], has_time: Callable[[Step], bool], report: Callable[[Outcome], None]
+) -> None:
     """Runs every step whose prerequisites pass, also after a failure. A skipped prerequisite counts as passed."""
     waiting, passed = list(steps), set(skipped)
     running: list[Running] = []
-    outcomes = []
     try:
         while True:
             while step := startable(waiting, [it.step for it in running], passed):
                 waiting.remove(step)
-                if step.run:
+                if step.run and has_time(step):
                     is_last = not running and not any(it.run for it in waiting)
-                    running.append(Running(step, live=step.lane is Lane.ALONE or is_last))
+                    running.append(Running(step, live=step.lane in (Lane.ALONE, Lane.EXCLUSIVE) or is_last))
                 else:
                     passed.add(step.name)
-                    outcomes.append(Outcome(step, True, 0, 0))
             if not running:
-                return outcomes
+                return
             time.sleep(POLL_SECONDS)
             for process in list(running):
                 if outcome := process.outcome():
                     running.remove(process)
-                    outcomes.append(outcome)
+                    report(outcome)
                     if outcome.passed:
                         passed.add(outcome.step.name)
     finally:

@@ -8,7 +8,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import budgets
 import changes
+import costs
 import plan
 import scheduler
 from plan import Lane, Step
@@ -16,15 +18,19 @@ from plan import Lane, Step
 ROOT = Path(__file__).resolve().parents[2]
 SUITES = """
 [DEFAULT]
-known = *.md
+known = *.md tests/costs.tsv
 [all]
-after = always outside
+after = always outside calibration
+[calibration]
+budget = 1
+run = true
 [always]
 run = echo ran always; test ! -e fail.md
 [outside]
 after = only-for-outside
 paths = outside/
-run = echo ran outside
+run = echo ran outside; if test -e target/interrupt; then kill $$PPID; sleep 60; fi
+lane = alone
 [only-for-outside]
 run = echo ran only-for-outside
 [clients-check]
@@ -40,6 +46,8 @@ class Run(unittest.TestCase):
         self.write("tests/suites.ini", SUITES)
         self.write("outside/file")
         self.write(changes.RECORD)
+        self.write(".gitignore", "target")
+        self.write(budgets.PAGE, "<!-- costs: begin -->\n\n<!-- costs: end -->")
         self.git("init")
         self.commit()
         self.assertEqual(self.steps("--record")[0], 0)
@@ -60,7 +68,8 @@ class Run(unittest.TestCase):
 
     def steps(self, *arguments):
         command = [sys.executable, "-B", self.root / "tools/steps", *arguments, "all"]
-        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+        env = os.environ | {costs.JOURNAL: ""}
+        result = subprocess.run(command, env=env, capture_output=True, text=True, check=False, timeout=120)
         return result.returncode, result.stdout
 
     def assert_skips(self, expected, reason=""):
@@ -110,6 +119,31 @@ class Run(unittest.TestCase):
         self.assertEqual(self.steps("--record")[0], 0)
         self.assertEqual(record.read_text(), self.git("rev-parse", "HEAD"))
 
+    def test_an_interrupted_whole_run_continues_only_on_the_same_commit(self):
+        for is_same in (True, False):
+            interrupt = self.write("target/interrupt")
+            self.assertEqual(self.steps("--record")[0], 130)
+            interrupt.unlink()
+            if not is_same:
+                self.write("README.md")
+                self.commit()
+            status, output = self.steps("--record")
+            self.assertEqual((status, "ran outside" in output, "ran always" in output), (0, True, not is_same))
+            self.assertLessEqual({"always", "outside"}, set(costs.read(self.root / "tests/costs.tsv")))
+            self.commit()
+
+    def test_a_budget_bounds_a_sum_and_follows_the_speed_of_the_machine(self):
+        self.write("tests/suites.ini", SUITES.replace("[all]", "[all]\nbudget = 10"))
+        for calibration, status in ((1, 1), (2, 0)):
+            self.write("tests/costs.tsv", f"calibration\t{calibration}\t1\nalways\t6\t1\noutside\t6\t1\n")
+            self.assertEqual(self.steps("--costs")[0], status)
+        self.assertIn("| `all` | 14 | 20 |", (self.root / budgets.PAGE).read_text())
+
+    def test_a_deadline_defers_only_suites_with_paths_and_names_them(self):
+        status, output = self.steps("--deadline=0")
+        self.assertEqual((status, "ran always" in output, "ran outside" in output), (0, True, False))
+        self.assertIn("NOT RUN, for lack of time: make suite S='only-for-outside outside'", output)
+
     def test_a_step_does_not_run_after_its_prerequisite_has_failed(self):
         self.write("tests/suites.ini", SUITES.replace("echo ran only-for-outside", "false | true\n  true"))
         status, output = self.steps()
@@ -120,9 +154,11 @@ class Run(unittest.TestCase):
 
 class Queue(unittest.TestCase):
     def test_lanes_and_locks_decide_what_starts(self):
-        alone, shared, background = (Step(lane.value, "true", lane=lane) for lane in Lane)
+        exclusive, alone, shared, background = (Step(lane.value, "true", lane=lane) for lane in Lane)
         locked = Step("locked", "true", locks=("cargo",))
         for waiting, running, expected in [
+            ([exclusive, shared], [background], None),
+            ([background], [exclusive], None),
             ([shared], [shared], shared),
             ([shared], [shared, shared], None),
             ([shared, background], [alone], background),
@@ -148,17 +184,25 @@ class Suites(unittest.TestCase):
             self.assertTrue(any(changes.matches(file, [path]) for file in files), path)
 
     def test_the_tiers_have_every_step(self):
-        in_tiers = {step.name for step in self.plan.needed(["test", "test-all"])}
+        in_tiers = {step.name for step in self.plan.needed(["test-all"])}
         left = {name for name, step in self.plan.steps.items() if step.run} - in_tiers
-        # The first two are parts of root-tests, and the third needs an idle machine.
+        # The first three repeat other steps' tests, and the last needs an idle machine.
         self.assertEqual(left, {"rolling", "s3", "linearizability", "connect-conformance"})
 
+    def in_ci(self, *changed):
+        steps = self.plan.needed(["test-changed"])
+        skipped = [step.name for step in changes.unaffected(ROOT, self.plan, steps, changed)]
+        return {step.name for step in self.plan.needed(["test-changed"], skipped)}
+
     def test_the_guards_always_run(self):
-        steps = self.plan.needed(["test", "test-all"])
-        skipped = [step.name for step in changes.unaffected(self.plan, steps, [])]
-        always = {step.name for step in self.plan.needed(["test", "test-all"], skipped)}
-        guards = {"rust-tests", "root-tests", "short-simulation", "simulation", "conformance", "buf", "legacy"}
-        self.assertLessEqual(guards | set(self.plan.steps["clients-smoke"].after), always)
+        guards = {"quick-tests", "timed-tests", "other-tests", "root-tests", "conformance", "buf", "legacy"}
+        self.assertLessEqual(guards | set(self.plan.steps["clients-smoke"].after), self.in_ci())
+
+    def test_a_suite_runs_after_a_change_of_what_it_links_or_starts(self):
+        suites = {"kafka-clients", "simulation", "short-simulation"}
+        self.assertEqual(suites & self.in_ci("server/machine/src/lib.rs"), suites)
+        self.assertEqual(suites & self.in_ci("server/broker/src/lib.rs"), {"kafka-clients"})
+        self.assertEqual(suites & self.in_ci("bench/src/main.rs"), set())
 
     def test_make_knows_every_suite(self):
         command = ["make", "--dry-run", *self.plan.steps]

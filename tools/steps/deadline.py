@@ -1,0 +1,32 @@
+"""Keeps a run within the time limit of CI, by leaving suites to the next whole run."""
+
+import time
+from dataclasses import dataclass, field
+
+import costs
+from plan import Lane, Step
+
+# A step without a recorded cost is taken to last this long.
+UNKNOWN_SECONDS = 300.0
+# A step may take this many times as long as its record, on a busier or slower machine.
+MARGIN = 1.5
+
+
+@dataclass
+class Deadline:
+    # Seconds since the epoch.
+    end: float
+    # The steps that run after every change, whatever the time.
+    required: list[Step]
+    deferred: list[str] = field(default_factory=list)
+
+    def admits(self, step: Step) -> bool:
+        """A step that has begun is never cut short, so a suite that hangs still fails."""
+        cost = costs.read().get(step.name, costs.Cost(step.name, UNKNOWN_SECONDS, UNKNOWN_SECONDS))
+        # The recorded time of a step in the background is mostly that of the steps to which it has yielded.
+        seconds = cost.cpu_seconds if step.lane is Lane.BACKGROUND else cost.seconds
+        fits = time.time() + MARGIN * seconds < self.end and set(step.after).isdisjoint(self.deferred)
+        if fits or step in self.required:
+            return True
+        self.deferred.append(step.name)
+        return False
