@@ -94,7 +94,7 @@ async fn a_node_that_joins_and_leaves_for_good_under_load_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workloads_together_survive_a_killed_coordinator_during_a_backup() {
-    survive("groups+jobs+backups", "kill-coordinator").await;
+    survive("log+groups+backups", "kill-coordinator").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
