@@ -1,7 +1,7 @@
 //! Each fault of the list a few times under load: what was acknowledged stays, once and in order. The long run is
 //! `make chaos`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kelda_proto::v1::{
     DeleteTopicRequest, GetTopicRequest, topic_service_client::TopicServiceClient,
@@ -160,9 +160,6 @@ async fn a_node_that_comes_back_takes_no_records_for_a_topic_that_was_deleted_me
         TcpStream::connect(address).await.ok()
     })
     .await;
-    let asked = Instant::now();
     let produced = ask::produce(address, "lost").await;
-    // On a machine so slow that the node has not found the others in time, it serves what it has.
-    let has_waited = asked.elapsed() > Duration::from_secs(2);
-    assert!(produced.is_err() || has_waited, "{produced:?}");
+    assert!(produced.is_err(), "{produced:?}");
 }
