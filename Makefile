@@ -19,7 +19,7 @@ T ?=
 S ?=
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups", "kafka", "transactions", "tiering" or "kill-leader wipe": see tests/chaos/main.rs.
+# The workloads and faults of `make chaos`, such as "--scale 0.1 log+tables:kill-leader": see docs/internals/faults.md.
 CHAOS ?=
 # For `make test-changed`: steps that have run already, and the time in seconds since the epoch by which it should end.
 SKIP ?=
@@ -121,7 +121,7 @@ bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ an
 	python3 -B bench/report
 
 chaos: build ## Injects faults into clusters under load for about an hour, and writes bench/results/ (CHAOS="--scale 0.1" for less).
-	@$(if $(filter tiering%,$(or $(CHAOS_KINDS),tiering)),tools/install openssl seaweedfs)
+	@$(if $(findstring tiering,$(or $(CHAOS_KINDS),tiering)),tools/install openssl seaweedfs)
 	$(RELEASE)
 	trap 'python3 -B bench/report' EXIT; \
 		KELDA_TEST_BINARY=$(CURDIR)/target/$(OPTIMISED)/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)
