@@ -71,7 +71,7 @@ def run(steps: list[Step], skipped: set[str], deadline: Deadline, noted: set[str
             costs.note(costs.Cost(outcome.step.name, outcome.cpu_seconds, outcome.seconds))
 
     if status == 0:
-        scheduler.run(steps, skipped, deadline.admits, report)
+        scheduler.run(steps, skipped, deadline, report)
     due = [step for step in steps if step.run and step.name not in deadline.deferred]
     print_table(due, outcomes, time.monotonic() - started)
     if deadline.deferred:

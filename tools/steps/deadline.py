@@ -21,7 +21,6 @@ class Deadline:
     deferred: list[str] = field(default_factory=list)
 
     def admits(self, step: Step) -> bool:
-        """A step that has begun is never cut short, so a suite that hangs still fails."""
         cost = costs.read().get(step.name, costs.Cost(step.name, UNKNOWN_SECONDS, UNKNOWN_SECONDS))
         # The recorded time of a step in the background is mostly that of the steps to which it has yielded.
         seconds = cost.cpu_seconds if step.lane is Lane.BACKGROUND else cost.seconds
@@ -30,3 +29,10 @@ class Deadline:
             return True
         self.deferred.append(step.name)
         return False
+
+    def ends(self, step: Step) -> bool:
+        """The background may have had no processor time. Any other step goes on, so a suite that hangs still fails."""
+        is_over = step.lane is Lane.BACKGROUND and time.time() > self.end and step not in self.required
+        if is_over:
+            self.deferred.append(step.name)
+        return is_over

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from deadline import Deadline
 from plan import Lane, Step
 
 POLL_SECONDS = 0.05
@@ -101,9 +102,7 @@ def startable(waiting: list[Step], running: list[Step], passed: set[str]) -> Ste
     return None
 
 
-def run(
-    steps: list[Step], skipped: set[str], has_time: Callable[[Step], bool], report: Callable[[Outcome], None]
-) -> None:
+def run(steps: list[Step], skipped: set[str], deadline: Deadline, report: Callable[[Outcome], None]) -> None:
     """Runs every step whose prerequisites pass, also after a failure. A skipped prerequisite counts as passed."""
     waiting, passed = list(steps), set(skipped)
     running: list[Running] = []
@@ -111,7 +110,7 @@ def run(
         while True:
             while step := startable(waiting, [it.step for it in running], passed):
                 waiting.remove(step)
-                if step.run and has_time(step):
+                if step.run and deadline.admits(step):
                     is_last = not running and not any(it.run for it in waiting)
                     running.append(Running(step, live=step.lane in (Lane.ALONE, Lane.EXCLUSIVE) or is_last))
                 else:
@@ -125,6 +124,10 @@ def run(
                     report(outcome)
                     if outcome.passed:
                         passed.add(outcome.step.name)
+                elif deadline.ends(process.step):
+                    running.remove(process)
+                    process.end()
+                    passed.add(process.step.name)
     finally:
         for process in running:
             process.end()

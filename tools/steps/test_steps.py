@@ -13,6 +13,7 @@ import changes
 import costs
 import plan
 import scheduler
+from deadline import Deadline
 from plan import Lane, Step
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -153,6 +154,13 @@ class Run(unittest.TestCase):
 
 
 class Queue(unittest.TestCase):
+    def test_the_deadline_ends_a_build_in_the_background_and_defers_its_suite(self):
+        build = Step("build", "sleep 60", lane=Lane.BACKGROUND)
+        steps = [build, Step("suite", "false", after=("build",)), Step("required", "true")]
+        deadline = Deadline(float("inf"), steps[2:])
+        scheduler.run(steps, set(), deadline, lambda _: setattr(deadline, "end", 0))
+        self.assertEqual(deadline.deferred, ["build", "suite"])
+
     def test_lanes_and_locks_decide_what_starts(self):
         exclusive, alone, shared, background = (Step(lane.value, "true", lane=lane) for lane in Lane)
         locked = Step("locked", "true", locks=("cargo",))
