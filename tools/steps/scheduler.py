@@ -76,6 +76,8 @@ class Running:
             self._process.wait(GRACE_SECONDS)
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, signal.SIGKILL)
+        if self._output:
+            self._output.close()
 
 
 def startable(waiting: list[Step], running: list[Step], passed: set[str]) -> Step | None:
