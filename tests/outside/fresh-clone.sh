@@ -5,7 +5,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 source tests/outside/compose/support.sh
 readonly CLONE=$PWD/target/fresh-clone LOG=$PWD/target/fresh-clone.log
 # A newcomer's shell has none of these.
-unset CARGO_INCREMENTAL CARGO_TARGET_DIR CARGO_TERM_COLOR KELDA KELDA_SERVER MAKEFLAGS PROFILE PROPTEST_RNG_SEED RUSTC_WRAPPER TEST_JOURNAL
+unset CARGO_INCREMENTAL CARGO_TARGET_DIR CARGO_TERM_COLOR KELDA KELDA_SERVER MAKEFLAGS MAKELEVEL PROFILE PROPTEST_RNG_SEED RUSTC_WRAPPER TEST_JOURNAL
 
 # documented TEXT: the first block of commands in the README that has this text.
 documented() { awk -v RS='```' -v text="$1" '/^sh\n/ && index($0, text) {print substr($0, 4); exit}' README.md | grep .; }

@@ -1,5 +1,6 @@
 """The runner must never take a test for passed that has not passed, and must leave no process behind."""
 
+import os
 import subprocess
 import tempfile
 import time
@@ -72,16 +73,29 @@ class Schedule(unittest.TestCase):
         self.assertEqual(outcomes["b"].output.count("here."), 1)
 
 
-def features(edges, *packages):
-    command = ["cargo", "tree", "--locked", f"--edges={edges}", "--prefix=none", "--format={p} {f}"]
+def units(*arguments):
+    """Cargo makes a folder for each crate and its settings before it compiles any, so the compiler may fail."""
+    with tempfile.TemporaryDirectory() as target:
+        wrapper = Path(target, "wrapper")
+        wrapper.write_text('#!/bin/sh\ncase "$*" in *--emit*) exit 1;; esac; exec "$@"\n')
+        wrapper.chmod(0o755)
+        command = ["cargo", *arguments, "--locked", "--profile=local", f"--target-dir={target}"]
+        env = os.environ | {"RUSTC_WRAPPER": str(wrapper)}
+        subprocess.run(command, cwd=discovery.ROOT, env=env, capture_output=True, check=False)
+        return set(os.listdir(Path(target, "local/.fingerprint")))
+
+
+def features(*packages):
+    command = ["cargo", "tree", "--locked", "--edges=normal,build,dev", "--prefix=none", "--format={p} {f}"]
     lines = subprocess.check_output([*command, *packages], cwd=discovery.ROOT, text=True).splitlines()
     return {line.removesuffix(" (*)") for line in lines if not line.startswith("kelda-cli ")}
 
 
 class Selection(unittest.TestCase):
     def test_make_test_finds_the_crates_of_make_run_compiled(self):
-        packages = [it for it in discovery.QUICK if it.startswith(("--package", "--features"))]
-        self.assertEqual(features("normal,build", *discovery.SHARED) - features("normal,build,dev", *packages), set())
+        compiled = units("build", *discovery.SHARED)
+        self.assertTrue(any(name.startswith("kelda-cli-") for name in compiled))
+        self.assertEqual(compiled - units("test", "--no-run", *discovery.QUICK), set())
 
     def test_a_step_runs_each_selection(self):
         suites = (discovery.ROOT / "tests/suites.ini").read_text()
@@ -97,11 +111,11 @@ class Selection(unittest.TestCase):
         self.assertIn("--package=kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
 
     def test_a_unit_test_builds_one_library_with_the_dependencies_of_all_tests(self):
-        compiled = features("normal,build,dev", "--workspace")
+        compiled = features("--workspace")
         for crate in ("broker", "grpc", "consensus", "node", "storage"):
             *packages, targets = discovery.selection([f"server/{crate}/src/lib.rs"])
             self.assertEqual(targets, "--lib")
-            self.assertEqual(features("normal,build,dev", *packages) - compiled, set(), "see `testing` of cli/")
+            self.assertEqual(features(*packages) - compiled, set(), "see `testing` of cli/")
 
     def test_a_test_with_nodes_gets_its_binary_and_the_broker(self):
         selected = discovery.selection(["tests/system/cluster/quiet.rs"])
