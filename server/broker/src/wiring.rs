@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use kelda_admission::auth::Mode;
 use kelda_consensus::Groups;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
@@ -62,7 +63,7 @@ impl Broker {
         tier::spawn_tasks(&mut tasks, &resources, &tier, &directory);
         gauges::register(&broker.status, &resources.metrics);
         let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
-        tasks.spawn_on(scrubber.run(), &threads.background);
+        tasks.spawn_on(scrubber.run().boxed(), &threads.background);
         let deleter = Deleter {
             directory: directory.clone(),
             consumer_groups: Arc::clone(&broker.consumer_groups),
@@ -72,13 +73,13 @@ impl Broker {
         let gate = Arc::clone(&broker.producer.backlog);
         retention::spawn_tasks(&mut tasks, &resources, deleter, gate, leaders);
         let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone(), directory);
-        tasks.spawn_on(disk, &threads.background);
+        tasks.spawn_on(disk.boxed(), &threads.background);
         let address = config.kafka_address.clone().unwrap_or_default();
         let publishing = kafka_address::publish(catalog.clone(), raft_groups.node(), address);
-        tasks.spawn_on(publishing, &threads.metadata);
+        tasks.spawn_on(publishing.boxed(), &threads.metadata);
         let homes = Arc::clone(&broker.transactions.homes);
         let asking = Arc::clone(&broker.participants).keep_asking(homes, raft_groups.clone());
-        tasks.spawn_on(asking, &threads.metadata);
+        tasks.spawn_on(asking.boxed(), &threads.metadata);
         broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
         (broker, tasks)
     }
@@ -200,16 +201,16 @@ impl Broker {
             self.catalog.clone(),
             raft_groups.clone(),
         );
-        tasks.spawn_on(readiness, metadata);
+        tasks.spawn_on(readiness.boxed(), metadata);
         let absence = maintenance::absence::catch_up(
             Arc::clone(&self.lookup),
             self.catalog.clone(),
             raft_groups.clone(),
         );
-        tasks.spawn_on(absence, metadata);
+        tasks.spawn_on(absence.boxed(), metadata);
         if let Some(authenticator) = self.authenticator.clone() {
             let following = follow(authenticator, self.catalog.clone(), raft_groups.clone());
-            tasks.spawn_on(following, metadata);
+            tasks.spawn_on(following.boxed(), metadata);
         }
         let catch_up = maintenance::catch_up::CatchUp {
             readiness: Arc::clone(&self.readiness),
@@ -217,28 +218,31 @@ impl Broker {
             raft_groups: raft_groups.clone(),
             ready_after_replacement: config.ready_after_replacement,
         };
-        tasks.spawn_on(catch_up.run(), metadata);
-        tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog(), metadata);
+        tasks.spawn_on(catch_up.run().boxed(), metadata);
+        tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog().boxed(), metadata);
         let report = placement::report(Arc::clone(&self.placement), config.load_report_interval);
-        tasks.spawn_on(report, metadata);
+        tasks.spawn_on(report.boxed(), metadata);
         let balance = placement::balance(Arc::clone(&self.placement), config.rebalance_interval);
-        tasks.spawn_on(balance, background);
+        tasks.spawn_on(balance.boxed(), background);
         tasks.spawn_on(
-            topics::creating::finish(Arc::clone(&self.topics)),
+            topics::creating::finish(Arc::clone(&self.topics)).boxed(),
             background,
         );
         if let Some(audit) = self.audit.clone() {
-            tasks.spawn_on(audit.run(), background);
+            tasks.spawn_on(audit.run().boxed(), background);
         }
         let (chores, topics) = (&self.producer.key_chores, Arc::clone(&self.topics));
         let keeping = maintenance::keys::run(Arc::clone(chores), Arc::clone(&self.lookup), topics);
-        tasks.spawn_on(keeping, background);
-        tasks.spawn_on(Arc::clone(&self.tables).keep_indexes(), metadata);
-        tasks.spawn_on(Arc::clone(&self.tables.compactor).run(), background);
-        tasks.spawn_on(Arc::clone(&self.host).run(), metadata);
+        tasks.spawn_on(keeping.boxed(), background);
+        tasks.spawn_on(Arc::clone(&self.tables).keep_indexes().boxed(), metadata);
+        tasks.spawn_on(Arc::clone(&self.tables.compactor).run().boxed(), background);
+        tasks.spawn_on(Arc::clone(&self.host).run().boxed(), metadata);
         self.consumer_groups.spawn_tasks(tasks, background);
-        tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
-        tasks.spawn_on(Arc::clone(&self.stats).expire_histories(), background);
+        tasks.spawn_on(Arc::clone(&self.stats).take_snapshots().boxed(), background);
+        tasks.spawn_on(
+            Arc::clone(&self.stats).expire_histories().boxed(),
+            background,
+        );
         #[cfg(feature = "tomorrow")]
         tasks.spawn(super::tomorrow::leave_notes(
             self.catalog.clone(),

@@ -4,6 +4,7 @@
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_consensus::TableGroup;
 use kelda_proto::internal::v1::TableWrite;
 use kelda_types::NodeId;
@@ -57,7 +58,8 @@ impl Leadership {
             }
         };
         // There a commit wakes no thread but the writer.
-        self.drivers.spawn_on(running, self.table.group().runtime());
+        self.drivers
+            .spawn_on(running.boxed(), self.table.group().runtime());
     }
 }
 

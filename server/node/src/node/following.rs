@@ -1,5 +1,6 @@
 //! What the groups and the other nodes need of this one as long as it runs, from before it knows its catalog's leader.
 
+use futures::FutureExt as _;
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{Threads, addresses, gossip::Gossip, identity::Identity};
@@ -33,12 +34,15 @@ pub(super) async fn begin(
     } = threads;
     let mut tasks = JoinSet::new();
     let gossip = gossip.clone().follow(identity.node, book.subscribe());
-    tasks.spawn_on(gossip, metadata.handle());
-    tasks.spawn_on(addresses::follow(sources, book), metadata.handle());
+    tasks.spawn_on(gossip.boxed(), metadata.handle());
+    tasks.spawn_on(addresses::follow(sources, book).boxed(), metadata.handle());
     // Nothing else runs on its thread, or the others might take this node for dead.
-    tasks.spawn_on(groups.clone().keep_pulse(catalog.clone()), pulse.handle());
+    tasks.spawn_on(
+        groups.clone().keep_pulse(catalog.clone()).boxed(),
+        pulse.handle(),
+    );
     // Among the groups, whose load it is to feel.
     tasks.spawn(groups.clone().hold_elections());
-    tasks.spawn_on(groups.clone().watch_quiet(), background.handle());
+    tasks.spawn_on(groups.clone().watch_quiet().boxed(), background.handle());
     tasks
 }

@@ -18,7 +18,7 @@ mod waiting;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use gossip::Gossip;
 use identity::Identity;
 use kafka::KafkaPort;
@@ -347,7 +347,7 @@ impl Start {
             return Err(error);
         }
         let watching = standing.watch(self.disowned.clone());
-        following.spawn_on(watching, self.threads.metadata.handle());
+        following.spawn_on(watching.boxed(), self.threads.metadata.handle());
         self.serve_clients(identity.cluster_id, groups, api, running, following)
             .await
     }
@@ -416,10 +416,10 @@ impl Start {
         let (broker, mut tasks) = Broker::start(resources).await;
         api.set_broker(broker.clone());
         let telling = self.gossip.clone().tell_readiness(broker.readiness());
-        tasks.spawn_on(telling, self.threads.metadata.handle());
+        tasks.spawn_on(telling.boxed(), self.threads.metadata.handle());
         let warning =
             waiting::warn_of_minority(broker.readiness(), running.catalog.clone(), groups);
-        tasks.spawn_on(warning, self.threads.background.handle());
+        tasks.spawn_on(warning.boxed(), self.threads.background.handle());
         // A founder that was restarted before the others joined leads at once.
         if self.marker.is_none() || running.catalog.group().leads() {
             let joining = bootstrap::wait_for_nodes(&running.catalog, &config);

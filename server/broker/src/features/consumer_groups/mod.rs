@@ -155,9 +155,9 @@ impl ConsumerGroups {
     /// Starts the tasks that measure the consumer groups, end their stages and replicate their topics.
     pub(super) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, thread: &Handle) {
         let survey = survey::run(Arc::clone(&self.coordinators), Arc::clone(&self.lookup));
-        tasks.spawn_on(survey, thread);
-        tasks.spawn_on(Arc::clone(self).drop_abandoned_stages(), thread);
-        tasks.spawn_on(Arc::clone(&self.topic).replicate(), thread);
+        tasks.spawn_on(survey.boxed(), thread);
+        tasks.spawn_on(Arc::clone(self).drop_abandoned_stages().boxed(), thread);
+        tasks.spawn_on(Arc::clone(&self.topic).replicate().boxed(), thread);
     }
 
     /// The consumer group of a proof, which need not exist. `reader` and `throttle` are those of the client.

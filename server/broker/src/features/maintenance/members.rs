@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use kelda_consensus::{CatalogGroup, CatalogView, Group, Groups, Members};
 use kelda_machine::{catalog::Node, placement};
 use kelda_proto::internal::v1::{
@@ -48,11 +49,11 @@ pub(crate) fn spawn_tasks(
     let (threads, interval) = (&resources.threads, resources.config.members_interval);
     let (catalog, raft_groups) = (&resources.catalog, &resources.raft_groups);
     let keeping = keep_catalog(catalog.clone(), raft_groups.clone(), interval);
-    tasks.spawn_on(keeping, &threads.background);
+    tasks.spawn_on(keeping.boxed(), &threads.background);
     let keeping = keep_partitions(directory.clone(), raft_groups.clone(), interval);
-    tasks.spawn_on(keeping, &threads.background);
+    tasks.spawn_on(keeping.boxed(), &threads.background);
     let noticing = notice_removal(catalog.clone(), raft_groups.node());
-    tasks.spawn_on(noticing, &threads.metadata);
+    tasks.spawn_on(noticing.boxed(), &threads.metadata);
 }
 
 /// Keeps the members of the catalog's group, and checks every `check_interval` although nothing changed: nodes may have gone

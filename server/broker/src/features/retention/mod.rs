@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use kelda_consensus::{CatalogGroup, Groups, PartitionView, Sleep};
 use kelda_proto::v1::RetentionHold;
 use kelda_storage::{self as storage, Search};
@@ -101,10 +102,13 @@ pub(crate) fn spawn_tasks(
     leaders: Arc<Leaders>,
 ) {
     let background = &resources.threads.background;
-    tasks.spawn_on(deleter.clone().free_backlogs(gate), background);
+    tasks.spawn_on(deleter.clone().free_backlogs(gate).boxed(), background);
     let raft_groups = (resources.raft_groups.clone(), resources.catalog.clone());
     let interval = resources.config.retention_interval;
-    tasks.spawn_on(run(deleter, raft_groups, leaders, interval), background);
+    tasks.spawn_on(
+        run(deleter, raft_groups, leaders, interval).boxed(),
+        background,
+    );
 }
 
 /// The hold of a consumer group on a log, and since when there has been one of its kind.
@@ -205,17 +209,17 @@ async fn check_all(
     if !pages.is_empty() {
         // The next check uses them, even if all Raft groups sleep.
         outlook.settled = false;
-        jobs.spawn(cold::load_pages(pages));
+        jobs.spawn(cold::load_pages(pages).boxed());
     }
     if !keyed.is_empty() {
-        jobs.spawn(key_expiry::run(keyed));
+        jobs.spawn(key_expiry::run(keyed).boxed());
     }
     if !crowded.is_empty() {
-        jobs.spawn(forget_sessions(crowded));
+        jobs.spawn(forget_sessions(crowded).boxed());
     }
     if !candidates.is_empty() {
         let deleter = deleter.clone();
-        jobs.spawn(async move { deleter.delete(candidates).await });
+        jobs.spawn(async move { deleter.delete(candidates).await }.boxed());
     }
     outlook.settled &= jobs.is_empty();
     outlook

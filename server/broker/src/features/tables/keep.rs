@@ -3,7 +3,10 @@
 use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::{join, try_join_all};
+use futures::{
+    FutureExt as _,
+    future::{join, try_join_all},
+};
 use kelda_proto::batch::queue_fields;
 use kelda_types::{Offset, RaftGroupId};
 use tokio::{
@@ -59,7 +62,7 @@ impl Tables {
                             let (control, changes) = watch::channel(settings);
                             let task = Arc::clone(&self).keep_index(Arc::clone(log), changes);
                             // Conditional writes wait for the index on this thread.
-                            tasks.spawn_on(task, group.runtime());
+                            tasks.spawn_on(task.boxed(), group.runtime());
                             control
                         }
                     };

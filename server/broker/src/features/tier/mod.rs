@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use kelda_consensus::CatalogGroup;
 use kelda_machine::recovery::recoveries_before;
 use kelda_proto::internal::v1::catalog_command::Command;
@@ -379,17 +380,20 @@ pub(crate) fn spawn_tasks(
     let (config, background) = (&resources.config, &resources.threads.background);
     let (storage, interval) = (resources.storage.clone(), config.retention_interval);
     let uploading = upload::run(tier(), directory.clone(), raft_groups(), storage, interval);
-    tasks.spawn_on(uploading, background);
+    tasks.spawn_on(uploading.boxed(), background);
     let handing_over = hand_over::run(tier(), directory.clone(), raft_groups());
-    tasks.spawn_on(handing_over, background);
+    tasks.spawn_on(handing_over.boxed(), background);
     let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
         return;
     };
     let probing = probe::run(tier(), Arc::clone(&resources.metrics));
-    tasks.spawn_on(probing, background);
+    tasks.spawn_on(probing.boxed(), background);
     let sweeping = sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
-    tasks.spawn_on(sweeping, background);
-    tasks.spawn_on(deleted::run(tier(), raft_groups(), delay), background);
+    tasks.spawn_on(sweeping.boxed(), background);
+    tasks.spawn_on(
+        deleted::run(tier(), raft_groups(), delay).boxed(),
+        background,
+    );
 }
 
 impl Log {

@@ -14,6 +14,7 @@ use std::{
 };
 
 use certificates::Certificates;
+use futures::FutureExt as _;
 use kelda_jwt::Verifier;
 use kelda_tls::Acceptor;
 use tokio::{runtime::Handle, task::JoinSet};
@@ -94,7 +95,7 @@ impl Secrets {
         }
         let mut fetching = JoinSet::new();
         if let Some(verifier) = self.verifier.take() {
-            fetching.spawn_on(verifier.run(), runtime);
+            fetching.spawn_on(verifier.run().boxed(), runtime);
         }
         let (acceptor, (polling, ended)) = (self.acceptor(), sync_channel(0));
         if self.certificates.is_some() || self.admin_hashes.is_some() {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use build::Names;
-use futures::{StreamExt, future, stream};
+use futures::{FutureExt as _, StreamExt, future, stream};
 use kelda_consensus::{CatalogView, Groups, OpenError, Standing};
 use kelda_machine::catalog::Topic;
 use kelda_storage::Storage;
@@ -253,7 +253,7 @@ pub(crate) async fn follow(
             .map(|raft_group| (raft_group, None))
             .collect(),
     );
-    tasks.spawn_on(reconciler.run(), thread);
+    tasks.spawn_on(reconciler.run().boxed(), thread);
     receiver
 }
 
