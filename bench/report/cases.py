@@ -24,7 +24,6 @@ class Case:
 
 
 IDLE = ("--idle-seconds",)
-BATCHES = r"^(?P<row>batches of \d+ \w+), (?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
@@ -146,22 +145,6 @@ ONE_NODE = (
         "200 producers that each send one record of 50 bytes a call. They share the connections of two client threads.",
         "the CPU. Broker and clients together keep both cores nearly busy.",
         also="p50|CPU",
-    ),
-    Case(
-        "raw",
-        "The disk alone: append a block to one growing file and fdatasync, one at a "
-        "time. A ratio `x raw` is to such a run just before, not to this table.",
-        grids=(r"^raw .+?, (?P<row>\d+ \w+)(?:, )?(?P<column>\w*) \[",),
-    ),
-    Case(
-        "batches",
-        "Packed batches of 1 KiB records, several in flight, beside the raw disk.",
-        grids=(BATCHES,),
-    ),
-    Case(
-        "consume",
-        "One stream reads stored batches from the page cache.",
-        grids=(r"^consume of stored (?P<row>.+), (?P<column>one stream)",),
     ),
     Case(
         "idle",

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{MIB, batch_options, raw::until};
+use super::{MIB, batch_options, until};
 use crate::{
     Plan,
     broker::Broker,

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{KIB, raw::until};
+use super::{KIB, until};
 use crate::{
     Plan,
     broker::Broker,

@@ -1,9 +1,7 @@
 //! What is measured, one case a file. A case starts its own brokers on empty directories, and says what it aims at.
 
 mod backup;
-mod batches;
 mod cluster_idle;
-mod consume;
 mod cpu_study;
 mod delay;
 mod failover;
@@ -14,7 +12,6 @@ mod latency;
 mod memory;
 mod nodes;
 mod overload;
-mod raw;
 mod regression;
 mod replicas;
 mod restart;
@@ -31,7 +28,7 @@ mod typed;
 mod unary;
 mod volumes;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -41,6 +38,7 @@ use kelda_proto::partitioner::partition_for_key;
 
 use crate::{
     Plan,
+    raw::Until,
     report::{Goal, Measure},
 };
 
@@ -54,18 +52,12 @@ const UNCHANGED: Goal = Goal::AtLeast(0.95);
 pub(crate) enum Case {
     /// Everything below, one after the other.
     All,
-    /// The disk alone: append and fdatasync.
-    Raw,
-    /// Packed batches of 1 MiB and 64 KiB beside the raw disk.
-    Batches,
     /// 200 producers that each send one record of 50 bytes a call.
     Unary,
     /// One producer with one record of 1 KiB in flight.
     Latency,
     /// Small records over Connect and the plain route beside gRPC: see --earlier.
     Http,
-    /// Reading what is stored.
-    Consume,
     /// Memory and CPU of a node that has nothing to do.
     Idle,
     /// Anonymous and file-backed memory of an idle node, fresh and after use, also with 1,000 partitions: see --entries.
@@ -144,11 +136,8 @@ impl Case {
                 let measures = self.each().into_iter().map(|case| case.measure(plan));
                 Ok(measures.collect::<Result<Vec<_>>>()?.concat())
             }
-            Self::Raw => raw::measure(plan),
-            Self::Batches => batches::measure(plan),
             Self::Unary => unary::measure(plan),
             Self::Latency => latency::measure(plan),
-            Self::Consume => consume::measure(plan),
             Self::Idle => idle::measure(plan),
             Self::Memory => memory::measure(plan),
             Self::Soak => soak::measure(plan),
@@ -195,6 +184,14 @@ fn key_for_each(partitions: u32) -> Vec<u32> {
 fn block_on<T>(clients: impl Future<Output = Result<T>>) -> Result<T> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(clients)
+}
+
+/// How long the raw disk is measured: enough for a median, and it does not fill the disk's cache for the runs behind it.
+fn until(plan: &Plan) -> Until {
+    Until {
+        time: plan.run.min(Duration::from_secs(3)),
+        writes: u32::MAX,
+    }
 }
 
 /// Size for people.

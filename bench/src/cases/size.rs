@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 
 use anyhow::Result;
 
-use super::{KIB, MIB, batch_options, raw::until, restart, size};
+use super::{KIB, MIB, batch_options, restart, size, until};
 use crate::{
     Plan,
     broker::Broker,
