@@ -58,6 +58,8 @@ def main() -> int:
     if not tests:
         sys.exit(f"no test has {arguments.name!r} in its name")
 
+    noted = costs.noted()
+    tests = [it for it in tests if str(it) not in noted]
     count = itertools.count(1)
     outcomes = schedule.run(tests, lambda outcome: report(outcome, f"{next(count)}/{len(tests)}"))
     seed = os.environ.get("PROPTEST_RNG_SEED")

@@ -53,7 +53,7 @@ def print_table(steps: list[Step], outcomes: list[scheduler.Outcome], seconds: f
     print(f"{'total':22} {seconds:7.0f} {sum(it.cpu_seconds for it in outcomes):7.0f}")
 
 
-def run(steps: list[Step], skipped: set[str], deadline: Deadline, noted: set[str]) -> bool:
+def run(steps: list[Step], skipped: set[str], deadline: Deadline, whole: WholeRun | None = None) -> bool:
     started = time.monotonic()
     # In one call, which names all that is missing before anything runs.
     tools = sorted({"system", *(tool for step in steps for tool in step.tools)})
@@ -66,9 +66,8 @@ def run(steps: list[Step], skipped: set[str], deadline: Deadline, noted: set[str
 
     def report(outcome: scheduler.Outcome) -> None:
         outcomes.append(outcome)
-        # A build that runs again in a continued run finds its work done, and keeps its first cost.
-        if outcome.passed and outcome.step.name not in noted:
-            costs.note(costs.Cost(outcome.step.name, outcome.cpu_seconds, outcome.seconds))
+        if whole:
+            whole.note(costs.Cost(outcome.step.name, outcome.cpu_seconds, outcome.seconds), outcome.passed)
 
     if status == 0:
         scheduler.run(steps, skipped, deadline, report)
@@ -83,9 +82,14 @@ def run_whole(plan: Plan, names: list[str]) -> bool:
     whole = WholeRun(ROOT)
     # The run checks its own costs at its end, which replace the recorded ones.
     left = [step.name for step in plan.needed(names, ["costs-check"]) if step.run and step.name not in whole.passed]
+    # Their prerequisites run again, since other work may have replaced the files that these have built.
+    steps = plan.needed(left)
+    # A fix begins the run anew. So the suites that CI may have skipped go before the steps that it always runs.
+    # Exclusive steps go last, since the others would wait with them for the background.
+    early = plan.needed(step.name for step in steps if step.paths)
+    steps.sort(key=lambda step: 0 if step in early else 2 if step.lane is Lane.EXCLUSIVE else 1)
     try:
-        # Their prerequisites run again, since other work may have replaced the files that these have built.
-        return run(plan.needed(left), set(), Deadline(math.inf, []), set(whole.passed)) and whole.record(plan)
+        return run(steps, set(), Deadline(math.inf, []), whole) and whole.record(plan)
     finally:
         whole.leave()
 
@@ -127,7 +131,7 @@ def main() -> int:
     required = plan.needed(arguments.names, skipped | {step.name for step in steps if step.paths})
     if arguments.deadline < math.inf:
         steps.sort(key=lambda step: step not in required)
-    return 0 if run(steps, skipped, Deadline(arguments.deadline, required), set()) else 1
+    return 0 if run(steps, skipped, Deadline(arguments.deadline, required)) else 1
 
 
 try:

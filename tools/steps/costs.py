@@ -38,6 +38,11 @@ def origin(file: Path = RECORDED) -> str:
     return file.read_text().partition("\n")[0].removeprefix("# ") if file.exists() else ""
 
 
+def noted() -> dict[str, Cost]:
+    """Returns what has passed in the present whole run."""
+    return read(Path(os.environ[JOURNAL])) if os.environ.get(JOURNAL) else {}
+
+
 def note(passed: Cost) -> None:
     if journal := os.environ.get(JOURNAL):
         with open(journal, "a") as file:

@@ -13,6 +13,7 @@ import costs
 from plan import Plan
 
 JOURNAL = Path("target/whole-run.tsv")
+HIGHEST = Path("target/highest-costs.tsv")
 
 
 def processor() -> str:
@@ -34,9 +35,18 @@ class WholeRun:
         costs.write(JOURNAL, self._origin, self.passed.values())
         os.environ[costs.JOURNAL] = str(root / JOURNAL)
 
+    def note(self, cost: costs.Cost, has_passed: bool) -> None:
+        """A step that runs again finds a part of its work done, so its highest cost of all attempts counts."""
+        rows = costs.read(HIGHEST)
+        rows[cost.name] = max(cost, rows.get(cost.name, cost))
+        costs.write(HIGHEST, "Attempts at a whole run", rows.values())
+        if has_passed:
+            costs.note(rows[cost.name])
+
     def record(self, plan: Plan) -> bool:
         """Returns whether the run has kept its budgets."""
         rows = costs.read(JOURNAL)
+        HIGHEST.unlink(missing_ok=True)
         if excesses := budgets.excesses(plan, rows):
             print(*excesses, f"{JOURNAL} has the costs", sep="\n")
             return False
