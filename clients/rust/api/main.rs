@@ -12,7 +12,7 @@ use rustdoc_types::{Attribute, Crate, Id, Item, ItemEnum, StructKind, VariantKin
 const IGNORED: [&str; 6] = [
     "kelda_proto::internal",
     "impl kelda_proto::codec::Guard for",
-    // The adapters for the broker's hidden traits in `kelda_proto::handlers`.
+    // Only 0.4 has these adapters, for hidden traits of its broker.
     "Service for T",
     "core::marker::Freeze",
     "core::marker::StructuralPartialEq",
