@@ -42,7 +42,7 @@ jobs:
       - run: make ${{ matrix.target }}
 
   test-all:
-    name: make ${{ github.event_name == 'schedule' && 'test-all' || 'test-changed' }}
+    name: make ${{ github.event_name == 'schedule' && 'suite S=test-changed' || 'test-changed' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # Debian, whose packages tools/install names. Privileged, since the tests cut networks and start a Docker engine.
