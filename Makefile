@@ -121,7 +121,7 @@ bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ an
 	python3 -B bench/report
 
 chaos: build ## Injects faults into clusters under load for about an hour, and writes bench/results/ (CHAOS="--scale 0.1" for less).
-	@$(if $(findstring tiering,$(or $(CHAOS_KINDS),tiering)),tools/install openssl seaweedfs)
+	@$(if $(findstring tiering,$(subst mixed,tiering,$(or $(CHAOS_KINDS),tiering))),tools/install openssl seaweedfs)
 	$(RELEASE)
 	trap 'python3 -B bench/report' EXIT; \
 		KELDA_TEST_BINARY=$(CURDIR)/target/$(OPTIMISED)/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)

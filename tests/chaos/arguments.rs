@@ -43,7 +43,7 @@ impl Arguments {
             }
         }
         if words.is_empty() {
-            words.extend(SUITES.iter().filter(|it| !it.1.is_empty()).map(|it| it.0));
+            words.extend(SUITES.iter().map(|it| it.0));
         }
         let mut runs = Vec::new();
         for word in words {

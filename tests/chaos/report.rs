@@ -30,10 +30,11 @@ pub(crate) fn row(run: &Run, mut outcome: Outcome, seconds: u64) -> Json {
         _ => json!({ "injected": 0, "operations": { "ok": 0 } }),
     };
     row["fault"] = json!(run.name);
-    row["planned"] = json!(run.plan.faults.len());
     row["rounds"] = json!(outcome.count("injected"));
     row["seconds"] = json!(seconds);
-    row["violations"] = json!(outcome.found.len());
+    // A checker lists only some of its violations, and a stall has no rule.
+    let counted = outcome.counts.remove("violations").unwrap_or(0);
+    row["violations"] = json!(counted.max(outcome.found.len()));
     row["faults"] = json!([missed_goals(run, &outcome), outcome.found].concat());
     row["expected"] = json!(outcome.expected);
     for (name, count) in outcome.counts {
@@ -59,7 +60,7 @@ fn missed_goals(run: &Run, outcome: &Outcome) -> Vec<String> {
     }
     let calm = |end| outcome.count(&format!("operations_outside_faults.{end}"));
     let (ok, all) = (calm("ok"), calm("ok") + calm("failed") + calm("unknown"));
-    if ok * 100 < all * OK_PERCENT_MIN {
+    if outcome.count("operations.ok") > 0 && ok * 100 < all.max(1) * OK_PERCENT_MIN {
         missed.push(format!("only {ok} of {all} calls between faults succeeded"));
     }
     missed

@@ -35,5 +35,6 @@ pub(crate) const SUITES: [(&str, &str, &[Entry]); 6] = [
     ]),
     ("mixed", "", &[
         ("moves", 10, "moves:kill-node"), ("partitions", 20, "partitions:lose-node"), ("together", 14, TOGETHER),
+        ("store", 6, "tiering+kafka:cut-store+kill-leader+cut-leader"),
     ]),
 ];

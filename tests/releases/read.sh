@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The stubs and libraries of the releases must reach the end of a compacted topic and of a tiered one, with the right offsets:
-# tests/releases/read.sh KELDA
+# tests/releases/read.sh KELDA. With ONLY_RUST=yes, only the command line of LATEST_RELEASE reads.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 if (($# > 0)); then
@@ -64,7 +64,7 @@ drivers=()
 for folder in tests/releases/*/; do
     commit=$(basename "$folder")
     # The first release needs the legacy port, which the Rust tests read with its stubs.
-    [[ $commit != 302415a ]] || continue
+    [[ $commit != 302415a && -z ${ONLY_RUST:-} ]] || continue
     commits+=("$commit")
     tests/releases/drivers.sh "$commit"
     for language in python go node java; do
@@ -90,4 +90,4 @@ done
 printf '%s=local\n' a b c | "$KELDA" produce history --key-separator = >/dev/null
 read_topic history '[0,1,2,3,4,5,6,7,8,9]'
 
-python3 -B clients/conformance --kelda "$KELDA" --scenario compacted-topic --scenario tiered-topic "${drivers[@]}"
+[[ -n ${ONLY_RUST:-} ]] || python3 -B clients/conformance --kelda "$KELDA" --scenario compacted-topic --scenario tiered-topic "${drivers[@]}"

@@ -21,7 +21,10 @@ SUITES = """
 [DEFAULT]
 known = *.md tests/costs.tsv
 [all]
-after = always outside calibration
+after = first always outside calibration
+[first]
+paths = first/
+run = echo ran first
 [calibration]
 budget = 1
 run = true
@@ -129,8 +132,15 @@ class Run(unittest.TestCase):
                 self.write("README.md")
                 self.commit()
             status, output = self.steps("--record")
-            self.assertEqual((status, "ran outside" in output, "ran always" in output), (0, True, not is_same))
+            self.assertEqual((status, "ran outside" in output, "ran first" in output), (0, True, not is_same))
             self.assertLessEqual({"always", "outside"}, set(costs.read(self.root / "tests/costs.tsv")))
+            self.commit()
+
+    def test_a_step_that_finds_its_work_done_keeps_the_cost_of_its_first_attempt(self):
+        self.write("target/highest-costs.tsv", "always\t500\t300\n")
+        for is_kept in (True, False):
+            self.assertEqual(self.steps("--record")[0], 0)
+            self.assertEqual(costs.read(self.root / "tests/costs.tsv")["always"].cpu_seconds == 500, is_kept)
             self.commit()
 
     def test_a_budget_bounds_a_sum_and_follows_the_speed_of_the_machine(self):
@@ -143,7 +153,7 @@ class Run(unittest.TestCase):
     def test_a_deadline_defers_only_suites_with_paths_and_names_them(self):
         status, output = self.steps("--deadline=0")
         self.assertEqual((status, "ran always" in output, "ran outside" in output), (0, True, False))
-        self.assertIn("NOT RUN, for lack of time: make suite S='only-for-outside outside'", output)
+        self.assertIn("NOT RUN, for lack of time: make suite S='first only-for-outside outside'", output)
 
     def test_a_step_does_not_run_after_its_prerequisite_has_failed(self):
         self.write("tests/suites.ini", SUITES.replace("echo ran only-for-outside", "false | true\n  true"))
@@ -195,7 +205,7 @@ class Suites(unittest.TestCase):
         in_tiers = {step.name for step in self.plan.needed(["test-all"])}
         left = {name for name, step in self.plan.steps.items() if step.run} - in_tiers
         # The first three repeat other steps' tests, and the last needs an idle machine.
-        self.assertEqual(left, {"rolling", "s3", "linearizability", "connect-conformance"})
+        self.assertEqual(left, {"rolling", "s3", "linearizability", "connect-conformance", "planted"})
 
     def in_ci(self, *changed):
         steps = self.plan.needed(["test-changed"])

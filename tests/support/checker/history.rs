@@ -168,8 +168,4 @@ impl History {
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
-
-    pub fn into_operations(self) -> Vec<Operation> {
-        self.operations
-    }
 }

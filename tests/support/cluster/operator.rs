@@ -1,15 +1,18 @@
 //! What an operator sees of a cluster and asks of it when it grows and shrinks.
 
+use std::time::Duration;
+
 use kelda_proto::v1::{
     DeleteTopicRequest, DrainNodeRequest, FetchRequest, GetAssignmentPlanRequest, ListNodesRequest,
-    Node, PartitionAssignment, RebalanceRequest, RemoveNodeRequest, StartPosition,
+    Node, PartitionAssignment, ProduceRequest, RebalanceRequest, RemoveNodeRequest, StartPosition,
     TransferLeadershipRequest, WatchClusterRequest, cluster_service_client::ClusterServiceClient,
-    topic_service_client::TopicServiceClient, watch_cluster_response::Event,
+    produce_service_client::ProduceServiceClient, topic_service_client::TopicServiceClient,
+    watch_cluster_response::Event,
 };
 use tonic::{Code, Status, transport::Channel};
 
-use super::Cluster;
-use crate::{connect, wait::eventually};
+use super::{Cluster, attempt};
+use crate::{connect, wait::eventually, workloads::name_in};
 
 /// The stub of a node.
 pub async fn service(cluster: &Cluster, at: usize) -> ClusterServiceClient<Channel> {
@@ -84,6 +87,27 @@ pub async fn transfer(
     };
     let mut service = service(cluster, asked).await;
     service.transfer_leadership(request).await.map(|_| ())
+}
+
+/// Tries once to write to one of so many partitions, with a key that belongs there.
+pub(crate) async fn write(
+    node: &Channel,
+    topic: &str,
+    partition: i32,
+    count: usize,
+    value: &str,
+) -> Result<(), Status> {
+    let mut record = crate::record(value);
+    record.key = Some(name_in(value, partition as u32, count as u32).into());
+    let request = ProduceRequest {
+        topic: topic.to_owned(),
+        partition: Some(partition),
+        payload: kelda_proto::payload::records(vec![record]),
+        ..Default::default()
+    };
+    let mut service = ProduceServiceClient::new(node.clone());
+    let written = attempt(Duration::from_secs(5), service.produce(request));
+    written.await.map(|_| ())
 }
 
 /// Reads the first partition of a topic to its end, or until that fails.

@@ -43,7 +43,7 @@ impl Stage<'_> {
 
     /// A replica that cannot be opened is replaced. So is one that cannot be read everywhere, once somebody reads it there.
     pub(super) async fn damage(&mut self, hit: Hit) {
-        let (at, topic) = (hit.victim, self.topic());
+        let (at, topic) = (hit.victim, hit.topic);
         let replaced = |node: &Node| node.log().matches("damaged replica was emptied").count();
         self.cluster.crash(at..at + 1);
         let node = &mut self.cluster[at];

@@ -54,16 +54,14 @@ impl Stage<'_> {
             }
             Kind::Depose => {
                 for other in self.others(at) {
-                    self.cluster.lead(self.topic(), other).await;
+                    self.cluster.lead(hit.topic, other).await;
                     self.get_on(hit).await;
                 }
             }
-            Kind::CancelAdmin => self.cancel_admin(at).await,
+            Kind::CancelAdmin => self.cancel_admin(hit).await,
             Kind::Grow => self.grow_and_shrink(hit).await,
             _ => {
-                let mut loads = self.plan.workloads.iter();
-                let owner = loads.position(|it| Some(*it) == hit.kind.owner());
-                let owner = &mut self.workloads[owner.expect("the plan has it")];
+                let owner = &mut self.workloads[self.plan.target(hit.round)];
                 owner.special(&mut self.cluster, hit).await;
             }
         }
@@ -114,18 +112,19 @@ impl Stage<'_> {
         self.store.as_mut().expect("the plan has it").fail(hit.kind);
         self.hold(FREEZE).await;
         self.get_on(hit).await;
-        self.cluster[hit.victim].kill();
+        let leader = self.cluster.leader(hit.topic, 0, None).await;
+        self.cluster[leader].kill();
         self.cluster.heal().await;
         self.get_on(hit).await;
     }
 
-    async fn cancel_admin(&self, asked: usize) {
+    async fn cancel_admin(&self, hit: Hit) {
         let ids = self.cluster.ids().await;
-        let mut service = service(&self.cluster, asked).await;
+        let mut service = service(&self.cluster, hit.victim).await;
         for (patience, node) in PATIENCE_MS.into_iter().zip(ids.iter().cycle()) {
             let patience = Duration::from_millis(patience);
             let transfer = TransferLeadershipRequest {
-                topic: self.topic().to_owned(),
+                topic: hit.topic.to_owned(),
                 node_id: *node,
                 ..Default::default()
             };

@@ -3,26 +3,18 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use kelda_proto::{
-    payload,
-    v1::{self, PartitionAssignment, produce_service_client::ProduceServiceClient},
-};
-use tonic::transport::Channel;
+use tonic::Status;
 
 use super::Outcome;
 use crate::{
-    cluster::{Cluster, attempt, operator},
+    cluster::{Cluster, operator},
     wait::eventually,
-    workloads::{
-        name_in,
-        operations::{GROWING, MOVING},
-    },
+    workloads::operations::{GROWING, MOVING},
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
-const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// Known defects of the server, by the only topic that each may stop. Delete a line with its defect.
+/// Known defects of the server, by the only topic that each may leave without a leader. Delete a line with its defect.
 const EXPECTED: [(&str, &str); 2] = [
     (MOVING, "a-kill-during-a-move-leaves-no-leader"),
     (GROWING, "new-partitions-get-no-leader"),
@@ -43,12 +35,21 @@ pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judge
             let is_excused = running.len() < ids.len()
                 && (live * 2 <= it.replica_ids.len() || it.topic == MOVING);
             let is_free = is_judged || [MOVING, GROWING].contains(&&*it.topic);
-            let serves = match is_free && !it.topic.starts_with("__") {
-                _ if is_excused => true,
-                true => write(node, it, &all).await,
-                false => it.leader_id.as_ref().is_some_and(runs),
+            let count = all.iter().filter(|other| other.topic == it.topic).count();
+            let leader = it.leader_id.filter(runs);
+            let refusal = match is_free && !it.topic.starts_with("__") {
+                _ if is_excused => None,
+                true => operator::write(node, &it.topic, it.partition, count, "alive")
+                    .await
+                    .err(),
+                false => leader.is_none().then(|| Status::unavailable("no leader")),
             };
-            (!serves).then(|| (it.topic.clone(), it.partition))
+            Some((
+                it.topic.clone(),
+                it.partition,
+                leader,
+                refusal?.message().to_owned(),
+            ))
         }));
         let stuck = Vec::from_iter(stuck.await.into_iter().flatten());
         if stuck.is_empty() || began.elapsed() > LIMIT {
@@ -59,6 +60,7 @@ pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judge
     for same in stuck.chunk_by(|one, other| one.0 == other.0) {
         let text = format!("no write within {LIMIT:?}: {same:?}");
         let known = EXPECTED.iter().find(|it| it.0 == same[0].0);
+        let known = known.filter(|_| same.iter().all(|(_, _, leader, _)| leader.is_none()));
         let (topic, name) = known.unwrap_or_else(|| panic!("{text}"));
         outcome.expected.push(format!("{name}: {text}"));
         // So the run goes on.
@@ -67,18 +69,4 @@ pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judge
     if is_judged {
         cluster.create_topic("last", 1, 1).await;
     }
-}
-
-async fn write(node: &Channel, to: &PartitionAssignment, all: &[PartitionAssignment]) -> bool {
-    let count = all.iter().filter(|it| it.topic == to.topic).count();
-    let mut record = crate::record("alive");
-    record.key = Some(name_in("alive", to.partition as u32, count as u32).into());
-    let request = v1::ProduceRequest {
-        topic: to.topic.clone(),
-        partition: Some(to.partition),
-        payload: payload::records(vec![record]),
-        ..Default::default()
-    };
-    let mut service = ProduceServiceClient::new(node.clone());
-    attempt(ATTEMPT, service.produce(request)).await.is_ok()
 }

@@ -33,6 +33,7 @@ impl Outcome {
 
     /// Takes the violations of a checker, which are sorted by rule.
     pub(crate) fn broken(&mut self, violations: &[(impl Debug + PartialEq, String)]) {
+        self.add("violations", violations.len());
         for same in violations.chunk_by(|one, other| one.0 == other.0) {
             for (rule, evidence) in same.iter().take(EXAMPLES_MAX) {
                 let text = format!("broken rule {rule:?}, one of {}: {evidence}", same.len());

@@ -72,10 +72,10 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// Of partition 0 of the first workload's topic.
+    /// Of partition 0 of the topic of the round's workload.
     Leader,
     Follower,
-    /// Of the first workload that has one, and otherwise the leader.
+    /// Of that workload or the next that has one, and otherwise the leader.
     Coordinator,
     /// A node that passes calls on to the coordinator.
     Gateway,
@@ -103,6 +103,11 @@ impl Plan {
             let loses_data = has_single_replicas && matches!(kind, Kind::Wipe | Kind::PutBack);
             ensure!(!loses_data, "{kind:?} would delete an only replica");
             ensure!(!(has_moves && kind.is_step()), "{kind:?} needs three nodes");
+            let is_lasting = !matches!(workloads[0], Load::Moves | Load::Partitions);
+            ensure!(
+                is_lasting || !kind.is_damage(),
+                "{kind:?} needs a lasting topic"
+            );
             let is_crowd = kind == Kind::RebalanceMembers;
             ensure!(is_crowd == has_crowd, "rebalance-members runs alone");
         }
@@ -117,6 +122,23 @@ impl Plan {
         })
     }
 
+    /// The place of the workload at which a round aims. Those with clients take turns.
+    pub(super) fn target(&self, round: usize) -> usize {
+        let Fault(kind, role) = self.faults[round];
+        let owner = kind
+            .owner()
+            .or((role == Role::Store).then_some(Load::Tiering));
+        let fits = |it: Load| match owner {
+            Some(owner) => it == owner,
+            // Only the Raft group of the first topic is known.
+            None => {
+                !kind.is_damage() && !matches!(it, Load::Moves | Load::Partitions | Load::Backups)
+            }
+        };
+        let places = (0..self.workloads.len()).filter(|at| fits(self.workloads[*at]));
+        places.cycle().nth(round).unwrap_or(0)
+    }
+
     pub(crate) fn has(&self, is_it: impl Fn(Kind) -> bool) -> bool {
         self.faults.iter().any(|it| is_it(it.0))
     }
@@ -129,11 +151,12 @@ impl Fault {
         let word = alias.map_or(word, |it| it.1);
         let (kind, role) = word.rsplit_once('-').unwrap_or_default();
         let (kind, role) = named(role).map_or((word, Role::Leader), |role| (kind, role));
-        let kind = named(kind)?;
+        let kind: Kind = named(kind)?;
         let fits = match role {
             Role::All => matches!(kind, Kill | CutPower | Restart),
             Role::Store => matches!(kind, Kill | Freeze | Cut),
-            _ => true,
+            Role::Leader | Role::Follower => true,
+            _ => !kind.is_damage(),
         };
         ensure!(fits, "{kind:?} cannot be aimed at {role:?}");
         Ok(Self(kind, role))
@@ -154,6 +177,10 @@ impl Kind {
     /// Whether it hits one transaction at a chosen step.
     pub(crate) fn is_step(self) -> bool {
         self.owner() == Some(Load::Transactions)
+    }
+
+    fn is_damage(self) -> bool {
+        matches!(self, Self::Damage | Self::ReadError)
     }
 
     /// Whether it cuts its victim off from all other nodes, in one direction or both.

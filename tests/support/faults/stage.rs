@@ -20,6 +20,8 @@ pub(crate) struct Hit {
     pub(crate) round: usize,
     /// A roll has a step for each node, and a clock jumps ahead, behind, and back to the right time.
     pub(crate) step: usize,
+    /// The victim has its role in partition 0 of this topic.
+    pub(crate) topic: &'static str,
     pub(crate) victim: usize,
     pub(crate) coordinator: usize,
     pub(crate) gateway: usize,
@@ -79,10 +81,9 @@ impl Stage<'_> {
         for workload in std::mem::take(&mut self.workloads) {
             found.extend(failure(workload.judge(&self.cluster, self.outcome)).await);
         }
-        if found.is_empty() {
-            found.extend(failure(Box::pin(self.finish())).await);
-        }
         self.outcome.found.extend(found);
+        let last = failure(Box::pin(self.finish())).await;
+        self.outcome.found.extend(last);
         if !self.outcome.found.is_empty() {
             self.cluster.keep();
         }
@@ -151,16 +152,22 @@ impl Stage<'_> {
             liveness::check(&mut self.cluster, self.outcome, false).await;
             let all = self.workloads.iter_mut();
             join_all(all.map(|it| it.after(&self.cluster, hit))).await;
+            // An operation may have added its partitions only now.
+            liveness::check(&mut self.cluster, self.outcome, false).await;
         }
     }
 
     async fn aim(&self, Fault(kind, role): Fault, round: usize, step: usize) -> Hit {
-        let (cluster, topic, nodes) = (&self.cluster, self.topic(), self.plan.nodes);
+        let (cluster, nodes) = (&self.cluster, self.plan.nodes);
+        let (earlier, aimed) = self.workloads.split_at(self.plan.target(round));
+        let topic = aimed[0].topic();
+        let coordinated = aimed
+            .iter()
+            .chain(earlier)
+            .find_map(|it| it.coordinated_in());
+        let coordinated = coordinated.unwrap_or(topic);
         let leader = cluster.leader(topic, 0, None).await;
-        let coordinator = match self.workloads.iter().find_map(|it| it.coordinated_in()) {
-            Some(topic) => cluster.leader(topic, 0, None).await,
-            None => leader,
-        };
+        let coordinator = cluster.leader(coordinated, 0, None).await;
         let gateway = (coordinator + 1 + round % (nodes - 1)) % nodes;
         let victim = match role {
             Role::Leader | Role::All | Role::Store => leader,
@@ -177,15 +184,15 @@ impl Stage<'_> {
             role,
             round,
             step,
+            topic: if role == Role::Coordinator {
+                coordinated
+            } else {
+                topic
+            },
             victim,
             coordinator,
             gateway,
         }
-    }
-
-    /// The first topic that was created. Faults aim at its partition 0.
-    pub(super) fn topic(&self) -> &'static str {
-        self.workloads[0].topic()
     }
 
     pub(super) fn mark(&mut self) {
@@ -207,8 +214,13 @@ impl Stage<'_> {
 
     /// Writes to everything, stops the nodes, and compares their disks with each other and with the store.
     async fn finish(&mut self) {
-        liveness::check(&mut self.cluster, self.outcome, true).await;
-        if let Some(store) = &self.store {
+        // After a failure, the disks are evidence, and the cluster may never come to rest.
+        let is_sound = self.outcome.found.is_empty();
+        if is_sound {
+            liveness::check(&mut self.cluster, self.outcome, true).await;
+        }
+        let store = self.store.as_ref().filter(|_| is_sound);
+        if let Some(store) = store {
             store.settle(&self.cluster).await;
         }
         for node in self.cluster.nodes() {
@@ -217,12 +229,11 @@ impl Stage<'_> {
         }
         let directories = self.cluster.directories();
         let (compared, mut divergences) = replicas::compare(&directories).await;
-        if let Some(store) = &self.store {
+        if let Some(store) = store {
             divergences.extend(store.compare(&directories).await);
         }
         assert!(compared > 0, "no replica holds what another does");
         self.outcome.add("entries_compared", compared);
-        self.outcome.add("divergent_entries", divergences.len());
         self.outcome.found.extend(divergences);
     }
 }

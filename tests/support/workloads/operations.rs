@@ -21,6 +21,7 @@ use crate::{
 pub(crate) const MOVING: &str = "moving";
 pub(crate) const GROWING: &str = "growing";
 const SAVED: &str = "saved";
+const FIRST: &str = "first";
 /// Most of the time that a slow disk takes for a write.
 const WRITE_MS: usize = 250;
 
@@ -46,6 +47,11 @@ impl Hooks for Moves {
     async fn prepare(&mut self, cluster: &Cluster, _: Kind) {
         operator::delete_topic(cluster, 0, MOVING).await;
         cluster.create_topic(MOVING, 4, 1).await;
+        let node = &cluster.channels()[0];
+        for it in 0..4 {
+            let write = async || operator::write(node, MOVING, it, 4, FIRST).await.ok();
+            eventually("the first record is written", write).await;
+        }
     }
 
     async fn before(&mut self, cluster: &Cluster, hit: Hit) {
@@ -79,6 +85,25 @@ impl Hooks for Moves {
             places.iter().all(|it| it.settled).then_some(())
         })
         .await;
+        let service = crate::consume_service(&cluster.channels()[0]);
+        for partition in 0..4 {
+            let request = v1::FetchRequest {
+                topic: MOVING.to_owned(),
+                partition,
+                ..Default::default()
+            };
+            eventually("the first record has moved along", async || {
+                match service.clone().fetch(request.clone()).await {
+                    Ok(read) => {
+                        read.get_ref().records.first()?.record.as_ref()?.value() == FIRST.as_bytes()
+                    }
+                    // The check of liveness deletes the topic after an expected failure.
+                    Err(status) => status.code() == tonic::Code::NotFound,
+                }
+                .then_some(())
+            })
+            .await;
+        }
     }
 }
 

@@ -98,6 +98,11 @@ async fn workloads_together_survive_a_killed_coordinator_during_a_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn moves_and_new_partitions_outlast_a_frozen_node() {
+    survive("moves+partitions", "freeze-node").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_comes_back_to_nobody_does_not_deny_a_topic_that_it_missed() {
     let mut cluster = Cluster::start(3).await;
     cluster[2].kill();

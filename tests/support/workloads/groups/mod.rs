@@ -43,7 +43,7 @@ fn judge(journal: &mut Journal, modes: &[Mode], log: &Log, outcome: &mut Outcome
     outcome.add("records", log.len());
     outcome.add("processed", report.processed);
     outcome.add("allowed_duplicates", report.duplicates);
-    outcome.add("refused", report.refused);
+    outcome.add("refused_settlements", report.refused);
     outcome.broken(&report.violations);
     if !report.violations.is_empty() {
         journal.keep();

@@ -7,7 +7,7 @@ mod once;
 mod queue;
 mod topic;
 
-use std::{ops::Range, rc::Rc, time::Duration};
+use std::{cell::Cell, ops::Range, rc::Rc, time::Duration};
 
 use futures::future::join_all;
 use kelda_proto::GROUPS_TOPIC;
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     cluster::Cluster,
     faults::{Hit, Kind, Outcome, Plan},
-    wait::soon,
+    wait::{eventually, soon},
 };
 use nodes::Nodes;
 use queue::Queue;
@@ -81,6 +81,7 @@ pub(super) struct Jobs {
     round: Round,
     is_overtaking: bool,
     has_wrong_clocks: bool,
+    unique_jobs: Rc<Cell<usize>>,
     tasks: JoinSet<()>,
 }
 
@@ -95,13 +96,15 @@ impl Jobs {
         join_all(queues.iter_mut().map(Queue::work)).await;
         let has_wrong_clocks = plan.has(|it| it == Kind::JumpClock);
         once::start(cluster, &nodes, has_wrong_clocks).await;
-        tasks.spawn_local(once::add(nodes.clone()));
+        let unique_jobs = Rc::default();
+        tasks.spawn_local(once::add(nodes.clone(), Rc::clone(&unique_jobs)));
         Self {
             nodes,
             queues,
             round: Round(0),
             is_overtaking: false,
             has_wrong_clocks,
+            unique_jobs,
             tasks,
         }
     }
@@ -181,6 +184,13 @@ impl Hooks for Jobs {
         outcome.broken(&check_fates(&steps).violations);
         let (keys, ticks) = once::check(&self.nodes, self.has_wrong_clocks).await;
         assert!(keys > 0 && ticks > 0, "{keys} keys and {ticks} ticks");
+        assert!(keys >= self.unique_jobs.get(), "unique jobs are lost");
+        // After a tick of a clock that was ahead, the next one is far away.
+        if !self.has_wrong_clocks {
+            let has_ticked =
+                async || (once::check(&self.nodes, false).await.1 > ticks).then_some(());
+            eventually("the schedule goes on", has_ticked).await;
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Each tick of a schedule, and each unique key that nobody settles, must give exactly one job.
 
-use std::time::Duration;
+use std::{cell::Cell, rc::Rc, time::Duration};
 
 use kelda_proto::v1::{
     self, consume_service_client::ConsumeServiceClient as Consumer,
@@ -39,7 +39,7 @@ pub(super) async fn start(cluster: &Cluster, nodes: &Nodes, may_miss: bool) {
 }
 
 /// Adds the keys from 0 on, each twice at once, until it is dropped.
-pub(super) async fn add(nodes: Nodes) {
+pub(super) async fn add(nodes: Nodes, acknowledged: Rc<Cell<usize>>) {
     for number in 0..u32::MAX {
         let request = v1::AddJobRequest {
             topic: TOPIC.to_owned(),
@@ -51,6 +51,7 @@ pub(super) async fn add(nodes: Nodes) {
         let add = || nodes.call(Jobs::new, Jobs::add_job, request.clone());
         let (one, other) = tokio::try_join!(add(), add()).expect("the job is added");
         assert_eq!(one.offset, other.offset, "key {number} has two jobs");
+        acknowledged.set(number as usize + 1);
         tokio::time::sleep(PAUSE).await;
     }
 }

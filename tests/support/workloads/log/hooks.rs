@@ -130,7 +130,7 @@ impl Hooks for Log {
             outcome.add(&format!("operations.{end}"), 1);
             outcome.add(&format!("operations_outside_faults.{end}"), is_calm.into());
         }
-        outcome.add("wrong_refusals", verdict.refusals.len());
+        outcome.add("violations", verdict.report.violations.len());
         outcome.add("repeats_stored_once", verdict.repeats as usize);
         outcome.sample("gaps_us", &self.gaps_us);
         verdict.assert_valid();

@@ -1,4 +1,4 @@
-//! The schedule of faults. `planted.sh` shows that it finds three real bugs.
+//! The schedule of faults. `make planted` shows that it finds three real bugs.
 
 /// The first power cut makes all replicas read their bases from the disk. The last one tests all that the others have left.
 const SCHEDULE: &str =
