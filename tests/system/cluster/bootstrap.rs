@@ -120,7 +120,9 @@ async fn there_is_one_cluster_whichever_node_dies_at_whichever_step() {
             // Three nodes and no more: none has joined twice.
             one_cluster(&mut cluster, 3).await;
             let founded: usize = (0..3).map(|at| foundings(&cluster, at)).sum();
-            assert_eq!(founded, 1, "{step} of node {victim}");
+            // The kill may come between the founder's marker and its line in the log.
+            let is_unlogged = victim == 0 && founded == 0;
+            assert!(founded == 1 || is_unlogged, "{step} of node {victim}");
         }
     }
 }
