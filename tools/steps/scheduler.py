@@ -131,5 +131,8 @@ def run(steps: list[Step], skipped: set[str], deadline: Deadline, report: Callab
                     process.end()
                     passed.add(process.step.name)
     finally:
+        # A second interrupt would leave the other steps running.
+        blocked = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
         for process in running:
             process.end()
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked)

@@ -136,6 +136,26 @@ class Run(unittest.TestCase):
             self.assertLessEqual({"always", "outside"}, set(costs.read(self.root / "tests/costs.tsv")))
             self.commit()
 
+    def test_a_second_interrupt_leaves_no_step_running(self):
+        # The first step interrupts the run, and again when it is asked to end.
+        self.write(
+            "tests/suites.ini",
+            """
+[all]
+after = impatient other
+[impatient]
+run = trap 'kill $$PPID; sleep 0.2' TERM
+    until test -e target/started; do sleep 0.01; done; kill $$PPID; sleep 60 & wait
+[other]
+run = trap 'touch target/ended' TERM
+    touch target/started; sleep 60 & wait
+[clients-check]
+[clients-smoke]
+""",
+        )
+        self.assertEqual(self.steps()[0], 130)
+        self.assertTrue((self.root / "target/ended").exists())
+
     def test_a_step_that_finds_its_work_done_keeps_the_cost_of_its_first_attempt(self):
         self.write("target/highest-costs.tsv", "always\t500\t300\n")
         for is_kept in (True, False):
