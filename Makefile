@@ -60,6 +60,8 @@ AS_SHIPPED = RUSTFLAGS="$${RUSTFLAGS:-}"
 FEATURES = $(if $(filter local,$(PROFILE)),--features testing)
 BINARY = target/$(PROFILE:dev=debug)/kelda
 RUNNER = $(if $(filter dev,$(PROFILE)),,$(AS_SHIPPED)) python3 -B tools/runner --profile $(PROFILE)
+# Without optimisation, a property test takes up to twenty times as long.
+CASES = $(if $(filter local,$(PROFILE)),PROPTEST_CASES=$${PROPTEST_CASES:-24})
 # One release build for benchmarks and faults: another set of packages would have other features, and build them anew.
 RELEASE = $(AS_SHIPPED) cargo build --profile $(OPTIMISED) --locked -p kelda-cli -p kelda-bench
 
@@ -86,7 +88,7 @@ one: ## Runs the tests that have T in their name, and builds no more than they n
 test: ## Tests the state machines, and every feature with real nodes, on the build of make run; installs nothing.
 	@tools/install test
 	@$(RUNNER) --build
-	@$(RUNNER) --built --step quick-tests
+	@$(CASES) $(RUNNER) --built --step quick-tests
 	@echo "these are the tests of tests/system/quick.txt: make test-rust runs all Rust tests that need no root, and make test-all the rest too"
 
 test-all: PROPTEST_RNG_SEED := $(shell date +%s)

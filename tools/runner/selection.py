@@ -13,17 +13,17 @@ STEPS = ("quick-tests", "timed-tests", "other-tests", "root-tests", "timed-root-
 
 @cache
 def entries(file: str) -> tuple[str, ...]:
-    """Each line names a test, or a module with all its tests."""
+    """Each line names a test, or a module with all its tests. After a `!`, it takes them out again."""
     lines = (line.partition("#")[0].strip() for line in (ROOT / file).read_text().splitlines())
     return tuple(f"{line}::" for line in lines if line)
 
 
 def is_in(file: str, test: Test) -> bool:
-    return f"{test}::".startswith(entries(file))
+    return f"{test}::".startswith(entries(file)) and not f"!{test}::".startswith(entries(file))
 
 
 def stale_entries(file: str, tests: list[Test]) -> list[str]:
-    names = [f"{test}::" for test in tests]
+    names = [f"{sign}{test}::" for test in tests for sign in ("", "!")]
     return [it.removesuffix("::") for it in entries(file) if not any(name.startswith(it) for name in names)]
 
 

@@ -104,8 +104,15 @@ class Selection(unittest.TestCase):
 
     def test_a_list_cannot_name_a_test_that_is_gone(self):
         test = discovery.Test(Path(), "system", Path(), "api::produce_twice")
-        with mock.patch.object(selection, "entries", return_value=("api::", "api::produce::")):
-            self.assertEqual(selection.stale_entries("list", [test]), ["api::produce"])
+        lines = ("api::", "api::produce::", "!api::produce_twice::", "!api::fetch::")
+        with mock.patch.object(selection, "entries", return_value=lines):
+            self.assertEqual(selection.stale_entries("list", [test]), ["api::produce", "!api::fetch"])
+
+    def test_a_test_that_a_list_takes_out_runs_with_the_other_tests(self):
+        tests = [discovery.Test(Path(), "system", Path(), name) for name in ("api::small", "api::large")]
+        lists = {selection.QUICK: ("api::", "!api::large::"), selection.ALONE: ()}
+        with mock.patch.object(selection, "entries", lists.get):
+            self.assertEqual([selection.step_of(it) for it in tests], ["quick-tests", "other-tests"])
 
     def test_a_state_machine_is_tested_without_the_server(self):
         self.assertIn("--package=kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
