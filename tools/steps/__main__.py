@@ -128,7 +128,8 @@ def main() -> int:
     if arguments.changed:
         skipped |= skip_unaffected(plan, arguments.names)
     steps = plan.needed(arguments.names, skipped)
-    required = plan.needed(arguments.names, skipped | {step.name for step in steps if step.paths})
+    optional = {step.name for step in steps if step.paths and not step.required}
+    required = plan.needed(arguments.names, skipped | optional)
     if arguments.deadline < math.inf:
         steps.sort(key=lambda step: step not in required)
     return 0 if run(steps, skipped, Deadline(arguments.deadline, required)) else 1

@@ -16,7 +16,7 @@ MARGIN = 1.5
 class Deadline:
     # Seconds since the epoch.
     end: float
-    # The steps that run after every change, whatever the time.
+    # The steps that run whatever the time.
     required: list[Step]
     deferred: list[str] = field(default_factory=list)
 

@@ -30,6 +30,8 @@ class Step:
     tools: tuple[str, ...] = ()
     # A step without paths runs after every change.
     paths: tuple[str, ...] = ()
+    # If its paths have changed, the step runs although the deadline has passed.
+    required: bool = False
     # The packages that the step links or starts. Without any, it has those of its prerequisites.
     crates: tuple[str, ...] = ()
     # CPU seconds.
@@ -75,6 +77,7 @@ def parse(text: str) -> Plan:
             after=tuple(keys.pop("after", "").split()),
             tools=tuple(keys.pop("tools", "").split()),
             paths=tuple(keys.pop("paths", "").split()),
+            required=bool(keys.pop("required", "")) and file.getboolean(name, "required"),
             crates=tuple(keys.pop("crates", "").split()),
             budget=int(keys.pop("budget", "0")),
             locks=tuple(keys.pop("locks", "").split()),

@@ -175,6 +175,12 @@ run = trap 'touch target/ended' TERM
         self.assertEqual((status, "ran always" in output, "ran outside" in output), (0, True, False))
         self.assertIn("NOT RUN, for lack of time: make suite S='first only-for-outside outside'", output)
 
+    def test_a_deadline_defers_no_required_suite_and_nothing_that_it_needs(self):
+        self.write("tests/suites.ini", SUITES.replace("paths = outside/", "paths = outside/\nrequired = yes"))
+        status, output = self.steps("--deadline=0")
+        self.assertEqual((status, "ran outside" in output), (0, True))
+        self.assertIn("NOT RUN, for lack of time: make suite S='first'", output)
+
     def test_a_step_does_not_run_after_its_prerequisite_has_failed(self):
         self.write("tests/suites.ini", SUITES.replace("echo ran only-for-outside", "false | true\n  true"))
         status, output = self.steps()
