@@ -14,6 +14,8 @@ SYSTEM = "system"
 SHARED = ["--package=kelda-cli", "--features=kelda-cli/testing"]
 # Cargo builds `kelda`, which the tests with nodes start, only together with the tests of the command line.
 WITH_NODES = [f"--test={SYSTEM}", "--test=cli"]
+# Other tests start a function that is ignored for this reason. By itself it returns at once, so it is no test.
+CHILD = "a process of its own"
 QUICK = [*SHARED, "--package=kelda-machine", "--package=kelda-tests", "--lib", *WITH_NODES]
 
 
@@ -94,4 +96,4 @@ def tests_of(messages: str) -> list[Test]:
             binary, directory = Path(message["executable"]), Path(message["manifest_path"]).parent
             target, ignored = message["target"]["name"], ignored_in(binary)
             tests += [Test(binary, target, directory, it, ignored.get(it, "")) for it in names(binary)]
-    return sorted(tests, key=str)
+    return sorted((it for it in tests if CHILD not in it.ignored), key=str)

@@ -114,6 +114,12 @@ class Selection(unittest.TestCase):
         with mock.patch.object(selection, "entries", lists.get):
             self.assertEqual([selection.step_of(it) for it in tests], ["quick-tests", "other-tests"])
 
+    def test_a_function_that_other_tests_start_is_no_test(self):
+        message = '{"executable": "a", "profile": {"test": true}, "manifest_path": "b", "target": {"name": "system"}}'
+        ignored = {"child": "a node in a process of its own", "cut": "needs root"}
+        with mock.patch.multiple(discovery, names=lambda _: ["child", "cut"], ignored_in=lambda _: ignored):
+            self.assertEqual([it.name for it in discovery.tests_of(message)], ["cut"])
+
     def test_a_state_machine_is_tested_without_the_server(self):
         self.assertIn("--package=kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
 
