@@ -85,7 +85,7 @@ one: ## Runs the tests that have T in their name, and builds no more than they n
 	@tools/install test
 	@python3 -B tools/runner '$(T)'
 
-test: ## Tests the state machines, and every feature with real nodes, on the build of make run; installs nothing.
+test: ## Tests the state machines, and the main features with real nodes, on the build of make run; installs nothing.
 	@tools/install test
 	@$(RUNNER) --build
 	@$(CASES) $(RUNNER) --built --step quick-tests
