@@ -122,8 +122,8 @@ impl Plan {
         })
     }
 
-    /// The place of the workload at which a round aims. Those with clients take turns.
-    pub(super) fn target(&self, round: usize) -> usize {
+    /// The place of the workload at which a round aims. Those with clients take turns under each fault.
+    pub fn target(&self, round: usize) -> usize {
         let Fault(kind, role) = self.faults[round];
         let owner = kind
             .owner()
@@ -136,7 +136,12 @@ impl Plan {
             }
         };
         let places = (0..self.workloads.len()).filter(|at| fits(self.workloads[*at]));
-        places.cycle().nth(round).unwrap_or(0)
+        // By the round alone, two faults and two workloads would always meet in the same pairs.
+        let mut earlier = (0..round).filter(|at| self.faults[*at] == self.faults[round]);
+        let turn = earlier
+            .next()
+            .map_or(round, |first| first + 1 + earlier.count());
+        places.cycle().nth(turn).unwrap_or(0)
     }
 
     pub(crate) fn has(&self, is_it: impl Fn(Kind) -> bool) -> bool {

@@ -102,6 +102,12 @@ async fn moves_and_new_partitions_outlast_a_frozen_node() {
     survive("moves+partitions", "freeze-node").await;
 }
 
+#[test]
+fn each_fault_aims_at_each_workload_in_turn() {
+    let plan = support::faults::Plan::new("log+tables", "kill+freeze+kill+freeze").unwrap();
+    assert_eq!([0, 1, 2, 3].map(|round| plan.target(round)), [0, 1, 1, 0]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_comes_back_to_nobody_does_not_deny_a_topic_that_it_missed() {
     let mut cluster = Cluster::start(3).await;
