@@ -27,7 +27,7 @@ use super::{
 };
 use support::{
     TestNode, assert_refused,
-    cluster::{Cluster, operator},
+    cluster::Cluster,
     connect, consume_service,
     pages::metric,
     wait::{eventually, soon},
@@ -411,7 +411,13 @@ async fn dead_letters_are_written_while_the_cluster_takes_no_new_topic() {
     // The second node gets all that the queue needs, but never so much that the balancer moves some back.
     let place = async |topic: &str, at: usize| {
         cluster.create_topic(topic, 1, 1).await;
-        cluster.move_partition(topic, 0, &[at]).await;
+        let first = cluster.topic(at, topic).await.partitions[0].replicas[0].node_id;
+        if first != cluster.ids().await[at] {
+            let before = cluster[1 - at].replicas_deleted();
+            cluster.move_partition(topic, 0, &[at]).await;
+            // The plan of the cluster may not know of the move yet, so only this shows its end.
+            cluster[1 - at].deletes_replica(before).await;
+        }
     };
     place(TOPIC, 1).await;
     place(RESULTS, 0).await;
@@ -428,12 +434,6 @@ async fn dead_letters_are_written_while_the_cluster_takes_no_new_topic() {
         .unwrap();
     place(&format!("{name}.dlq"), 1).await;
     let group = Group::new(&channel, &name);
-    eventually("they have moved", async || {
-        let mut service = operator::service(&cluster, 1).await;
-        let plan = service.get_assignment_plan(v1::GetAssignmentPlanRequest::default());
-        (plan.await.ok()?.into_inner().moving_partition_count == 0).then_some(())
-    })
-    .await;
     produce(&channel, TOPIC, 0, numbered(2)).await;
     group.create(Queue, patient()).await;
     let leases = [group.take(1).await, group.take(1).await];
