@@ -78,7 +78,7 @@ impl Load {
             Self::Jobs => Box::new(jobs::Jobs::start(cluster, plan).await),
             Self::Moves => Box::new(operations::Moves),
             Self::Partitions => Box::new(operations::Partitions::new(plan)),
-            Self::Backups => Box::new(operations::Backups::start(cluster).await),
+            Self::Backups => Box::new(operations::Backups::start(cluster, plan).await),
         }
     }
 

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use kelda_proto::v1::{self, topic_service_client::TopicServiceClient};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{Hooks, random};
+use super::{Hooks, Load, random};
 use crate::{
     PATIENCE,
     cluster::{Cluster, operator},
@@ -35,8 +35,11 @@ pub(super) struct Partitions {
     calls: JoinSet<()>,
 }
 
-/// The backup that runs.
-pub(super) struct Backups(Option<Child>);
+pub(super) struct Backups {
+    running: Option<Child>,
+    /// The retention of `jobs` may overtake a backup.
+    allows_gaps: bool,
+}
 
 #[tonic::async_trait(?Send)]
 impl Hooks for Moves {
@@ -74,7 +77,19 @@ impl Hooks for Moves {
         cluster.power().slow_down(name, true);
         join_all((0..4).map(async |it| cluster.move_partition(MOVING, it, &[victim]).await)).await;
         let has_begun = async || (last_steps() > before).then_some(());
-        eventually_after(PATIENCE, "a move reaches its last step", has_begun).await;
+        // Not every move writes that line.
+        let have_ended = async || {
+            let places = operator::places(cluster, 0).await?;
+            let mut moving = places.iter().filter(|it| it.topic == MOVING);
+            let is_there = |it: &v1::PartitionAssignment| {
+                it.settled && it.replica_ids == [ids[victim]] && it.leader_id == Some(ids[victim])
+            };
+            moving.all(is_there).then_some(())
+        };
+        tokio::select! {
+            () = eventually_after(PATIENCE, "a move reaches its last step", has_begun) => {}
+            () = eventually_after(PATIENCE, "the moves end", have_ended) => {}
+        }
         sleep(Duration::from_millis((random() % WRITE_MS) as u64)).await;
         cluster.power().slow_down(name, false);
     }
@@ -156,9 +171,12 @@ impl Hooks for Partitions {
 }
 
 impl Backups {
-    pub(super) async fn start(cluster: &Cluster) -> Self {
+    pub(super) async fn start(cluster: &Cluster, plan: &Plan) -> Self {
         cluster.create_topic(SAVED, 1, 3).await;
-        Self(None)
+        Self {
+            running: None,
+            allows_gaps: plan.workloads.contains(&Load::Jobs),
+        }
     }
 
     fn spawn(&mut self, cluster: &Cluster, at: usize, verb: &str) {
@@ -167,13 +185,14 @@ impl Backups {
         let mut command = options.command();
         command.args(["backup", verb]).stdout(Stdio::null());
         command.arg(cluster.directory().join("backups"));
+        command.args((self.allows_gaps && verb == "create").then_some("--allow-gaps"));
         command.env("KELDA_SERVER", cluster[at].address().to_string());
         command.env("XDG_CONFIG_HOME", cluster.directory());
-        self.0 = Some(command.spawn().expect("the binary starts"));
+        self.running = Some(command.spawn().expect("the binary starts"));
     }
 
     async fn succeeds(&mut self) -> bool {
-        let child = self.0.as_mut().expect("it was started");
+        let child = self.running.as_mut().expect("it was started");
         let look = || std::future::ready(child.try_wait().expect("it is ours"));
         let ended = eventually_after(PATIENCE, "`kelda backup` ends", look).await;
         ended.success()
@@ -204,7 +223,7 @@ impl Hooks for Backups {
     }
 
     async fn stop(&mut self) {
-        if let Some(mut child) = self.0.take() {
+        if let Some(mut child) = self.running.take() {
             // Both fail only if it has ended.
             let _ = child.kill();
             let _ = child.wait();
