@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use openraft::{
-    RaftMetrics, ServerState,
-    errors::{InitializeError, RaftError},
-};
-
-use kelda_types::NodeId;
+use kelda_storage::{EntryId, RaftGroupState, RaftGroupStore};
+use kelda_types::{LogIndex, NodeId};
+use openraft::{EntryPayload, RaftMetrics, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Group, Member, Raft, TypeConfig, home::Home, leadership::asking, quiet::seat::Seat};
+use super::recovery;
+use crate::{
+    Group, Member, Membership, OpenError, RaftEntry, TypeConfig, encode, home::Home,
+    leadership::asking, quiet::seat::Seat,
+};
 
 /// How long a group of one voter may take to lead and to apply its log when it is opened.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +24,37 @@ pub(crate) const FOUNDED_AT_ONCE: usize = 32;
 /// How long a group may wait for others, or for its first leader, before the next one has its turn.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Begins the empty log of a founder with the entry that names the members, which is the same on all founders.
+///
+/// It must be there before the replica votes: without members, it could not campaign if its candidate died. Release 0.4 has
+/// left such replicas, and they get the entry too.
+pub(super) async fn write_first_entry(
+    me: NodeId,
+    founders: &[NodeId],
+    store: &RaftGroupStore,
+    state: &mut RaftGroupState,
+) -> Result<(), OpenError> {
+    let has_left = recovery::vote_of(state)?.is_some_and(|(_, left)| left.is_some());
+    if state.last.is_some() || has_left || !founders.contains(&me) {
+        return Ok(());
+    }
+    let members = BTreeMap::from_iter(founders.iter().map(|node| (*node, Member::default())));
+    let membership = Membership::new(vec![members.keys().copied().collect()], members);
+    let id = EntryId {
+        term: 0,
+        leader: founders[0],
+        index: LogIndex(0),
+    };
+    let entry = encode::encode_entry(&RaftEntry {
+        log_id: encode::log_id(id)?,
+        payload: EntryPayload::Membership(membership.expect("its voters are members")),
+    });
+    // Votes take the same queue, so none is durable before it.
+    store.append(vec![entry], Box::new(drop)).await?;
+    state.last = Some(id);
+    Ok(())
+}
+
 impl Group {
     /// Takes part in a group that was just opened. `founders` found it if it is new; none: others have.
     pub(crate) async fn take_part(&self, home: &Home, founders: &[NodeId]) -> io::Result<()> {
@@ -32,10 +64,10 @@ impl Group {
             // What its log says of voters is of a time before it left, and others have the group.
             return Ok(());
         }
-        if voters == [me] || (voters.is_empty() && founders == [me]) {
-            return self.lead_alone(me).await;
+        if voters == [me] {
+            return self.lead_alone().await;
         }
-        if voters.is_empty() && founders.contains(&me) {
+        if founders.contains(&me) && !is_founded(home, &self.seat).await {
             self.found_together(home, founders);
         }
         Ok(())
@@ -50,19 +82,10 @@ impl Group {
         voters.await.map_err(io::Error::other)
     }
 
-    /// Founds the group with this node as its one voter if it is new, takes the lead, and applies its log.
-    async fn lead_alone(&self, node: NodeId) -> io::Result<()> {
-        let members = BTreeMap::from([(node, Member::default())]);
-        match self.raft.initialize(members).await {
-            // A new group elects its first leader by itself.
-            Ok(()) => {}
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) if self.raft.is_leader() => {}
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                let elected = self.raft.trigger().elect(false).await;
-                elected.map_err(io::Error::other)?;
-            }
-            Err(error) => return Err(io::Error::other(error)),
-        }
+    /// Takes the lead of a group that has no other voter, and applies its log.
+    async fn lead_alone(&self) -> io::Result<()> {
+        let elected = self.raft.trigger().elect(false).await;
+        elected.map_err(io::Error::other)?;
         let wait = self.raft.wait(Some(OPEN_TIMEOUT));
         wait.state(ServerState::Leader, "the only voter leads")
             .await
@@ -80,9 +103,7 @@ impl Group {
         Ok(())
     }
 
-    /// Founds the group with all its founders as voters. Each of them may, since all name the same members and only one
-    /// of their first entries can be committed; the first does, so that there is one election, and the others only if it
-    /// does not.
+    /// Holds the group's first election. The first founder does, so that there is only one, and the others only if it does not.
     fn found_together(&self, home: &Home, founders: &[NodeId]) {
         let (home, seat) = (home.clone(), Arc::clone(&self.seat));
         let founders = founders.to_vec();
@@ -114,10 +135,13 @@ async fn found_in_turn(home: &Home, seat: &Seat, founders: &[NodeId]) {
         if !are_there && begun.elapsed() < FOUND_AFTER_LIVING {
             continue;
         }
-        let members = founders.iter().map(|node| (*node, Member::default()));
-        // It fails only with the group, which says so itself.
-        if let Err(error) = found(&seat.raft, members.collect()).await {
-            tracing::debug!(raft_group = %seat.id, %error, "cannot found a Raft group from this node");
+        {
+            // Another founder may have got this node's vote or promise during the wait.
+            let _promising = seat.promise().await;
+            if seat.contact().is_none() && !is_founded(home, seat).await {
+                // It fails only with the group, which says so itself.
+                let _ = seat.raft.trigger().elect(false).await;
+            }
         }
         let elected = seat.raft.wait(Some(TURN_TIMEOUT));
         let elected = elected.metrics(|it| it.current_leader.is_some(), "it has a leader");
@@ -129,7 +153,10 @@ async fn found_in_turn(home: &Home, seat: &Seat, founders: &[NodeId]) {
 
 /// Whether there is nothing to found: others were faster, or the group has stopped.
 async fn is_founded(home: &Home, seat: &Seat) -> bool {
-    home.inbox.seat(seat.id).is_none() || seat.raft.is_initialized().await.unwrap_or(true)
+    let has_term = seat
+        .raft
+        .with_raft_state(|state| state.vote_ref().leader_id().term > 0);
+    home.inbox.seat(seat.id).is_none() || has_term.await.unwrap_or(true)
 }
 
 /// Waits for a founder whose turn is earlier. Whether there is nothing to found then.
@@ -143,12 +170,5 @@ async fn was_founded_by(founder: NodeId, seat: &Seat, home: &Home) -> bool {
         if !home.inbox.signs().lives(founder) || begun.elapsed() > FOUND_AFTER_LIVING {
             return false;
         }
-    }
-}
-
-async fn found(raft: &Raft, members: BTreeMap<NodeId, Member>) -> io::Result<()> {
-    match raft.initialize(members).await {
-        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-        Err(error) => Err(io::Error::other(error)),
     }
 }

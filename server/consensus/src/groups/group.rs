@@ -20,7 +20,7 @@ use tokio::{
     sync::{Semaphore, oneshot, watch},
 };
 
-use super::life::Life;
+use super::{founding, life::Life};
 use crate::{
     Command, PartitionView, Raft, Reply, TypeConfig,
     encode::{self, AppliedState},
@@ -235,6 +235,7 @@ impl Group {
             }
         }
         half_installed::complete(&store, &mut state, &applied, &machine).await?;
+        founding::write_first_entry(home.peers.node(), founders, &store, &mut state).await?;
         let reader = reader(&machine);
         let machine = Box::new(machine);
         let group = Self::start(home, store, &state, machine, &applied, founders).await?;

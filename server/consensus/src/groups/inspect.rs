@@ -24,6 +24,7 @@ impl Group {
             end_offset: view.map_or(0, |it| it.end.into()),
             append_time_ms: view.map_or(0, |it| it.append_time_ms),
             leads,
+            leaderless_seconds: self.seat.leaderless_for().as_secs(),
             opening: false,
             damaged: self.seat.is_damaged(),
         }

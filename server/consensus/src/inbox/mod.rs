@@ -1,5 +1,5 @@
-//! Messages from the other nodes. What does not come from a member is refused before openraft sees it: it could
-//! raise a group's term and depose its leader.
+//! Messages from the other nodes. While a group has a leader, what does not come from a member is refused before openraft
+//! sees it: it could raise the term and depose that leader.
 
 mod carry_out;
 
@@ -221,7 +221,12 @@ impl Inbox {
         let is_back = seat.has_come_back();
         // A replica that was left out may ask who leads. It would take a refusal for a resignation, also after its return.
         let is_probe = matches!(message, request::Message::Lead(_));
-        if !is_probe && !self.is_member((&seat.raft, is_back), group, from, &message) {
+        // A replica may have missed so many moves that it knows none of today's members, and they may need it for a majority.
+        let has_other_leader = || seat.live_leader(&self.signs).is_some_and(|it| it != from);
+        if !is_probe
+            && !self.is_member((&seat.raft, is_back), group, from, &message)
+            && has_other_leader()
+        {
             return Err(Refusal::NotAMember(from));
         }
         let elects = matches!(
@@ -334,8 +339,36 @@ impl Inbox {
 mod tests {
     use kelda_machine::catalog::Catalog;
     use kelda_proto::internal::v1::CatalogState;
+    use kelda_storage::{Config, Hooks, Storage};
+    use openraft::raft::VoteRequest;
 
     use super::*;
+    use crate::{Vote, encode, peers::Peers, timing::LEASE};
+
+    #[tokio::test]
+    async fn a_replica_without_a_leader_votes_for_a_member_that_it_has_never_heard_of() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+        let groups = Groups::new(storage, Peers::alone());
+        let (id, founders) = (RaftGroupId(1), [NodeId(2), groups.node(), NodeId(3)]);
+        let _open = groups.open_partition(id, &founders).await.expect("opened");
+        tokio::time::sleep(LEASE).await;
+        let last = encode::log_id(kelda_storage::EntryId {
+            term: 1,
+            leader: NodeId(2),
+            index: kelda_types::LogIndex(9),
+        });
+        let vote = VoteRequest::new(Vote::new(2, NodeId(4)), last.ok());
+        let request = RaftRequest {
+            group: id.0,
+            message: Some(request::Message::Vote(wire::vote_request(&vote))),
+            ..RaftRequest::default()
+        };
+        let answer = groups.receive(NodeId(4), request).await.message;
+        assert!(
+            matches!(&answer, Some(response::Message::Vote(it)) if it.granted),
+            "{answer:?}"
+        );
+    }
 
     #[test]
     fn a_version_is_refused_until_the_catalog_says_that_all_nodes_know_it() {

@@ -19,8 +19,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a node is asked again that has not opened the group.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Asks the leader that this node knows, or all members if it knows none. Who leads also tells all members so.
-pub(crate) async fn ask_for_leader(home: &Home, seat: &Seat) {
+/// Asks the leader that this node knows, or all members if it knows none. Who leads also tells all members so. Returns
+/// whether any said that it leads.
+pub(crate) async fn ask_for_leader(home: &Home, seat: &Seat) -> bool {
     let (vote, leader) = {
         let metrics = seat.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -31,15 +32,16 @@ pub(crate) async fn ask_for_leader(home: &Home, seat: &Seat) {
     let Some(leader) = leader else {
         for node in others(home, seat) {
             if ask(&home.peers, seat, node).await == Some(Answer::Leads) {
-                return;
+                return true;
             }
         }
-        return;
+        return false;
     };
-    match ask(&home.peers, seat, leader).await {
-        Some(Answer::DoesNotLead | Answer::IsDamaged | Answer::HasNoGroup) => seat.resign(vote),
-        Some(Answer::Leads) | None => {}
+    let answer = ask(&home.peers, seat, leader).await;
+    if answer.is_some_and(|it| it != Answer::Leads) {
+        seat.resign(vote);
     }
+    answer == Some(Answer::Leads)
 }
 
 /// Waits until enough of the other members have opened the group for one of them all to be elected.

@@ -7,6 +7,9 @@
 //! and the next one has its turn: the longest log wins.
 //!
 //! A node that is far from the others hands over the groups that it leads, if anybody uses them.
+//!
+//! A voter that is being removed may be the only one with the entry that removes it, and then no other voter can get its
+//! vote. So it campaigns if nobody else leads, passes that entry on, and hands over (Ongaro's dissertation, 4.2.2).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +46,7 @@ enum Step {
     Ask,
     /// More voters: most are dead. It is looked at again, and holds up no group that can have a leader.
     Wait,
-    /// Another leader than this node, which is far from the others, or has handed over to one that did not take it.
+    /// Another leader than this node, which is far from the others, is no voter, or has handed over to one that did not take it.
     HandOver,
 }
 
@@ -153,6 +156,7 @@ impl Office {
                 // It may have been started again, and lead no more.
                 seat.doubt();
             }
+            seat.note_leader(seat.live_leader(&signs).is_some());
             let before = cases.remove(&seat.id);
             let Some((step, patience)) = need(seat, &signs) else {
                 continue;
@@ -209,7 +213,11 @@ impl Office {
         self.work.spawn(async move {
             match step {
                 Step::Elect => elect(&seat).await,
-                Step::Ask => asking::ask_for_leader(&home, &seat).await,
+                Step::Ask => {
+                    if !asking::ask_for_leader(&home, &seat).await && is_being_removed(&seat) {
+                        elect(&seat).await;
+                    }
+                }
                 Step::HandOver => hand_over(&seat, home.inbox.signs()).await,
                 Step::Wait => {}
             }
@@ -234,18 +242,21 @@ fn need(seat: &Seat, signs: &Signs) -> Option<(Step, Duration)> {
     let has_resigned = seat.has_resigned(&metrics.vote);
     let me = metrics.id;
     if metrics.state == ServerState::Leader {
+        let is_voter = is_voter(metrics.membership_config.membership(), me);
         let mut voters = metrics.membership_config.membership().voter_ids();
         let is_near = |node| node != me && signs.lives(node) && !signs.is_far(node);
         let had_better = !seat.is_quiet() && signs.is_far(me) && voters.any(is_near);
         let patience = if has_resigned { GRACE } else { Duration::ZERO };
-        return (has_resigned || had_better).then_some((Step::HandOver, patience));
+        return (has_resigned || !is_voter || had_better).then_some((Step::HandOver, patience));
     }
     let leader = metrics.current_leader.filter(|_| !has_resigned);
     if leader.is_some_and(|leader| leader != me && signs.lives(leader)) {
         return seat.is_in_doubt().then_some((Step::Ask, TURN));
     }
     let voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
-    if !voters.contains(&me) || !seat.has_come_back() {
+    // The founders hold the first election in their own order.
+    let is_new = metrics.vote.leader_id().term == 0;
+    if is_new || !voters.contains(&me) || !seat.has_come_back() {
         return Some((Step::Ask, GRACE));
     }
     let lives = |node| node == me || signs.lives(node);
@@ -265,6 +276,21 @@ fn need(seat: &Seat, signs: &Signs) -> Option<(Step, Duration)> {
         _ => VOTE_TIMEOUT + GRACE + turn,
     };
     Some((Step::Elect, patience))
+}
+
+/// Whether a node votes, in either set while one replaces the other.
+pub(crate) fn is_voter(membership: &Membership, node: NodeId) -> bool {
+    membership.voter_ids().any(|it| it == node)
+}
+
+/// Whether this node has an entry that takes its vote away, and does not know that to be committed.
+fn is_being_removed(seat: &Seat) -> bool {
+    let has_come_back = seat.has_come_back();
+    let metrics = seat.raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    has_come_back
+        && is_voter(metrics.committed_membership_config.membership(), metrics.id)
+        && !is_voter(metrics.membership_config.membership(), metrics.id)
 }
 
 /// Whether most voters count, of both sets while one replaces the other.
@@ -310,7 +336,7 @@ async fn hand_over(seat: &Seat, signs: &Signs) {
         let voters = metrics.membership_config.membership().voter_ids();
         (metrics.vote, voters.collect::<BTreeSet<NodeId>>())
     };
-    let must = seat.has_resigned(&vote);
+    let must = seat.has_resigned(&vote) || !voters.contains(&seat.node());
     if !must {
         voters.retain(|node| !signs.is_far(*node));
     }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     asking::can_lead,
-    elections::{self, has_majority},
+    elections::{self, has_majority, is_voter},
 };
 use crate::{
     Group, Member, Membership,
@@ -155,9 +155,8 @@ impl Group {
         {
             return false;
         }
-        // openraft hands over by itself once a leader is left out.
-        let committed = server.committed_membership_config.membership();
-        if committed.get_node(&server.id).is_none() {
+        // It hands over, and a sole voter would not wait for its lease.
+        if !is_voter(server.membership_config.membership(), server.id) {
             return false;
         }
         let term = server.vote.leader_id().term;
@@ -173,7 +172,6 @@ impl Group {
     fn is_undisputed_for(&self, lease: Duration) -> bool {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
-        // A leader that is being left out is not the one voter that remains.
         let voters = server.membership_config.membership().voter_ids();
         if voters.eq([server.id]) {
             return true;

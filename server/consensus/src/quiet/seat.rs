@@ -3,13 +3,14 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use kelda_storage::RaftGroupStore;
 use kelda_types::{LogIndex, NodeId, RaftGroupId, lock::Locked as _};
 use openraft::{ServerState, async_runtime::WatchReceiver, raft::TransferLeaderRequest};
 use tokio::time::Instant;
 
-use super::stir::Stir;
+use super::{signs::Signs, stir::Stir};
 use crate::{
     Raft, Vote,
     groups::{leaving, recovery},
@@ -38,6 +39,8 @@ pub(crate) struct Seat {
     /// The vote of a leader that has handed over, or says that it does not lead. It holds until there is another vote, so
     /// nobody has to take it back.
     resigned: Mutex<Option<Vote>>,
+    /// Since when the elections have found it without a live leader.
+    leaderless: Mutex<Option<Instant>>,
     /// Whether the leader is to be asked if it still leads.
     in_doubt: AtomicBool,
     /// Whether nothing was asked of it for a while, and nothing is left to do.
@@ -71,6 +74,7 @@ impl Seat {
             voted: Mutex::new(None),
             promising: tokio::sync::Mutex::default(),
             resigned: Mutex::new(None),
+            leaderless: Mutex::new(None),
             // What its log says of a leader is of an earlier life.
             in_doubt: AtomicBool::new(true),
             quiet: AtomicBool::new(false),
@@ -87,6 +91,24 @@ impl Seat {
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader?;
         (!self.has_resigned(&metrics.vote)).then_some(leader)
+    }
+
+    /// The same, unless its node is suspected dead.
+    pub(crate) fn live_leader(&self, signs: &Signs) -> Option<NodeId> {
+        self.leader()
+            .filter(|it| *it == self.node() || signs.lives(*it))
+    }
+
+    pub(crate) fn note_leader(&self, has_leader: bool) {
+        let mut since = self.leaderless.locked();
+        *since = (!has_leader).then(|| since.unwrap_or_else(Instant::now));
+    }
+
+    /// For how long it has had no live leader.
+    pub(crate) fn leaderless_for(&self) -> Duration {
+        self.leaderless
+            .locked()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// This node.
