@@ -65,7 +65,7 @@ type ClusterServiceClient interface {
 	// REPLICA_BEHIND, UNKNOWN_NODE.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-	// silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+	// silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
 	// UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
 	ListLostPartitions(ctx context.Context, in *ListLostPartitionsRequest, opts ...grpc.CallOption) (*ListLostPartitionsResponse, error)
 	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
@@ -265,7 +265,7 @@ type ClusterServiceServer interface {
 	// REPLICA_BEHIND, UNKNOWN_NODE.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-	// silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+	// silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
 	// UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
 	ListLostPartitions(context.Context, *ListLostPartitionsRequest) (*ListLostPartitionsResponse, error)
 	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent

@@ -28,7 +28,8 @@ const AT_ONCE: usize = 16;
 ///
 /// Use it only for nodes that are lost for good, and make sure that they do not run. If they come back, they delete their
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
-/// run it again. It also replaces a damaged partition of __transactions~state, whose nodes keep running.
+/// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
+/// __transactions~state, whose nodes keep running.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.

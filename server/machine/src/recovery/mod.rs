@@ -17,6 +17,8 @@ pub const TERMS: u64 = 1 << 40;
 pub const RECOVERIES_MAX: u32 = 10_000;
 /// Offsets that a recovery leaves out, since the lost replicas may have given them to records.
 pub const GAP_RECORDS: u32 = 2_000_000_000;
+/// After so long without a leader, a partition may be recovered although its majority runs.
+const LEADERLESS_SECONDS_MAX: u64 = 60;
 /// Least distance between the starts of two empty logs of a partition.
 const EMPTY_GAP: i64 = 1_000_000_000_000;
 
@@ -77,7 +79,8 @@ pub fn assess(
     let lost: BTreeSet<NodeId> = members.filter(is_lost).copied().collect();
     // If all copies are damaged but at hand, a salvage saves more than an empty log.
     let is_for_salvage = best.is_none() && lost.is_subset(live);
-    (configs.iter().any(lacks_majority) && !is_for_salvage).then(|| Loss {
+    let is_stuck = best.is_some_and(|(_, it, _)| it.leaderless_seconds >= LEADERLESS_SECONDS_MAX);
+    (is_stuck || configs.iter().any(lacks_majority) && !is_for_salvage).then(|| Loss {
         lost,
         survivor: best.map(|(node, ..)| node),
     })

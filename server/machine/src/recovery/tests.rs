@@ -50,7 +50,18 @@ fn only_a_partition_that_cannot_elect_is_lost_and_the_newest_log_survives() {
         opening: true,
         ..empty.clone()
     };
+    let [electing, stuck] = [59, 60].map(|leaderless_seconds| InspectedReplica {
+        leaderless_seconds,
+        ..sound.clone()
+    });
+    let leading = InspectedReplica {
+        leads: true,
+        ..replica(1, 8, &[&[1, 2, 3]])
+    };
     for (replicas, expected) in [
+        (vec![(1, &electing), (2, &empty)], None),
+        (vec![(1, &stuck), (2, &empty)], Some(1)),
+        (vec![(1, &stuck), (2, &leading)], None),
         (vec![], Some(0)),
         (vec![(2, &sound)], Some(2)),
         (vec![(1, &sound), (2, &sound)], None),

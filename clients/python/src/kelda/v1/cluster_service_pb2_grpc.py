@@ -171,7 +171,7 @@ class ClusterServiceServicer:
 
     def ListLostPartitions(self, request, context):
         """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-        silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+        silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
         UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -65,7 +65,7 @@ class ClusterServiceStub:
     """
     ListLostPartitions: _grpc.UnaryUnaryMultiCallable[_cluster_service_pb2.ListLostPartitionsRequest, _cluster_service_pb2.ListLostPartitionsResponse]
     """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-    silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+    silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
     UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
     """
     RecoverPartition: _grpc.UnaryUnaryMultiCallable[_cluster_service_pb2.RecoverPartitionRequest, _cluster_service_pb2.RecoverPartitionResponse]
@@ -126,7 +126,7 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """
     ListLostPartitions: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.ListLostPartitionsRequest, _cluster_service_pb2.ListLostPartitionsResponse]  # type: ignore[assignment]
     """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-    silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+    silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
     UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
     """
     RecoverPartition: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.RecoverPartitionRequest, _cluster_service_pb2.RecoverPartitionResponse]  # type: ignore[assignment]
@@ -232,7 +232,7 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_service_pb2.ListLostPartitionsResponse, _abc.Awaitable[_cluster_service_pb2.ListLostPartitionsResponse]]:
         """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-        silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+        silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
         UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
         """
 

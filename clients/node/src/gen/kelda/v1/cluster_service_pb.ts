@@ -1555,7 +1555,7 @@ export const ClusterService: GenService<{
   },
   /**
    * Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
-   * silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+   * silent for 5 s, and any without a leader for 60 s. Says what RecoverPartition would keep. Errors: UNKNOWN_TOPIC;
    * UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
    *
    * @generated from rpc kelda.v1.ClusterService.ListLostPartitions
