@@ -31,7 +31,7 @@ COMMIT ?=
 export PROPTEST_RNG_SEED ?= 1
 # Seconds that each fuzz target runs.
 export FUZZ_SECONDS ?= 10
-# How many seeds the simulation runs, with which faults (mixed, compaction, transactions, tiering, power, busy, far, rows, storm or large), and from which seed on.
+# How many seeds the simulation runs, with which faults (mixed, compaction, transactions, tiering, power, busy, far, rows, steps, storm or large), and from which seed on.
 export SEEDS ?= 50
 export FAULTS ?= mixed
 export FROM ?= 1

@@ -37,13 +37,11 @@ fn main() -> anyhow::Result<ExitCode> {
         // After each run, so that a command that is stopped has told what it has found.
         report::save(&arguments, &machine, runs[0].file, rows)?;
     }
-    let rows = Vec::from_iter(files.into_values().flatten());
-    for (label, field) in [("expected failure", "expected"), ("FAILED", "faults")] {
-        for text in report::texts(&rows, field) {
-            println!("{label}: {text}");
-        }
+    let faults = report::faults(&Vec::from_iter(files.into_values().flatten()));
+    for text in &faults {
+        println!("FAILED: {text}");
     }
-    Ok(u8::from(!report::texts(&rows, "faults").is_empty()).into())
+    Ok(u8::from(!faults.is_empty()).into())
 }
 
 fn runtime() -> Runtime {

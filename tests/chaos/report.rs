@@ -36,7 +36,6 @@ pub(crate) fn row(run: &Run, mut outcome: Outcome, seconds: u64) -> Json {
     let counted = outcome.counts.remove("violations").unwrap_or(0);
     row["violations"] = json!(counted.max(outcome.found.len()));
     row["faults"] = json!([missed_goals(run, &outcome), outcome.found].concat());
-    row["expected"] = json!(outcome.expected);
     for (name, count) in outcome.counts {
         *name.split('.').fold(&mut row, |it, key| &mut it[key]) = json!(count);
     }
@@ -66,11 +65,11 @@ fn missed_goals(run: &Run, outcome: &Outcome) -> Vec<String> {
     missed
 }
 
-/// The texts in a field of all rows, each with the name of its run.
-pub(crate) fn texts(rows: &[Json], field: &str) -> Vec<String> {
+/// The faults of all rows, each with the name of its run.
+pub(crate) fn faults(rows: &[Json]) -> Vec<String> {
     let mut texts = Vec::new();
     for row in rows {
-        for text in row[field].as_array().into_iter().flatten() {
+        for text in row["faults"].as_array().into_iter().flatten() {
             let parts = [&row["fault"], text].map(|it| it.as_str().unwrap_or_default());
             texts.push(parts.join(": "));
         }
@@ -94,7 +93,7 @@ pub(crate) fn save(given: &Arguments, machine: &Machine, name: &str, rows: &[Jso
         "storage_format": kelda_server::storage::FORMAT_VERSION,
         "kinds": rows,
         "violations": rows.iter().filter_map(|it| it["violations"].as_u64()).sum::<u64>(),
-        "faults": texts(rows, "faults"),
+        "faults": faults(rows),
     });
     fs::create_dir_all(&given.results).context("cannot make the directory of --results")?;
     let file = given.results.join(format!("{name}.json"));

@@ -1,8 +1,8 @@
 //! Runs seeds of the simulation and says what came of them:
 //!
 //! ```text
-//! kelda-simulation SEEDS [--faults mixed|compaction|transactions|tiering|power|sync|busy|far|rows|storm|large] [--from SEED] [--report FILE]
-//! kelda-simulation trace SEED [--faults mixed|compaction|transactions|tiering|power|sync|busy|far|rows|storm|large]
+//! kelda-simulation SEEDS [--faults mixed|compaction|transactions|tiering|power|sync|busy|far|rows|steps|storm|large] [--from SEED] [--report FILE]
+//! kelda-simulation trace SEED [--faults mixed|compaction|transactions|tiering|power|sync|busy|far|rows|steps|storm|large]
 //! ```
 //!
 //! Each seed is a run of its own, see `run.rs`; what may go wrong is in `schedule.rs`, what must hold in
@@ -36,6 +36,7 @@ mod rows;
 mod run;
 mod schedule;
 mod starved;
+mod steps;
 mod storm;
 mod tiering;
 mod trace;

@@ -1,12 +1,15 @@
 //! Seeds that have shown a bug, and what they have shown: they stay for ever. A change of the simulation gives a seed
 //! another run, so a bug that needs more than luck to come back has a test of its own where it was.
 
+use std::iter::successors;
+
 use kelda_storage::Mistake;
 
 use crate::{
     panics,
     run::{Outcome, run},
     schedule::Faults,
+    steps::{Crash, STEPS_MAX},
     world::Plan,
 };
 
@@ -129,6 +132,31 @@ fn uploaded_records_stay_readable_through_purges_and_snapshots() {
             .iter()
             .any(|it| it.counts.purges > 0 && it.counts.publishes > 0)
     );
+}
+
+/// A candidate died during a founding, and its voters had no members. The new leader of a move died, and the old one was no voter.
+#[test]
+fn a_crash_during_a_change_of_members_leaves_a_leader() {
+    crash_at_steps(|step| 3 * step + 1);
+}
+
+#[ignore = "takes about half an hour"]
+#[test]
+fn a_crash_at_every_step_of_a_change_of_members_leaves_a_leader() {
+    crash_at_steps(|step| step + 1);
+}
+
+fn crash_at_steps(next: fn(u64) -> u64) {
+    for (run, crash) in (0..).zip(Crash::all()) {
+        let crashes = |step: &u64| {
+            let counts = holds(run * STEPS_MAX + step, Faults::Steps).counts;
+            counts.kills + counts.power_cuts > 0
+        };
+        let steps = successors(Some(1), |it| Some(next(*it)).filter(|it| *it < STEPS_MAX));
+        let last = steps.take_while(crashes).last();
+        println!("up to step {last:?} of {crash:?}");
+        assert!(last.is_some_and(|it| next(it) < STEPS_MAX));
+    }
 }
 
 /// Seeds within which a planted mistake must be found.

@@ -46,6 +46,7 @@ impl Options {
                 ("--faults", "busy") => faults = Faults::Busy,
                 ("--faults", "far") => faults = Faults::Far,
                 ("--faults", "rows") => faults = Faults::Rows,
+                ("--faults", "steps") => faults = Faults::Steps,
                 ("--faults", "storm") => faults = Faults::Storm,
                 ("--faults", "large") => faults = Faults::Large,
                 ("--from", seed) => {

@@ -132,6 +132,7 @@ impl Report {
             Faults::Busy => "busy",
             Faults::Far => "far",
             Faults::Rows => "rows",
+            Faults::Steps => "steps",
             Faults::Storm => "storm",
             Faults::Large => "large",
         }

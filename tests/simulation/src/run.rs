@@ -33,13 +33,14 @@ use crate::{
     node::{Life, TOPIC},
     panics,
     schedule::{Faults, Schedule},
+    steps::{Crash, STEPS_MAX},
     transactions,
     watchdog::Watchdog,
     world::{Counts, Plan, World},
 };
 
 /// How long a healthy cluster may take to form, to lead again, or to bring all replicas to one state.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a run may take by the clock of the machine: some hundred times as long as most do.
 const LIMIT: Duration = Duration::from_secs(600);
 /// Between two looks at a condition.
@@ -68,7 +69,7 @@ pub(crate) struct Outcome {
 
 /// Runs a seed. With `echo` its trace is printed.
 pub(crate) fn run(seed: u64, plan: impl Into<Plan>, echo: bool) -> Outcome {
-    let plan = plan.into();
+    let mut plan = plan.into();
     let mut outcome = Outcome {
         seed,
         trace: 0,
@@ -80,6 +81,13 @@ pub(crate) fn run(seed: u64, plan: impl Into<Plan>, echo: bool) -> Outcome {
         committed: 0,
         acknowledged: 0,
         violations: Vec::new(),
+    };
+    let seed = match plan.faults {
+        Faults::Steps => {
+            plan.step = seed % STEPS_MAX;
+            seed / STEPS_MAX
+        }
+        _ => seed,
     };
     panics::take();
     let ran = catch_unwind(AssertUnwindSafe(|| {
@@ -125,6 +133,7 @@ async fn life_of_a_cluster(world: &Arc<World>) {
         | Faults::Rows
         | Faults::Storm => (3, 3),
         Faults::Large => (large::NODES, 3),
+        Faults::Steps => Crash::of(world).size(),
         Faults::Mixed | Faults::Compaction | Faults::Transactions | Faults::Tiering => [
             (1, 1),
             (3, 3),
@@ -247,7 +256,13 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
         partitions: world.partitions().map(founders).collect(),
         ..CreateTopic::default()
     };
-    change(world, Command::CreateTopic(create)).await && eventually(async || world.are_led()).await
+    if !change(world, Command::CreateTopic(create)).await {
+        return false;
+    }
+    if world.plan.faults == Faults::Steps && Crash::of(world).is_founding() {
+        Crash::of(world).strike(world).await;
+    }
+    eventually(async || world.are_led()).await
 }
 
 /// Changes the catalog on whichever node leads it.

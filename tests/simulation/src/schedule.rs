@@ -11,7 +11,9 @@ use crate::{
     large,
     network::Weather,
     node::{DISK_MS, End},
-    rows, storm,
+    rows,
+    steps::Crash,
+    storm,
     world::World,
 };
 
@@ -36,6 +38,8 @@ pub(crate) enum Faults {
     Far,
     /// Damage to single rows of what is stored, and to all volumes of a node.
     Rows,
+    /// One crash at one step of a founding or a change of members.
+    Steps,
     /// Hundreds of groups on nodes that get a tenth of their time, then the death of the node that leads most.
     Storm,
     /// 100 nodes, of which a tenth loses its power and a tenth is cut off.
@@ -53,7 +57,8 @@ impl Faults {
             | Self::Power
             | Self::Sync
             | Self::Busy
-            | Self::Far => 1,
+            | Self::Far
+            | Self::Steps => 1,
             // Damage in one must not touch the other.
             Self::Rows => 2,
             // For each survivor several times as many as it may elect leaders for at a time.
@@ -108,6 +113,8 @@ impl Schedule {
                         false => rows::ruin(&self.world, nodes[0], &mut self.random).await,
                     }
                 }
+                Faults::Steps if Crash::of(&self.world).is_founding() => return,
+                Faults::Steps => return Crash::of(&self.world).strike(&self.world).await,
                 Faults::Storm => {
                     self.starve().await;
                     return storm::strike(&self.world).await;

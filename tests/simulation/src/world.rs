@@ -91,6 +91,8 @@ pub(crate) struct Plan {
     pub(crate) mistake: Mistake,
     /// Another one: a start trusts the page cache.
     pub(crate) trusts_cache: bool,
+    /// The call to its disk at which the victim of `steps.rs` crashes.
+    pub(crate) step: u64,
 }
 
 impl From<Faults> for Plan {
@@ -99,6 +101,7 @@ impl From<Faults> for Plan {
             faults,
             mistake: Mistake::None,
             trusts_cache: false,
+            step: 0,
         }
     }
 }

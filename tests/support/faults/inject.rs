@@ -31,7 +31,7 @@ impl Stage<'_> {
             Kind::Kill => victims.for_each(|at| self.cluster[at].kill()),
             Kind::Lose => {
                 self.cluster[at].kill();
-                liveness::check(&mut self.cluster, self.outcome, false).await;
+                liveness::check(&mut self.cluster, false).await;
             }
             Kind::CutPower => {
                 let undone = self.cluster.crash(victims) as u64;

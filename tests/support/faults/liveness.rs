@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use tonic::Status;
 
-use super::Outcome;
 use crate::{
     cluster::{Cluster, operator},
     wait::eventually,
@@ -14,15 +13,9 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Known defects of the server, by the only topic that each may leave without a leader. Delete a line with its defect.
-const EXPECTED: [(&str, &str); 2] = [
-    (MOVING, "a-kill-during-a-move-leaves-no-leader"),
-    (GROWING, "new-partitions-get-no-leader"),
-];
-
 /// Until `is_judged`, a checker would take a further record for a violation. So its partitions only need a leader here, and
 /// its workload writes. The same always holds for the broker's own topics.
-pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judged: bool) {
+pub(super) async fn check(cluster: &mut Cluster, is_judged: bool) {
     let (began, ids) = (Instant::now(), cluster.ids().await);
     let running = Vec::from_iter((0..ids.len()).filter(|at| cluster[*at].runs()));
     let runs = |id: &u64| running.iter().any(|at| ids[*at] == *id);
@@ -57,15 +50,7 @@ pub(super) async fn check(cluster: &mut Cluster, outcome: &mut Outcome, is_judge
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     };
-    for same in stuck.chunk_by(|one, other| one.0 == other.0) {
-        let text = format!("no write within {LIMIT:?}: {same:?}");
-        let known = EXPECTED.iter().find(|it| it.0 == same[0].0);
-        let known = known.filter(|_| same.iter().all(|(_, _, leader, _)| leader.is_none()));
-        let (topic, name) = known.unwrap_or_else(|| panic!("{text}"));
-        outcome.expected.push(format!("{name}: {text}"));
-        // So the run goes on.
-        operator::delete_topic(cluster, asked, topic).await;
-    }
+    assert!(stuck.is_empty(), "no write within {LIMIT:?}: {stuck:?}");
     if is_judged {
         cluster.create_topic("last", 1, 1).await;
     }

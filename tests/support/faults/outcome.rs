@@ -12,8 +12,6 @@ const EXAMPLES_MAX: usize = 3;
 pub struct Outcome {
     /// Broken promises, for people.
     pub found: Vec<String>,
-    /// Known defects of the server that the run has met. They do not fail it.
-    pub expected: Vec<String>,
     pub counts: BTreeMap<String, usize>,
     pub samples: BTreeMap<&'static str, Vec<u64>>,
 }

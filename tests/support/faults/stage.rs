@@ -149,11 +149,11 @@ impl Stage<'_> {
             }
             Box::pin(self.inject(hit)).await;
             self.heal().await;
-            liveness::check(&mut self.cluster, self.outcome, false).await;
+            liveness::check(&mut self.cluster, false).await;
             let all = self.workloads.iter_mut();
             join_all(all.map(|it| it.after(&self.cluster, hit))).await;
             // An operation may have added its partitions only now.
-            liveness::check(&mut self.cluster, self.outcome, false).await;
+            liveness::check(&mut self.cluster, false).await;
         }
     }
 
@@ -217,7 +217,7 @@ impl Stage<'_> {
         // After a failure, the disks are evidence, and the cluster may never come to rest.
         let is_sound = self.outcome.found.is_empty();
         if is_sound {
-            liveness::check(&mut self.cluster, self.outcome, true).await;
+            liveness::check(&mut self.cluster, true).await;
         }
         let store = self.store.as_ref().filter(|_| is_sound);
         if let Some(store) = store {

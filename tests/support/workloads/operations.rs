@@ -108,14 +108,9 @@ impl Hooks for Moves {
                 ..Default::default()
             };
             eventually("the first record has moved along", async || {
-                match service.clone().fetch(request.clone()).await {
-                    Ok(read) => {
-                        read.get_ref().records.first()?.record.as_ref()?.value() == FIRST.as_bytes()
-                    }
-                    // The check of liveness deletes the topic after an expected failure.
-                    Err(status) => status.code() == tonic::Code::NotFound,
-                }
-                .then_some(())
+                let read = service.clone().fetch(request.clone()).await.ok()?;
+                let first = read.get_ref().records.first()?.record.as_ref()?;
+                (first.value() == FIRST.as_bytes()).then_some(())
             })
             .await;
         }
@@ -154,11 +149,7 @@ impl Hooks for Partitions {
         let node = cluster.channels().remove(usize::from(hit.victim == 0));
         self.calls.spawn_local(async move {
             let mut service = TopicServiceClient::new(node);
-            while let Err(status) = service.add_partitions(request.clone()).await {
-                // The check of liveness deletes the topic after an expected failure.
-                if status.code() == tonic::Code::NotFound {
-                    return;
-                }
+            while service.add_partitions(request.clone()).await.is_err() {
                 sleep(Duration::from_millis(200)).await;
             }
         });

@@ -102,6 +102,11 @@ async fn moves_and_new_partitions_outlast_a_frozen_node() {
     survive("moves+partitions", "freeze-node").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn moves_and_new_partitions_outlast_a_lost_node() {
+    survive("moves+partitions", "lose-node").await;
+}
+
 #[test]
 fn each_fault_aims_at_each_workload_in_turn() {
     let plan = support::faults::Plan::new("log+tables", "kill+freeze+kill+freeze").unwrap();
