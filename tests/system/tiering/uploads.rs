@@ -116,10 +116,59 @@ async fn a_replica_keeps_its_records_until_it_has_seen_their_object() {
     assert_eq!(tier.local_start_offset, end - SEGMENT);
     assert_reads(channel, 0, 0..end).await;
 
-    // The rest is in the same page, which needs no second check.
-    bucket.inject(&[Operation::Size], Fault::Fail);
     alter(channel, tiered()).await.unwrap();
     cold(channel, 0, end).await;
+}
+
+#[tokio::test]
+async fn a_replica_uploads_missing_segments_again_before_it_purges_their_records() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let (channel, end) = (&node.channel, 5 * SEGMENT);
+    create(channel, 1, warm()).await;
+    produce(channel, 0, 0..end).await;
+    uploaded(channel, 0, end).await;
+    until(channel, "four segments are in pages", |it| {
+        bucket.pages().len() == 2 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
+    })
+    .await;
+    let segments = bucket.segments();
+    let contents = Vec::from_iter(segments.iter().map(|it| fs::read(it).unwrap()));
+    fs::remove_file(&segments[0]).unwrap();
+    fs::write(&segments[3], &contents[3][..100]).unwrap();
+
+    alter(channel, tiered()).await.unwrap();
+    cold(channel, 0, end).await;
+    assert_reads(channel, 0, 0..end).await;
+    for (segment, content) in segments.iter().zip(contents) {
+        assert!(fs::read(segment).unwrap() == content, "{segment:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_replica_keeps_the_records_of_a_missing_page_until_it_is_back() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let (channel, end) = (&node.channel, 5 * SEGMENT);
+    create(channel, 1, warm()).await;
+    produce(channel, 0, 0..end).await;
+    uploaded(channel, 0, end).await;
+    until(channel, "four segments are in pages", |it| {
+        bucket.pages().len() == 2 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
+    })
+    .await;
+    let page = bucket.pages().remove(1);
+    let content = fs::read(&page).unwrap();
+    fs::remove_file(&page).unwrap();
+
+    alter(channel, tiered()).await.unwrap();
+    let tier = cold(channel, 0, 1).await.tier.unwrap();
+    assert_eq!(tier.local_start_offset, 2 * SEGMENT);
+    assert_reads(channel, 0, 0..end).await;
+
+    fs::write(&page, content).unwrap();
+    cold(channel, 0, end).await;
+    assert_reads(channel, 0, 0..end).await;
 }
 
 #[tokio::test]

@@ -154,6 +154,8 @@ pub(crate) struct Tier {
     requests: watch::Sender<u64>,
     /// Callers have used up their probes until then.
     checks_spent: Mutex<Instant>,
+    /// Held while a missing segment is in memory to be uploaded again.
+    repairing: tokio::sync::Mutex<()>,
 }
 
 impl Tier {
@@ -188,6 +190,7 @@ impl Tier {
             probed: watch::Sender::default(),
             requests: watch::Sender::default(),
             checks_spent: Mutex::new(Instant::now()),
+            repairing: tokio::sync::Mutex::default(),
         }
     }
 

@@ -11,7 +11,10 @@ use kelda_storage::{Search, Storage};
 use kelda_types::{NodeId, Offset};
 use tokio::time::{Instant, timeout};
 
-use super::objects::{Failure, Folder, commit};
+use super::{
+    objects::{Failure, Folder, commit},
+    verify::verify,
+};
 use crate::{log::Log, read::rows::first_local_match};
 
 /// A disk is tight while its room above the floor is less than the floor, this part of its data, or so many segments.
@@ -194,37 +197,28 @@ async fn raise(log: &Log, start: Offset) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Lets this replica purge up to the local start, if its store has the newest object before that. The marker alone would not
-/// tell the store from an old copy of it.
+/// Lets this replica purge up to the local start, as far as its store has the objects. The marker alone would not tell the store
+/// from an old copy of it.
 pub(super) async fn release(log: &Arc<Log>) -> Result<(), Failure> {
     let raft_group = &log.raft_group;
-    let start = raft_group.releasable();
-    if start <= raft_group.view().keep_from.offset {
+    let (start, kept) = (raft_group.releasable(), raft_group.view().keep_from.offset);
+    if start <= kept {
         return Ok(());
     }
-    let folder = Folder::of(log)?;
-    let newest = raft_group.with_state(|state| {
-        let newest = state
-            .tier_objects()
-            .iter()
-            .rfind(|it| it.start_offset < start.0);
-        newest
-            .copied()
-            .filter(|_| start <= state.tier().uploaded_end)
-    });
-    if let Some(object) = newest {
-        let is_seen = log.uploads().seen.as_deref() == Some(&object);
-        if !is_seen {
-            folder.spawn(|it| it.check(object)).await??;
-            log.uploads().seen = Some(Box::new(object));
-        }
-    } else if !log.tier().confirm_store().await {
+    let (end, result) = if start <= raft_group.with_state(|it| it.tier().uploaded_end) {
+        let result = verify(log, start).await;
+        (start.min(log.uploads().verified_end), result)
+    } else if log.tier().is_verified() && log.tier().confirm_store().await {
         // A full follower has only the marker to go by: the descriptions stand behind the records that it refuses.
-        return Err(Failure::Unverified);
+        (start, Ok(()))
+    } else {
+        return Folder::of(log).and(Err(Failure::Unverified));
+    };
+    if end > kept {
+        raft_group.release_before(end);
+        log.purge_soon();
     }
-    raft_group.release_before(start);
-    log.purge_soon();
-    Ok(())
+    result
 }
 
 /// Purges the uploaded records of a leader, so that a new replica need not copy them. After a failure it copies them.

@@ -10,6 +10,7 @@ mod pace;
 mod pipeline;
 pub(crate) mod search;
 pub(crate) mod status;
+mod verify;
 
 use std::{sync::Arc, time::Duration};
 

@@ -20,7 +20,7 @@ pub(super) enum Failure {
     #[error("this node has not confirmed that its --tier is the store of the cluster")]
     Unverified,
     #[error(
-        "the store of this node lacks the object with the offsets from {0} to {1}, or has only a part of it"
+        "the store of this node lacks the object with the offsets from {0} to {1}, or has only a part of it: put it back, or trim the partition to offset {1}"
     )]
     Missing(u64, u64),
     #[error("the partition has as many objects as it can describe: lower its retention")]
@@ -106,8 +106,12 @@ impl Folder {
 
     pub(super) async fn read_page(self, object: TierObject) -> Result<Vec<TierObject>, Failure> {
         let name = names::object(&self.name, &object);
-        let bytes = self.store.get(&name, 0..object.bytes).await?;
-        Ok(page::decode(&object, bytes)?)
+        match self.store.get(&name, 0..object.bytes).await {
+            Err(StoreError::NotFound) => {
+                Err(Failure::Missing(object.start_offset, object.end_offset))
+            }
+            bytes => Ok(page::decode(&object, bytes?)?),
+        }
     }
 }
 

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use kelda_proto::internal::v1::TierObject;
 use kelda_telemetry::{Metrics, TierUsage};
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::{sync::watch, time::Instant};
@@ -28,8 +27,10 @@ pub(super) struct Status {
     /// The first offset that is not uploaded, and its append time.
     pub(super) oldest_pending: Option<(Offset, i64)>,
     pub(super) checked: Option<Box<Checked>>,
-    /// The object that the last check before a purge has found.
-    pub(super) seen: Option<Box<TierObject>>,
+    /// The checks before purges have found the objects up to here.
+    pub(super) verified_end: Offset,
+    /// Whether they have missed a segment since the last one that succeeded.
+    pub(super) has_missed: bool,
     /// Whether a disk of the partition needs space.
     pub(super) is_pressed: bool,
     pub(super) has_abandoned_puts: bool,

@@ -1,0 +1,98 @@
+//! Checks each object whose records a replica is about to purge, and uploads a missing one again.
+
+use std::sync::Arc;
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use kelda_machine::partition::tier::is_page;
+use kelda_proto::internal::v1::TierObject;
+use kelda_types::Offset;
+
+use super::{
+    cut::Cut,
+    objects::{Failure, Folder},
+};
+use crate::log::Log;
+
+/// Segments of a partition that are checked at a time.
+const CHECKS_AT_ONCE: usize = 16;
+
+/// Raises `Status::verified_end` to `end` or beyond, as far as this node's store has the objects.
+pub(super) async fn verify(log: &Arc<Log>, end: Offset) -> Result<(), Failure> {
+    let folder = Folder::of(log)?;
+    loop {
+        let kept = log.raft_group.view().keep_from.offset;
+        let from = kept.max(log.uploads().verified_end);
+        let next = log.raft_group.tier_object_from(from);
+        // The offsets between objects were lost before their upload.
+        let Some(object) = next.filter(|it| from < end && it.start_offset < end.0) else {
+            note_verified(log, end);
+            log.uploads().has_missed = false;
+            return Ok(());
+        };
+        let mut segments = match is_page(&object) {
+            true => folder.clone().spawn(|it| it.read_page(object)).await??,
+            false => log
+                .raft_group
+                .with_state(|it| it.unpaged_segments().to_vec()),
+        };
+        // A page may have taken the segment since.
+        if !is_page(&object) && !segments.contains(&object) {
+            continue;
+        }
+        segments.retain(|it| from.0 < it.end_offset && it.start_offset < end.0);
+        verify_segments(log, &folder, segments).await?;
+        note_verified(log, Offset(object.end_offset).min(end));
+    }
+}
+
+async fn verify_segments(
+    log: &Log,
+    folder: &Folder,
+    segments: Vec<TierObject>,
+) -> Result<(), Failure> {
+    let checks = segments.into_iter().map(|segment| {
+        let folder = folder.clone();
+        async move { (segment, folder.spawn(|it| it.check(segment)).await) }.boxed()
+    });
+    let mut checks = stream::iter(Vec::from_iter(checks)).buffered(CHECKS_AT_ONCE);
+    while let Some((segment, checked)) = checks.next().await {
+        match checked? {
+            Err(Failure::Missing(..)) => upload_again(log, segment).boxed().await?,
+            checked => checked?,
+        }
+        note_verified(log, Offset(segment.end_offset));
+    }
+    Ok(())
+}
+
+fn note_verified(log: &Log, end: Offset) {
+    let mut status = log.uploads();
+    status.verified_end = status.verified_end.max(end);
+}
+
+/// Any replica may do so, since the same batches make the same object. So the description stays as it is.
+async fn upload_again(log: &Log, segment: TierObject) -> Result<(), Failure> {
+    let (start, end) = (Offset(segment.start_offset), Offset(segment.end_offset));
+    let missing = || Failure::Missing(start.0, end.0);
+    // The leader may have deleted it for a trim that this replica applies in a moment.
+    let is_retry = std::mem::replace(&mut log.uploads().has_missed, true);
+    if !is_retry || start < log.raft_group.view().keep_from.offset {
+        return Err(missing());
+    }
+    let _turn = log.tier().repairing.lock().await;
+    if !log.tier().confirm_store().await {
+        return Err(Failure::Unverified);
+    }
+    let folder = Folder::for_put(log).await?;
+    let cut = Cut::read(log, start..end, usize::MAX).await?;
+    let (made, bytes) = cut.encode(segment.generation)?;
+    if (made.end_offset, made.crc32c, made.bytes) != (end.0, segment.crc32c, segment.bytes) {
+        return Err(missing());
+    }
+    let put = folder.spawn(|it| it.put(segment, bytes)).await;
+    // A trim may have overtaken the put.
+    log.uploads().has_abandoned_puts = true;
+    put??;
+    tracing::warn!(topic = log.topic, partition = log.number.0, from_offset = %start, to_offset = %end, "uploaded an object again that the store of this node lacked");
+    Ok(())
+}
