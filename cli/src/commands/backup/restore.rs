@@ -113,7 +113,7 @@ impl Restore {
         if !restored.topics.is_empty() {
             warn_of_alternative(&restored, options.topic.as_deref());
             write_stderr(
-                "note: retention is held: check the topics, then run kelda topic release NAME, or --all",
+                "note: retention is held: check the topics, then run kelda topic release NAME, or --all; keys whose time to live ended before the restore expire only then",
             );
         } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");

@@ -37,6 +37,9 @@ impl Default for Clocks {
 }
 
 impl Clocks {
+    /// The most by which [`Clocks::now_ms`] differs between two nodes.
+    pub const SKEW_MAX_MS: i64 = 2 * TOLERANCE_MS.cast_signed();
+
     /// Another node has said what time it is.
     pub(super) fn note(&self, node: NodeId, time_ms: i64) {
         let mut told = self.0.locked();

@@ -1,5 +1,7 @@
 //! Faults that users of other brokers have reported.
 
+use std::time::{Duration, Instant};
+
 use futures::future::join_all;
 use kelda_proto::v1;
 use support::{
@@ -224,4 +226,29 @@ async fn a_watcher_misses_no_expiry_and_hears_of_each_once_across_a_failover() {
         Call::get("renewed").answer(&nodes[2]).await,
         Outcome::Absent
     );
+}
+
+#[tokio::test]
+async fn a_key_lives_for_its_whole_time_under_a_leader_whose_clock_is_ahead() {
+    const TTL: Duration = Duration::from_secs(5);
+    let Some(cluster) = Cluster::start_with_clocks(3).await else {
+        return;
+    };
+    // The nodes correct only a clock that is more than 10 s off.
+    cluster.clock(2).jump(9);
+    create_table(&cluster, TOPIC).await;
+    let nodes = cluster.channels();
+    cluster.lead(TOPIC, 0).await;
+    let lock = v1::LogRecord {
+        ttl_ms: Some(TTL.as_millis() as i64),
+        ..keyed("lock", Some("held"))
+    };
+    let began = Instant::now();
+    fixtures::produce(&nodes[0], [lock]).await.unwrap();
+    cluster.lead(TOPIC, 2).await;
+    eventually("the key expires", async || {
+        (Call::get("lock").answer(&nodes[2]).await == Outcome::Absent).then_some(())
+    })
+    .await;
+    assert!(began.elapsed() >= TTL, "{:?}", began.elapsed());
 }

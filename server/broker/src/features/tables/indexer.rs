@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kelda_consensus::peers::Clocks;
 use kelda_machine::{compaction::Source, key_index::KeyIndex};
 use kelda_proto::{
     batch::{self, queue_fields, value_of},
@@ -45,6 +46,28 @@ pub(super) struct Indexer<'a> {
     pub(super) reader: &'a Reader,
     pub(super) budget: &'a Arc<Budget>,
     pub(super) settings: Settings,
+    /// When the restore of the topic began; 0: there was none.
+    pub(super) restore_time_ms: i64,
+}
+
+/// Turns the end of a time to live, which the clock of some leader has set, into a time of this node's clock.
+#[derive(Clone, Copy)]
+struct LocalTime {
+    now_ms: i64,
+    restore_time_ms: i64,
+}
+
+impl LocalTime {
+    /// A record that seems old when it is indexed may come from a leader with a slower clock. So its time to live counts from
+    /// now, as far as clocks can differ.
+    fn expiry(self, expire_time_ms: i64, append_time_ms: i64) -> i64 {
+        // A restored topic recognises the keys that it holds by their time.
+        if expire_time_ms < self.restore_time_ms {
+            return expire_time_ms;
+        }
+        let age_ms = self.now_ms.saturating_sub(append_time_ms);
+        expire_time_ms.saturating_add(age_ms.clamp(0, Clocks::SKEW_MAX_MS))
+    }
 }
 
 /// The meaning of a record for the index.
@@ -126,7 +149,11 @@ impl Indexer<'_> {
         let sources = local.sources(from, READ_BYTES).await?;
         let (hasher, is_quick) = (self.index.hasher.clone(), is_quick(&sources));
         let place = (self.log.number, self.settings.partition_count);
-        let decode = move || changes(&sources, from, &hasher, place);
+        let time = LocalTime {
+            now_ms: self.log.raft_group.group().now_ms(),
+            restore_time_ms: self.restore_time_ms,
+        };
+        let decode = move || changes(&sources, from, &hasher, place, time);
         let decoded = match is_quick {
             true => decode(),
             false => self.reader.decompress(decode).await?,
@@ -196,6 +223,7 @@ fn changes(
     from: Offset,
     hasher: &KeyHasher,
     (partition, partition_count): (PartitionNumber, u32),
+    time: LocalTime,
 ) -> Result<Vec<(Offset, Change)>, batch::Error> {
     let is_here = |key: &[u8]| partition_for_key(key, partition_count).cast_signed() == partition.0;
     let mut changes = Vec::new();
@@ -212,6 +240,7 @@ fn changes(
                 Some(key) if value_of(record.encoded).is_none() => Change::Delete(hasher.hash(key)),
                 Some(key) => {
                     let expiry = expire_time_ms(&fields, record.append_time_ms);
+                    let expiry = expiry.map(|it| time.expiry(it, record.append_time_ms));
                     Change::Put(hasher.hash(key), expiry)
                 }
             };

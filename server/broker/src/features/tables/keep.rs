@@ -60,7 +60,9 @@ impl Tables {
                         _ if settings.is_none() => continue,
                         _ => {
                             let (control, changes) = watch::channel(settings);
-                            let task = Arc::clone(&self).keep_index(Arc::clone(log), changes);
+                            let restored = topic.topic.restore.map_or(0, |it| it.start_time_ms);
+                            let task =
+                                Arc::clone(&self).keep_index(Arc::clone(log), changes, restored);
                             // Conditional writes wait for the index on this thread.
                             tasks.spawn_on(task.boxed(), group.runtime());
                             control
@@ -81,6 +83,7 @@ impl Tables {
         self: Arc<Self>,
         log: Arc<Log>,
         mut changes: watch::Receiver<Option<Settings>>,
+        restore_time_ms: i64,
     ) {
         let (index, mut stopped) = (log.index(), log.stopped());
         loop {
@@ -95,6 +98,7 @@ impl Tables {
                     reader: &self.reader,
                     budget: &self.budget,
                     settings,
+                    restore_time_ms,
                 };
                 join(indexer.run(), self.expire_keys(&log)).await
             };
