@@ -17,6 +17,8 @@ pub enum Damage {
     Missing,
     /// They are not what was written.
     Changed,
+    /// The store of a tier has moved them to an archive.
+    Archived,
 }
 
 impl fmt::Display for Damage {
@@ -25,6 +27,7 @@ impl fmt::Display for Damage {
             Damage::Unreadable => "cannot be read from the disk",
             Damage::Missing => "is missing",
             Damage::Changed => "fails its checksum",
+            Damage::Archived => "is archived",
         })
     }
 }

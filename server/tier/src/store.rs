@@ -52,6 +52,9 @@ pub enum StoreError {
     /// The store works, and does not have the object.
     #[error("the object is missing")]
     NotFound,
+    /// The store has the object, but serves it only after an operator has restored it.
+    #[error("the object is archived")]
+    Archived,
     /// Any other failure, also a missing bucket or mount. The text is for operators: it has the location, but no secret.
     #[error("{0}")]
     Failed(String),

@@ -273,3 +273,15 @@ async fn missing_and_changed_objects_are_damaged_records_that_a_reader_can_skip(
     assert!(next < COLD_END);
     assert_reads(&node.channel, 0, next..END).await;
 }
+
+#[tokio::test]
+async fn archived_objects_are_named_with_their_offsets_and_can_be_skipped() {
+    let (bucket, node) = history().await;
+    bucket.inject(&[Operation::Get, Operation::Size], Fault::Archive);
+    let status = fetch(&node.channel, 0, 0).await.unwrap_err();
+    let details = assert_refused(&status, Code::DataLoss, ErrorReason::CorruptData);
+    assert!(status.message().contains("is archived"), "{status:?}");
+    let skipped = node.consume().fetch(skipping(0)).await.unwrap();
+    let end = skipped.into_inner().gap.unwrap().to_offset;
+    assert_eq!(details["to_offset"], end.to_string());
+}

@@ -67,12 +67,13 @@ impl BucketTier {
         let read = Box::pin(bucket.get_range(name, range)).await;
         read.map_err(|fault| match fault.kind {
             Kind::Missing => StoreError::NotFound,
+            Kind::Archived => StoreError::Archived,
             _ => self.failure("read from", name, &fault),
         })
     }
 
     fn failure(&self, action: &str, name: &str, fault: &Fault) -> StoreError {
-        if !matches!(fault.kind, Kind::Passing | Kind::Archived)
+        if !matches!(fault.kind, Kind::Passing)
             && let Ok(mut opened) = self.opened.try_lock()
         {
             opened.take_if(|it| it.1.elapsed() >= REOPEN_INTERVAL);

@@ -27,7 +27,8 @@ impl Metered {
             let result = call.await;
             let bytes = match &result {
                 Ok(response) => Some(size(response) as u64),
-                Err(error) => (*error == StoreError::NotFound).then_some(0),
+                Err(StoreError::NotFound | StoreError::Archived) => Some(0),
+                Err(StoreError::Failed(_)) => None,
             };
             self.metrics
                 .tier()

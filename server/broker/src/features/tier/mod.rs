@@ -337,7 +337,7 @@ impl Tier {
             .with_store(|store| async move { store.size(&name).await })
             .await
         {
-            Ok(_) => Ok(true),
+            Ok(_) | Err(StoreError::Archived) => Ok(true),
             Err(StoreError::NotFound) => Ok(false),
             Err(error) => Err(error),
         }

@@ -265,7 +265,7 @@ impl Folder {
             let name = names::object(&self.path, &asked);
             let segments = match self.store.get(&name, 0..asked.bytes).await {
                 Ok(bytes) => page::decode(&asked, bytes).ok(),
-                Err(StoreError::NotFound) => None,
+                Err(StoreError::NotFound | StoreError::Archived) => None,
                 Err(error) => return Err(error),
             };
             self.page = Some((asked, segments));

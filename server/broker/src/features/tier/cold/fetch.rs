@@ -128,7 +128,7 @@ impl Fetch {
         range: Range<u64>,
         decode: impl Fn(Bytes) -> Option<V>,
     ) -> Result<V, Miss> {
-        let first = self.get(range.clone()).await?.and_then(&decode);
+        let first = self.get(range.clone()).await?.ok().and_then(&decode);
         if let Some(value) = first.filter(|it| !it.is_damaged()) {
             return Ok(value);
         }
@@ -138,27 +138,28 @@ impl Fetch {
             return Err(self.outage("the marker of this cluster is not readable there"));
         }
         let damage = match self.get(range).await?.map(&decode) {
-            Some(Some(value)) if !value.is_damaged() => return Ok(value),
-            Some(partly) => partly.ok_or(Damage::Changed),
-            None => Err(Damage::Missing),
+            Ok(Some(value)) if !value.is_damaged() => return Ok(value),
+            Ok(partly) => partly.ok_or(Damage::Changed),
+            Err(damage) => Err(damage),
         };
         if self.may_warn() {
             tracing::warn!(
                 object = self.name.as_deref(),
-                "an object of the tier is missing or damaged"
+                "an object of the tier is missing, damaged or archived"
             );
         }
         damage.map_err(|it| Miss::Damaged(self.object.start_offset..self.object.end_offset, it))
     }
 
-    /// `None` if there is no such object.
-    async fn get(&self, range: Range<u64>) -> Result<Option<Bytes>, Miss> {
+    /// The inner error is a fault of this object alone.
+    async fn get(&self, range: Range<u64>) -> Result<Result<Bytes, Damage>, Miss> {
         let (Some(config), Some(name)) = (self.tier.config(), &self.name) else {
             return Err(Miss::Outage);
         };
         match config.store.get(name, range).await {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(StoreError::NotFound) => Ok(None),
+            Ok(bytes) => Ok(Ok(bytes)),
+            Err(StoreError::NotFound) => Ok(Err(Damage::Missing)),
+            Err(StoreError::Archived) => Ok(Err(Damage::Archived)),
             Err(error) => Err(self.outage(&error.to_string())),
         }
     }

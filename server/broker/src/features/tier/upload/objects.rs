@@ -97,7 +97,7 @@ impl Folder {
         let name = names::object(&self.name, &object);
         match self.store.size(&name).await {
             Ok(bytes) if bytes == object.bytes => Ok(()),
-            Ok(_) | Err(StoreError::NotFound) => {
+            Ok(_) | Err(StoreError::NotFound | StoreError::Archived) => {
                 Err(Failure::Missing(object.start_offset, object.end_offset))
             }
             Err(error) => Err(error.into()),
@@ -107,7 +107,7 @@ impl Folder {
     pub(super) async fn read_page(self, object: TierObject) -> Result<Vec<TierObject>, Failure> {
         let name = names::object(&self.name, &object);
         match self.store.get(&name, 0..object.bytes).await {
-            Err(StoreError::NotFound) => {
+            Err(StoreError::NotFound | StoreError::Archived) => {
                 Err(Failure::Missing(object.start_offset, object.end_offset))
             }
             bytes => Ok(page::decode(&object, bytes?)?),
