@@ -1,7 +1,7 @@
 //! Limits the rates of uploads and cold reads while producers write, since all share the cores and the network.
 //!
 //! A limit is its setting plus the average rate at which the tiered partitions grow. So a peak of the producers goes first, and
-//! yet uploads and readers catch up with them.
+//! yet uploads catch up with them. Each further reader of a partition adds twice that rate, so that all of them catch up too.
 
 use std::{
     collections::BTreeMap,
@@ -40,6 +40,8 @@ pub(super) struct RateLimit {
     /// 0: no limit.
     bytes_per_second: u64,
     is_lifted: AtomicBool,
+    /// The most readers at different offsets of one partition.
+    readers: AtomicU64,
     topics: Mutex<BTreeMap<TopicId, Weak<Turn>>>,
     /// When the next request may start.
     due: tokio::sync::Mutex<Instant>,
@@ -86,6 +88,7 @@ impl RateLimit {
             traffic: Arc::clone(traffic),
             bytes_per_second,
             is_lifted: AtomicBool::new(false),
+            readers: AtomicU64::new(1),
             topics: Mutex::default(),
             due: traffic.started.into(),
         }
@@ -93,6 +96,10 @@ impl RateLimit {
 
     pub(super) fn set_lifted(&self, is_lifted: bool) {
         self.is_lifted.store(is_lifted, Relaxed);
+    }
+
+    pub(super) fn set_readers(&self, readers: usize) {
+        self.readers.store(readers.max(1) as u64, Relaxed);
     }
 
     /// Waits until a request may start, or is no longer wanted. Safe to cancel, but a call that is not polled holds up the others.
@@ -122,7 +129,9 @@ impl RateLimit {
         if now < *due {
             return Err(*due - now);
         }
-        let rate = self.bytes_per_second as f64 + self.traffic.recent_bytes(now) / AVERAGE_SECONDS;
+        let growth = self.traffic.recent_bytes(now) / AVERAGE_SECONDS;
+        let times = 2 * self.readers.load(Relaxed) - 1;
+        let rate = self.bytes_per_second as f64 + growth * times as f64;
         *due +=
             (now - *due).saturating_sub(BURST_MAX) + Duration::from_secs_f64(bytes as f64 / rate);
         Ok(())
@@ -150,10 +159,11 @@ mod tests {
     const STEP: Duration = Duration::from_millis(1);
 
     /// The MiB that pass a limit of 10 MiB/s in each second, while tiered partitions grow by so many.
-    fn rates(growth_mib: u64, seconds: usize) -> Vec<u64> {
+    fn rates(growth_mib: u64, readers: usize, seconds: usize) -> Vec<u64> {
         let mut now = Instant::now();
         let (traffic, mut due) = (Traffic::new(now), now);
         let limit = RateLimit::new(&traffic, 10 * MIB);
+        limit.set_readers(readers);
         let mut step = || {
             now += STEP;
             traffic.note_produce(now);
@@ -165,8 +175,8 @@ mod tests {
 
     #[test]
     fn a_peak_goes_first_and_a_steady_producer_is_overtaken() {
-        assert_eq!(rates(0, 3)[1..], [10, 10]);
-        let passed = rates(100, 400);
+        assert_eq!(rates(0, 1, 3)[1..], [10, 10]);
+        let passed = rates(100, 1, 400);
         assert!(passed[0] < 15, "{passed:?}");
         let mut behind = 0_u64;
         for mib in passed {
@@ -174,6 +184,12 @@ mod tests {
             assert!(behind <= 100 * AVERAGE_SECONDS as u64);
         }
         assert_eq!(behind, 0);
+    }
+
+    #[test]
+    fn five_readers_overtake_a_producer_and_share_the_limit_without_one() {
+        assert!(rates(50, 5, 40)[39] > 5 * 50);
+        assert_eq!(rates(0, 5, 3)[1..], [10, 10]);
     }
 
     #[test]

@@ -131,6 +131,8 @@ struct Entry<V> {
     /// When it was made, or its load ended.
     since: Instant,
     used: Instant,
+    /// A reader has come as far as this value, which is thus not only loaded ahead.
+    is_reached: bool,
     /// Its last reader has gone on to the next value.
     is_passed: bool,
     /// Its last reader has got the last cold records.
@@ -168,6 +170,15 @@ impl<V: Value> State<V> {
 
     fn wanted(&self, key: Key, now: Instant) -> Option<&Entry<V>> {
         self.entries.get(&key).filter(|it| it.is_in_use(now))
+    }
+
+    /// The most readers that one partition has at different values.
+    fn readers(&self, now: Instant) -> usize {
+        let entries = self.entries.iter();
+        let reached = entries.filter(|(_, it)| it.is_reached && it.is_in_use(now));
+        let partitions = Vec::from_iter(reached.map(|(key, _)| key.partition));
+        let counts = partitions.chunk_by(PartialEq::eq).map(<[_]>::len);
+        counts.max().unwrap_or(0)
     }
 
     fn bytes_in_use(&self, now: Instant) -> usize {
@@ -217,6 +228,7 @@ impl<V: Value> Cache<V> {
             Some(entry) if entry.has_expired(now) => state.evict(want.key),
             Some(entry) => {
                 (entry.used, entry.is_passed, entry.is_at_end) = (now, false, false);
+                entry.is_reached |= !want.is_ahead;
                 if want.cost_bytes == 0 {
                     entry.hurry.cancel();
                 }
@@ -241,6 +253,7 @@ impl<V: Value> Cache<V> {
             hurry: hurry.clone(),
             since: now,
             used: now,
+            is_reached: !want.is_ahead,
             is_passed: false,
             is_at_end: false,
             ahead: 0,
@@ -302,6 +315,8 @@ impl<V: Value> Cache<V> {
         done: CancellationToken,
     ) {
         let key = want.key;
+        let readers = self.state.locked().readers(Instant::now());
+        self.rate.set_readers(readers);
         let is_wanted = || self.state.locked().wanted(key, Instant::now()).is_some();
         let turn = self
             .rate
