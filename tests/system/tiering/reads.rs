@@ -6,7 +6,7 @@ use kelda_proto::v1::{
     self, ErrorReason, group_service_client::GroupServiceClient, start_position::Position,
 };
 use support::{
-    TestNode, assert_refused, kafka,
+    TestNode, assert_refused, kafka, queue,
     reader::{Reader, follow, start, to_end},
     wait::{eventually, soon},
 };
@@ -61,8 +61,7 @@ fn skipping(offset: i64) -> v1::FetchRequest {
     }
 }
 
-/// The partitions and offsets of a queue's next records, sorted.
-async fn receive(node: &TestNode, count: usize) -> Vec<(i32, i64)> {
+async fn next_leases(node: &TestNode) -> Vec<v1::GroupRecords> {
     let request = v1::ReceiveRequest {
         group: "workers".into(),
         topics: Some(v1::GroupTopics {
@@ -74,14 +73,19 @@ async fn receive(node: &TestNode, count: usize) -> Vec<(i32, i64)> {
         wait_ms_max: 200,
         ..Default::default()
     };
+    eventually("the queue delivers", || async {
+        let mut service = GroupServiceClient::new(node.channel.clone());
+        let response = service.receive(request.clone()).await.unwrap();
+        Some(response.into_inner().leases).filter(|it| !it.is_empty())
+    })
+    .await
+}
+
+/// The partitions and offsets of a queue's next records, sorted.
+async fn receive(node: &TestNode, count: usize) -> Vec<(i32, i64)> {
     let mut received = Vec::new();
     while received.len() < count {
-        let leases = eventually("the queue delivers", || async {
-            let mut service = GroupServiceClient::new(node.channel.clone());
-            let response = service.receive(request.clone()).await.unwrap();
-            Some(response.into_inner().leases).filter(|it| !it.is_empty())
-        });
-        for lease in leases.await {
+        for lease in next_leases(node).await {
             received.extend(lease.records.iter().map(|it| (lease.partition, it.offset)));
         }
     }
@@ -284,4 +288,36 @@ async fn archived_objects_are_named_with_their_offsets_and_can_be_skipped() {
     let skipped = node.consume().fetch(skipping(0)).await.unwrap();
     let end = skipped.into_inner().gap.unwrap().to_offset;
     assert_eq!(details["to_offset"], end.to_string());
+}
+
+#[tokio::test]
+async fn cold_jobs_hold_up_no_local_job_of_their_partition() {
+    for fault in [Fault::Fail, Fault::Freeze] {
+        let (bucket, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+        let config = || bucket.config(Some(directory.path()));
+        let node = TestNode::start(config()).await;
+        create(&node.channel, 1, tiered()).await;
+        produce(&node.channel, 0, 0..3).await;
+        cold(&node.channel, 0, 3).await;
+        stop_uploads(&node).await;
+        produce(&node.channel, 0, 3..6).await;
+        // The queue knows all six, and the restart empties the caches.
+        let mut leases = Vec::new();
+        while leases
+            .iter()
+            .map(|it: &v1::GroupRecords| it.records.len())
+            .sum::<usize>()
+            < 6
+        {
+            leases.extend(next_leases(&node).await);
+        }
+        for lease in &leases {
+            queue::settle(&node.channel, "workers", lease, v1::SettleAction::Release).await;
+        }
+        let node = node.restart(config()).await;
+        bucket.inject(&[Operation::Get], fault);
+        assert_eq!(receive(&node, 3).await, [(0, 3), (0, 4), (0, 5)]);
+        bucket.heal();
+        assert_eq!(receive(&node, 3).await, [(0, 0), (0, 1), (0, 2)]);
+    }
 }

@@ -176,6 +176,10 @@ impl ConsumerGroupCaller {
                     unsent.compacted(&lease, self.holes_of(&lease, deadline).boxed().await);
                 }
                 Err(error) => {
+                    if error.is_loading() || error.is_tier_outage() {
+                        // With one delay for all, the local records would share every later lease with the cold ones.
+                        unsent.add(&lease, self.cold_count(&lease, deadline).boxed().await, 0);
+                    }
                     response.throttles = unsent.unread(&lease, &error).into_iter().collect();
                 }
             }
@@ -262,6 +266,24 @@ impl ConsumerGroupCaller {
         )
         .await;
         holes
+    }
+
+    /// How many records at the start of a lease wait for the store. Its first is known to, and most often its last does too.
+    async fn cold_count(&self, lease: &GroupLease, deadline: Instant) -> usize {
+        let id = PartitionId::new(lease.topic_id, lease.partition);
+        let (mut cold, mut readable) = (1, lease.offsets.len());
+        let mut at = readable.saturating_sub(1);
+        while cold < readable && lease.letter_offsets.is_empty() {
+            let offset = &lease.offsets[at..=at];
+            let picking = self.reader.pick_each(&lease.topic, id, offset, |_| {});
+            match timeout_at(deadline, picking).await {
+                Ok(Err(error)) if error.is_loading() || error.is_tier_outage() => cold = at + 1,
+                Ok(_) => readable = at,
+                Err(_) => break,
+            }
+            at = usize::midpoint(cold, readable);
+        }
+        readable
     }
 
     /// Counts the charges that the quotas have allowed, and gives the rest back. Returns a quota that has refused one.
