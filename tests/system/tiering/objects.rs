@@ -121,6 +121,28 @@ async fn the_store_can_be_corrected_before_the_first_upload_and_copied_after_it(
 }
 
 #[tokio::test]
+async fn a_node_writes_an_expired_marker_again_if_the_store_has_its_objects() {
+    let (bucket, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let config = || bucket.config(Some(directory.path()));
+    let node = TestNode::start(config()).await;
+    fill(&node).await;
+    node.node.shutdown().await;
+    let segment = bucket.segments().remove(0);
+    let entries = fs::read_dir(segment.ancestors().nth(3).unwrap()).unwrap();
+    for path in entries
+        .map(|it| it.unwrap().path())
+        .filter(|it| it.is_file())
+    {
+        fs::remove_file(path).unwrap();
+    }
+
+    let node = TestNode::start(config()).await;
+    produce(&node.channel, 0, RECORDS..2 * RECORDS).await;
+    cold(&node.channel, 0, 2 * RECORDS).await;
+    assert_reads(&node.channel, 0, 0..2 * RECORDS).await;
+}
+
+#[tokio::test]
 async fn a_sweep_deletes_only_replaced_and_trimmed_objects() {
     let (bucket, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
     let config = || bucket.config(Some(directory.path()));

@@ -389,7 +389,7 @@ pub(crate) fn spawn_tasks(
     let Some(delay) = config.tier.as_ref().map(|it| it.delete_delay) else {
         return;
     };
-    let probing = probe::run(tier(), Arc::clone(&resources.metrics));
+    let probing = probe::run(tier(), directory.clone(), Arc::clone(&resources.metrics));
     tasks.spawn_on(probing.boxed(), background);
     let sweeping = sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
     tasks.spawn_on(sweeping.boxed(), background);

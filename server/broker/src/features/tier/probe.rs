@@ -10,14 +10,22 @@ use kelda_machine::{catalog::Catalog, protocol::THIRD};
 use kelda_proto::internal::v1::catalog_command::{Command, ReportTier};
 use kelda_telemetry::{Metrics, clock};
 use kelda_tier::{Store, StoreError, names};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{CHECK_TIMEOUT, Tier, TierState, marker_name};
-use crate::random;
+use crate::{
+    directory::{Directory, logs},
+    random,
+};
 
 /// Least time between two probes, however many are requested.
 const PAUSE: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The partitions whose newest objects identify a store without a marker.
+const WITNESSES_MAX: usize = 32;
 
 const MARKER_TEXT: &[u8] =
     b"The nodes of a Kelda cluster recognise their store by this object. Keep it.\n";
@@ -34,7 +42,11 @@ impl From<StoreError> for Problem {
 }
 
 /// Runs until the broker ends.
-pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
+pub(crate) async fn run(
+    tier: Arc<Tier>,
+    directory: watch::Receiver<Arc<Directory>>,
+    metrics: Arc<Metrics>,
+) {
     let (mut catalog, mut requests) = (tier.catalog.watch(), tier.requests.subscribe());
     if catalog
         .wait_for(|it| it.node(tier.node).is_some())
@@ -47,7 +59,7 @@ pub(crate) async fn run(tier: Arc<Tier>, metrics: Arc<Metrics>) {
     loop {
         let (request, before) = (*requests.borrow_and_update(), facts(&tier.catalog.view()));
         let start = Instant::now();
-        let problem = probe(&tier, &mut proposal).await.err();
+        let problem = probe(&tier, &directory, &mut proposal).await.err();
         if facts(&tier.catalog.view()) != before {
             continue;
         }
@@ -103,9 +115,13 @@ fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem:
     });
 }
 
-async fn probe(tier: &Tier, proposal: &mut Option<u64>) -> Result<(), Problem> {
+async fn probe(
+    tier: &Tier,
+    directory: &watch::Receiver<Arc<Directory>>,
+    proposal: &mut Option<u64>,
+) -> Result<(), Problem> {
     // This comes first, since reads need neither the right to write nor a majority of the catalog.
-    let marker = tier.find_marker().await?;
+    let mut marker = tier.find_marker().await?;
     tier.probed.send_modify(|probed| probed.marker = marker);
     let backups = tier.with_store(|store| async move { store.find_backups().await });
     if let Some(backups) = backups.await? {
@@ -114,7 +130,14 @@ async fn probe(tier: &Tier, proposal: &mut Option<u64>) -> Result<(), Problem> {
         );
         return Err(Problem(TierState::SharedWithBackups, text));
     }
-    if tier.catalog.view().tier().marker != 0 {
+    let known = tier.catalog.view().tier().clone();
+    // A lifecycle rule expires the marker long before any segment, since it is written only once.
+    if marker == 0 && has_newest_objects(tier, directory).await? {
+        put(tier, marker_name(&known.root, known.marker), MARKER_TEXT).await?;
+        marker = known.marker;
+        tier.probed.send_modify(|probed| probed.marker = marker);
+    }
+    if known.marker != 0 {
         report(tier, marker).await?;
     }
     let catalog = tier.catalog.view();
@@ -147,14 +170,42 @@ async fn probe(tier: &Tier, proposal: &mut Option<u64>) -> Result<(), Problem> {
     check_owner(tier, root, marker).await
 }
 
+/// Whether this node's replicas have objects, and the store has the newest one of each.
+async fn has_newest_objects(
+    tier: &Tier,
+    directory: &watch::Receiver<Arc<Directory>>,
+) -> Result<bool, StoreError> {
+    let directory = Arc::clone(&directory.borrow());
+    let newest = directory
+        .topics()
+        .flat_map(|it| logs(it))
+        .filter_map(|log| {
+            let object = log
+                .raft_group
+                .with_state(|it| it.tier_objects().last().copied())?;
+            Some(names::object(&tier.place(log)?.folder(), &object))
+        });
+    let newest = Vec::from_iter(newest.take(WITNESSES_MAX));
+    drop(directory);
+    for name in &newest {
+        if !tier.has(name.clone()).await? {
+            return Ok(false);
+        }
+    }
+    Ok(!newest.is_empty())
+}
+
 /// Makes each kind of request that tiering needs.
 async fn exercise(store: Arc<dyn Store>, folder: String, name: String) -> Result<(), StoreError> {
     let text = Bytes::from_static(names::LABEL_TEXT);
-    let (label, object) = (
-        store.put(names::LABEL, text.clone()),
-        store.put(&name, text.clone()),
-    );
-    tokio::try_join!(label, object).map_err(cannot("write"))?;
+    let label = async {
+        // All nodes share it, and some stores take only one write a second for an object.
+        match store.size(names::LABEL).await {
+            Ok(_) => Ok(()),
+            Err(_) => store.put(names::LABEL, text.clone()).await,
+        }
+    };
+    tokio::try_join!(label, store.put(&name, text.clone())).map_err(cannot("write"))?;
     let (read, listed) = tokio::join!(
         store.get(&name, 0..text.len() as u64),
         store.list(&folder, None, 1)
