@@ -138,7 +138,7 @@ async fn says(cluster: &Cluster, at: usize, said: &str) {
 /// What takes notes of the next version.
 const PLACES: [&str; 2] = ["Catalog", "Partition"];
 const TAKEN: &str = "takes the note";
-const TOO_NEW: &str = "refuses the note: internal error: not all nodes support protocol version 4";
+const TOO_NEW: &str = "refuses the note: internal error: not all nodes support protocol version 5";
 
 /// Waits until each place has answered a node so.
 async fn places_answer(cluster: &Cluster, at: usize, answer: &str) {

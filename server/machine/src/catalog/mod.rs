@@ -330,6 +330,7 @@ impl Catalog {
             Some(Command::ReportTier(report)) => self.report_tier(report),
             Some(Command::PinTier(marker)) => Ok(self.pin_tier(*marker)),
             Some(Command::OwnTier(marker)) => Ok(self.own_tier(*marker)),
+            Some(Command::AdoptTier(it)) => Ok(self.adopt_tier(it, command.time_ms)),
             Some(Command::ForgetTieredTopic(id)) => Ok(self.forget_tiered_topic(*id)),
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),

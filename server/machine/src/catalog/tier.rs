@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use kelda_proto::internal::v1::{CatalogState, CatalogTier, TierNode, catalog_command::ReportTier};
+use kelda_proto::internal::v1::{
+    CatalogState, CatalogTier, TierNode,
+    catalog_command::{AdoptTier, ReportTier},
+};
 use kelda_types::NodeId;
 
 use super::{Catalog, Change, Rejection, SOURCE_ID_MAX, Topic, limited};
@@ -111,6 +114,22 @@ impl Catalog {
         self.change_tier(|tier| {
             for node in &mut tier.nodes {
                 node.is_copy &= tier.marker != marker;
+            }
+        })
+    }
+
+    pub(super) fn adopt_tier(&mut self, adopt: &AdoptTier, time_ms: i64) -> Change {
+        if self.tier.marker != adopt.former_marker || adopt.marker == 0 {
+            return Change::Unchanged;
+        }
+        // Copies of this cluster may have used the next numbers. The clock is ahead of them.
+        let by_clock = u32::try_from(time_ms / 1000).unwrap_or(0);
+        self.change_tier(|tier| {
+            tier.inherited_count = tier.inherited_count.saturating_add(1).max(by_clock);
+            tier.marker = adopt.marker;
+            for node in &mut tier.nodes {
+                node.is_copy = false;
+                node.sees_marker &= adopt.marker == adopt.former_marker;
             }
         })
     }

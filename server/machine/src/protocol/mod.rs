@@ -33,11 +33,14 @@ pub const THIRD: u32 = 3;
 #[cfg(feature = "tomorrow")]
 pub const THIRD: u32 = PROTOCOL;
 
+/// The version of release 0.5, from which an operator can verify and adopt the store of tiered topics.
+pub const FOURTH: u32 = 4;
+
 /// The latest version that this software knows.
 #[cfg(not(feature = "tomorrow"))]
-pub const PROTOCOL: u32 = 3;
-#[cfg(feature = "tomorrow")]
 pub const PROTOCOL: u32 = 4;
+#[cfg(feature = "tomorrow")]
+pub const PROTOCOL: u32 = 5;
 
 /// Every field and enum value that a stored message reaches, with the version that brought it.
 const FIELDS: &str = include_str!("fields.txt");

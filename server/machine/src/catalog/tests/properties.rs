@@ -30,6 +30,7 @@ struct Model {
 }
 
 impl Model {
+    #[allow(clippy::too_many_lines, reason = "one arm a command")]
     fn apply(&mut self, command: &Command) -> bool {
         match command {
             Command::FoundCluster(_)
@@ -45,6 +46,7 @@ impl Model {
             | Command::ReportTier(_)
             | Command::PinTier(_)
             | Command::OwnTier(_)
+            | Command::AdoptTier(_)
             | Command::ForgetTieredTopic(_)
             | Command::ResetPartition(_)
             | Command::RecoverPartition(_)

@@ -1,10 +1,10 @@
 //! The marker of the store, copies of the cluster, and the objects of deleted topics.
 
-use kelda_proto::internal::v1::catalog_command::ReportTier;
+use kelda_proto::internal::v1::catalog_command::{AdoptTier, ReportTier};
 
 use super::raising::{knows, raise};
 use super::*;
-use crate::protocol::THIRD;
+use crate::protocol::{FOURTH, THIRD};
 
 fn report(node: u64, origin: u64, marker: u64) -> Command {
     Command::ReportTier(ReportTier {
@@ -165,4 +165,26 @@ fn a_recovered_cluster_is_a_copy_whose_new_topics_get_unused_folders() {
     run(&mut catalog, [create("b", &[&[1]])]);
     assert_eq!(catalog.topic("a").unwrap().tier_id, 1);
     assert_eq!(catalog.topic("b").unwrap().id, TopicId(5000));
+}
+
+#[test]
+fn an_adoption_ends_a_copy_and_replaces_a_marker_only_once() {
+    let adopt = |marker| {
+        let former_marker = 7;
+        Command::AdoptTier(AdoptTier {
+            former_marker,
+            marker,
+        })
+    };
+    let mut catalog = tiered();
+    let refused = apply(&mut catalog, adopt(7));
+    assert_eq!(refused, Err(Rejection::ProtocolTooNew { protocol: 4 }));
+    run(&mut catalog, (1..=3).map(|id| knows(id, FOURTH)));
+    run(&mut catalog, [raise(FOURTH), report(1, 9, 7), adopt(7)]);
+    assert!(!catalog.may_be_copy());
+    assert!(catalog.tier().nodes.iter().all(|it| it.sees_marker));
+    run(&mut catalog, [adopt(8), adopt(9)]);
+    let tier = catalog.tier();
+    assert_eq!((tier.marker, tier.inherited_count), (8, 2));
+    assert!(tier.nodes.iter().all(|it| !it.sees_marker));
 }
