@@ -122,6 +122,7 @@ macro_rules! client_methods { ($macro:ident) => { $macro! {
         TransferLeadership: Unary transfer_leadership, AuditedWrite, [ManageCluster] audit(topic, partition, node_id);
         ListLostPartitions: Unary list_lost_partitions, Revocable, [DescribeCluster];
         RecoverPartition: Unary recover_partition, AuditedWrite, [ManageCluster] audit(topic, partition, survivor_id);
+        AdoptTier: Unary adopt_tier, AuditedWrite, [ManageCluster] audit();
         WatchCluster: Stream watch_cluster, Revocable, [in handler];
         SetQuota: Unary set_quota, AuditedWrite, [ManageCluster] audit(quota.key, quota.per_second);
         DeleteQuota: Unary delete_quota, AuditedWrite, [ManageCluster] audit(key);

@@ -1,11 +1,12 @@
 //! Telling about the cluster, changing where partitions are, and quotas.
 
 use kelda_proto::v1::{
-    DeleteQuotaRequest, DrainNodeRequest, ErrorReason, GetAssignmentPlanRequest,
-    GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse, ListLostPartitionsRequest,
-    ListNodesRequest, ListQuotasRequest, LostPartition, Node, Quota, QuotaInfo, QuotaKey,
-    RebalanceRequest, RebalanceResponse, RecoverPartitionRequest, RemoveNodeRequest,
-    RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest, WatchClusterResponse,
+    AdoptTierRequest, AdoptTierResponse, DeleteQuotaRequest, DrainNodeRequest, ErrorReason,
+    GetAssignmentPlanRequest, GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse,
+    ListLostPartitionsRequest, ListNodesRequest, ListQuotasRequest, LostPartition, Node, Quota,
+    QuotaInfo, QuotaKey, RebalanceRequest, RebalanceResponse, RecoverPartitionRequest,
+    RemoveNodeRequest, RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest,
+    WatchClusterResponse,
 };
 use tonic::Streaming;
 
@@ -140,6 +141,15 @@ impl Cluster {
             async move { cluster_service(channel).recover_partition(request).await }
         });
         called.await.result.map(drop)
+    }
+
+    /// Makes the store of the node that answers this cluster's alone. It has worked if the state in the answer is OK.
+    pub async fn adopt_tier(&self) -> Result<AdoptTierResponse, Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(AdoptTierRequest {});
+            async move { cluster_service(channel).adopt_tier(request).await }
+        });
+        called.await.result
     }
 
     /// The quotas in force on the node that answers, in ascending order of scope, name and kind.

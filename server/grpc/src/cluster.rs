@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kelda_broker::{Error, NodeStatus, Placement, Quotas, Visibility};
 use kelda_consensus::CatalogGroup;
 use kelda_proto::v1::{
-    DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse, GetStatusResponse, ListNodesResponse,
-    ListQuotasResponse, RecoverPartitionResponse, RemoveNodeRequest, SetQuotaResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse,
+    AdoptTierResponse, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse, GetStatusResponse,
+    ListNodesResponse, ListQuotasResponse, RecoverPartitionResponse, RemoveNodeRequest,
+    SetQuotaResponse, TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 use tokio_util::sync::CancellationToken;
@@ -142,6 +142,11 @@ impl ClusterService for Cluster {
             .recover_partition(&proof, request.get_ref())
             .await;
         respond(recovered.map(|()| RecoverPartitionResponse {}))
+    }
+
+    async fn adopt_tier(&self, (proof, _request): Call<AdoptTier>) -> Reply<AdoptTier> {
+        let adopted = self.status.adopt_tier(&proof).await;
+        respond(adopted.map(|tier| AdoptTierResponse { tier }))
     }
 
     async fn set_quota(&self, (proof, request): Call<SetQuota>) -> Reply<SetQuota> {

@@ -29,6 +29,11 @@ pub fn owner(root: &str) -> String {
     format!("{root}/owner")
 }
 
+/// This object says that two clusters have written to the folder. While it exists, neither deletes anything.
+pub fn conflict(root: &str) -> String {
+    format!("{root}/conflict")
+}
+
 /// A node writes, reads and deletes this object to check the store.
 pub fn probe(root: &str, node: u64) -> String {
     format!("{root}/probe-{node}")

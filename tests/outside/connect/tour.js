@@ -136,6 +136,7 @@ async function cluster({ call, refused, eventually }, topic) {
   await call("GetClusterStats", {}, { nodes: [{ nodeId }] });
   await call("GetAssignmentPlan", {}, { moves: undefined });
   await call("Rebalance", {}, { moves: undefined });
+  await call("AdoptTier", {}, { tier: undefined });
   await call("DrainNode", { nodeId, undo: true }, { node: nodes[0] });
   await call("TransferLeadership", { topic, nodeId }, {});
   await call("ListLostPartitions", { topic }, { partitions: undefined });

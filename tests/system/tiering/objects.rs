@@ -212,7 +212,7 @@ async fn a_clone_deletes_nothing_until_the_operator_hands_the_store_over() {
     delete(&clone.channel).await;
     // The pauses between these probes are longer than a deletion would take.
     for _ in 0..4 {
-        assert!(probed(&clone, TierState::Copy).await.contains("/owner"));
+        assert!(probed(&clone, TierState::Copy).await.contains("adopt-tier"));
     }
     assert!(objects.iter().all(|it| it.exists()));
 

@@ -1,5 +1,6 @@
 //! `kelda cluster`: tells about the cluster, and changes where partitions are.
 
+mod adopt_tier;
 mod drain;
 mod health;
 mod moves;
@@ -40,6 +41,7 @@ pub(crate) enum Cluster {
     Transfer(transfer::Transfer),
     Recover(recover::Recover),
     RecoverPartitions(recover_partitions::RecoverPartitions),
+    AdoptTier(adopt_tier::AdoptTier),
 }
 
 impl Cluster {
@@ -62,6 +64,7 @@ impl Cluster {
                 ran.map_err(|error| Failure::failed(error.to_string()))?
             }
             Self::RecoverPartitions(command) => command.run(&client.await?, options).await,
+            Self::AdoptTier(command) => command.run(&client.await?).await,
             Self::Transfer(command) => command.run(&client.await?).await,
         }
     }

@@ -126,7 +126,7 @@ fn of_problem(state: TierState, detail: String) -> Finding {
         TierState::Missing | TierState::OtherStore => TIER.failed(detail, FIX_SAME),
         TierState::SharedWithBackups => TIER.failed(detail, FIX_BACKUPS),
         TierState::Copy => {
-            TIER.warning(detail, "see docs/run/tiering.md before you delete anything")
+            TIER.warning(detail, "see docs/run/tiering.md before you adopt the store")
         }
         TierState::Ok | TierState::Waiting | TierState::Unspecified => TIER.warning(
             detail,

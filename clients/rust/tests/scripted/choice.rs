@@ -76,6 +76,10 @@ impl ClusterService for Server {
         Err(Status::unimplemented("no test needs it"))
     }
 
+    async fn adopt_tier(&self, _: Request<AdoptTierRequest>) -> Answer<AdoptTierResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
     async fn set_quota(&self, _: Request<SetQuotaRequest>) -> Answer<SetQuotaResponse> {
         Err(Status::unimplemented("no test needs it"))
     }

@@ -110,6 +110,7 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Cluster/WatchCluster", "", &()),
         rpc("Cluster/GetAssignmentPlan", "describe cluster", &()),
         rpc("Cluster/Rebalance", "manage cluster", &()),
+        rpc("Cluster/AdoptTier", "manage cluster", &()),
         rpc("Cluster/DrainNode", "manage cluster", &message!(DrainNodeRequest, node_id: 9_u64)),
         rpc("Cluster/RemoveNode", "manage cluster", &message!(RemoveNodeRequest, node_id: 9_u64)),
         rpc("Cluster/TransferLeadership", "manage cluster, describe topic gone", &message!(TransferLeadershipRequest, topic: "gone")),

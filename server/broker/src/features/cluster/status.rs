@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
-use kelda_machine::recovery;
+use kelda_machine::{protocol::FOURTH, recovery};
 use kelda_proto::v1;
 use kelda_storage::{Status, Storage};
 use kelda_types::NodeId;
@@ -14,10 +14,11 @@ use super::{
     placement::{Placement, from_catalog, hide_counts},
 };
 use crate::{
-    Error, Visibility,
+    Error, Proof, Visibility,
     blocking::run_blocking,
     contract::{count, node_limits, timestamp},
     directory::{TopicHandle, lookup::TopicLookup},
+    may,
     readiness::Readiness,
     tier::{Tier, TierState, TierStatus, cold::recent_damage, upload::status::upload_lag},
 };
@@ -241,6 +242,16 @@ impl NodeStatus {
             writable: self.storage.takes_records(),
             reusable_bytes: disk.reusable_bytes.cast_signed(),
         })
+    }
+
+    /// Makes this node's store the cluster's own, and checks it.
+    pub async fn adopt_tier(
+        &self,
+        _proof: &Proof<may::ManageCluster>,
+    ) -> Result<Option<v1::TierStatus>, Error> {
+        self.readiness.check()?;
+        self.lookup.require_protocol(FOURTH).await?;
+        Ok(self.tier_status(Some(Box::pin(self.tier.adopt()).await)))
     }
 
     /// It names the store, so only a caller that may describe the cluster gets it.

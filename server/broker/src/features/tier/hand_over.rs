@@ -60,7 +60,7 @@ fn has_store(catalog: &Catalog, node: NodeId) -> bool {
     catalog.tier_node(node).is_some_and(|it| it.sees_marker)
 }
 
-fn others_with_store(tier: &Tier) -> Vec<NodeId> {
+pub(super) fn others_with_store(tier: &Tier) -> Vec<NodeId> {
     let catalog = tier.catalog.view();
     let nodes = catalog.nodes().map(|node| node.id);
     nodes

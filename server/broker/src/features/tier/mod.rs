@@ -3,6 +3,7 @@
 //! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
 //! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
 
+mod adopt;
 pub(crate) mod cold;
 mod deleted;
 pub(crate) mod hand_over;
@@ -19,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use kelda_consensus::CatalogGroup;
 use kelda_machine::recovery::recoveries_before;
@@ -50,6 +52,8 @@ const CHECKS_SAVED_MAX: u32 = 16;
 const LATE_RESULT_AGE_MAX: Duration = Duration::from_secs(300);
 /// Names in one listing or deletion, which is the most that S3 takes in a request.
 const NAMES_AT_ONCE: usize = 1000;
+const MARKER_TEXT: &[u8] =
+    b"The nodes of a Kelda cluster recognise their store by this object. Keep it.\n";
 
 /// A node's store for tiered topics.
 #[derive(Clone)]
@@ -341,6 +345,17 @@ impl Tier {
             Err(StoreError::NotFound) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Writes an object whose content is only for people.
+    async fn put_note(&self, name: String, text: &'static [u8]) -> Result<(), StoreError> {
+        let bytes = Bytes::from_static(text);
+        self.with_store(|store| async move { store.put(&name, bytes).await })
+            .await
+    }
+
+    async fn put_marker(&self, root: &str, marker: u64) -> Result<(), StoreError> {
+        self.put_note(marker_name(root, marker), MARKER_TEXT).await
     }
 
     /// Runs `work` on the store's thread, until it ends or this call is dropped.

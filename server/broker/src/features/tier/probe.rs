@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{CHECK_TIMEOUT, Tier, TierState, marker_name};
+use super::{CHECK_TIMEOUT, Tier, TierState, hand_over::others_with_store, marker_name};
 use crate::{
     directory::{Directory, logs},
     random,
@@ -27,8 +27,6 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The partitions whose newest objects identify a store without a marker.
 const WITNESSES_MAX: usize = 32;
 
-const MARKER_TEXT: &[u8] =
-    b"The nodes of a Kelda cluster recognise their store by this object. Keep it.\n";
 const OWNER_TEXT: &[u8] =
     b"While this object exists, a copy of the Kelda cluster deletes nothing here.\n";
 
@@ -85,12 +83,13 @@ pub(crate) async fn run(
 }
 
 /// The facts of the catalog on which the result of a probe depends.
-fn facts(catalog: &Catalog) -> (u64, usize, [bool; 3]) {
+fn facts(catalog: &Catalog) -> (u64, u32, usize, [bool; 3]) {
     let is_seen = catalog.tier().nodes.iter().any(|it| it.sees_marker);
     let flags = [catalog.protocol() >= THIRD, is_seen, catalog.may_be_copy()];
     // If one node has lost the marker, all may have, and then no leader should hand over.
     let lacking = catalog.tier().nodes.iter().filter(|it| !it.sees_marker);
-    (catalog.tier().marker, lacking.count(), flags)
+    let tier = catalog.tier();
+    (tier.marker, tier.inherited_count, lacking.count(), flags)
 }
 
 fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem: String) {
@@ -133,7 +132,7 @@ async fn probe(
     let known = tier.catalog.view().tier().clone();
     // A lifecycle rule expires the marker long before any segment, since it is written only once.
     if marker == 0 && has_newest_objects(tier, directory).await? {
-        put(tier, marker_name(&known.root, known.marker), MARKER_TEXT).await?;
+        tier.put_marker(&known.root, known.marker).await?;
         marker = known.marker;
         tier.probed.send_modify(|probed| probed.marker = marker);
     }
@@ -142,10 +141,15 @@ async fn probe(
     }
     let catalog = tier.catalog.view();
     if marker == 0 && !catalog.is_tier_free() {
-        let name = marker_name("CLUSTER_ID", catalog.tier().marker);
-        let text = format!(
-            "the store lacks the cluster's marker {name}: give all nodes the same --tier, or copy all objects of the former store to this one"
-        );
+        let advice = match others_with_store(tier).is_empty() {
+            true => {
+                "copy all objects of the former store to this one; if that store is lost for good, run `kelda cluster adopt-tier`"
+            }
+            false => {
+                "other nodes have it, so give all nodes the same --tier, or copy all objects of their store to this one"
+            }
+        };
+        let text = format!("the store lacks the cluster's marker: {advice}");
         return Err(Problem(TierState::OtherStore, text));
     }
     let root = match marker {
@@ -233,8 +237,8 @@ async fn propose_marker(
     let new = random().map_err(|error| Problem(TierState::Failing, error.to_string()))?;
     let marker = *proposal.get_or_insert(new);
     let name = marker_name(root, marker);
-    put(tier, names::owner(root), OWNER_TEXT).await?;
-    put(tier, name.clone(), MARKER_TEXT).await?;
+    tier.put_note(names::owner(root), OWNER_TEXT).await?;
+    tier.put_marker(root, marker).await?;
     commit(tier, report_of(tier, marker)).await?;
     *proposal = None;
     if tier.catalog.view().tier().marker != marker {
@@ -251,14 +255,14 @@ async fn check_owner(tier: &Tier, root: &str, marker: u64) -> Result<(), Problem
     let is_copy = catalog.tier_node(tier.node).is_none_or(|it| it.is_copy);
     let has_owner = tier.has(names::owner(root)).await?;
     if is_copy && has_owner {
-        let text = "the cluster runs on copied or recovered data directories, so it deletes no objects: if the original cluster will never use this store again, delete the object CLUSTER_ID/owner there, and run `kelda doctor`";
+        let text = "the cluster runs on copied or recovered data directories, so it deletes no objects: if the original cluster will never use this store again, run `kelda cluster adopt-tier`";
         return Err(Problem(TierState::Copy, text.to_owned()));
     }
     if catalog.may_be_copy() {
         commit(tier, Command::OwnTier(marker)).await?;
     }
     if !has_owner {
-        put(tier, names::owner(root), OWNER_TEXT).await?;
+        tier.put_note(names::owner(root), OWNER_TEXT).await?;
     }
     Ok(())
 }
@@ -285,10 +289,4 @@ async fn commit(tier: &Tier, command: Command) -> Result<(), Problem> {
     }
     let text = "the catalog has not recorded the check of the store yet: most nodes must run";
     Err(Problem(TierState::Waiting, text.to_owned()))
-}
-
-async fn put(tier: &Tier, name: String, text: &'static [u8]) -> Result<(), StoreError> {
-    let bytes = Bytes::from_static(text);
-    tier.with_store(|store| async move { store.put(&name, bytes).await })
-        .await
 }

@@ -158,6 +158,7 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Cluster/WatchCluster", 2, r#"{"onlyUnwell": <flag>}"#),
     request("Cluster/GetAssignmentPlan", 1, "{}"),
     request("Cluster/Rebalance", 1, "{}"),
+    request("Cluster/AdoptTier", 1, "{}"),
     request("Cluster/DrainNode", 1, r#"{"nodeId": <small>, "undo": <flag>}"#),
     request("Cluster/RemoveNode", 1, r#"{"nodeId": <small>, "force": <flag>}"#),
     request("Cluster/TransferLeadership", 1, r#"{"topic": "<topic>", "topicId": <id>, "nodeId": <small>}"#),
