@@ -129,6 +129,13 @@ groups:
           summary: "{{ $labels.instance }} cannot use the tier."
           runbook: docs/run/alerts.md#keldatierfailing
 
+      - alert: KeldaTierShared
+        expr: kelda_tier_shared == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} deletes no objects, since another cluster may need them."
+          runbook: docs/run/alerts.md#keldatiershared
+
       - alert: KeldaTierDamaged
         expr: increase(kelda_tier_damaged_reads_total[1h]) > 0
         labels: {severity: critical}

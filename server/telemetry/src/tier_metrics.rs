@@ -50,6 +50,7 @@ pub struct TierMetrics {
     damaged: Counter<f64>,
     /// `None` without a tier.
     is_usable: Arc<Mutex<Option<bool>>>,
+    is_shared: Arc<Mutex<Option<bool>>>,
 }
 
 /// The tiered partitions that a node leads.
@@ -74,6 +75,13 @@ impl TierMetrics {
             "1 if the last check has found the tier working and the same as that of the cluster, otherwise 0.",
             move || read.locked().map(i64::from),
         );
+        let is_shared = Arc::<Mutex<Option<bool>>>::default();
+        let read = Arc::clone(&is_shared);
+        instruments.observe_gauge(
+            "kelda.tier.shared",
+            "1 if the node deletes no objects, since another cluster may need them, otherwise 0.",
+            move || read.locked().map(i64::from),
+        );
         Self {
             instruments: Instruments(instruments.0.clone()),
             duration: instruments.histogram(
@@ -93,6 +101,7 @@ impl TierMetrics {
                 "Number of reads that have met a missing or damaged object.",
             ),
             is_usable,
+            is_shared,
         }
     }
 
@@ -106,6 +115,11 @@ impl TierMetrics {
                 self.failures.add(0.0, &labels(operation));
             }
         }
+    }
+
+    /// Sets whether that check has found that another cluster may need the objects.
+    pub fn set_shared(&self, is_shared: bool) {
+        *self.is_shared.locked() = Some(is_shared);
     }
 
     /// A `put`, `get`, `size`, `list` or `delete` has ended. `bytes` is the content that it has moved, or `None` after a failure.

@@ -8,6 +8,7 @@ mod leaders;
 mod legacy;
 mod model;
 mod objects;
+mod owners;
 mod page;
 mod rates;
 mod reads;

@@ -23,10 +23,10 @@ use crate::tiering::fixtures::{
     retried, tiered, trim, value,
 };
 
-const RECORDS: i64 = 512;
+pub(super) const RECORDS: i64 = 512;
 
 /// Asks for probes until one ends in `state`, and returns its problem.
-async fn probed(node: &TestNode, state: TierState) -> String {
+pub(super) async fn probed(node: &TestNode, state: TierState) -> String {
     eventually(state.as_str_name(), async || {
         let request = GetClusterStatsRequest {
             check_tier: true,
@@ -40,24 +40,24 @@ async fn probed(node: &TestNode, state: TierState) -> String {
     .await
 }
 
-async fn fill(node: &TestNode) {
+pub(super) async fn fill(node: &TestNode) {
     create(&node.channel, 1, tiered()).await;
     produce(&node.channel, 0, 0..RECORDS).await;
     cold(&node.channel, 0, RECORDS).await;
 }
 
-async fn gone(paths: &[PathBuf]) {
+pub(super) async fn gone(paths: &[PathBuf]) {
     assert!(!paths.is_empty());
     let are_gone = async || paths.iter().all(|it| !it.exists()).then_some(());
     eventually("the objects are deleted", are_gone).await;
 }
 
-fn name(path: &Path) -> Name {
+pub(super) fn name(path: &Path) -> Name {
     names::parse(path.to_str().unwrap()).unwrap()
 }
 
 /// Writes a segment that was never committed, with the offsets of a committed one.
-fn plant_beside(segment: &Path, shift: u64, generation: u64) -> PathBuf {
+pub(super) fn plant_beside(segment: &Path, shift: u64, generation: u64) -> PathBuf {
     let name = name(segment);
     let object = kelda_proto::internal::v1::TierObject {
         start_offset: name.start_offset + shift,
@@ -72,7 +72,7 @@ fn plant_beside(segment: &Path, shift: u64, generation: u64) -> PathBuf {
     path
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let (from, to) = (entry.path(), to.join(entry.file_name()));
@@ -151,7 +151,6 @@ async fn a_sweep_deletes_only_replaced_and_trimmed_objects() {
     node.node.shutdown().await;
     let segments = bucket.segments();
     let replaced: Vec<_> = segments.iter().map(|it| plant_beside(it, 0, 0)).collect();
-    let undecided = plant_beside(&segments[0], RECORDS.cast_unsigned(), 0);
     let of_a_successor = plant_beside(&segments[0], 0, 1);
 
     let node = TestNode::start(config()).await;
@@ -161,7 +160,7 @@ async fn a_sweep_deletes_only_replaced_and_trimmed_objects() {
     let trimmed = segments.into_iter().filter(|it| name(it).end_offset <= 300);
     gone(&Vec::from_iter(trimmed)).await;
     assert_reads(&node.channel, 0, 300..RECORDS).await;
-    assert!(undecided.exists() && of_a_successor.exists());
+    assert!(of_a_successor.exists());
 }
 
 #[tokio::test]
@@ -294,6 +293,9 @@ async fn a_forced_recovery_keeps_the_objects_of_the_old_log_until_a_trim() {
     produce(channel, 0, 0..RECORDS).await;
     cold(channel, 0, RECORDS).await;
     cluster[holders[2]].kill();
+    let first = bucket.segments().remove(0);
+    let lost = plant_beside(&first, RECORDS.cast_unsigned(), 0);
+    let replaced = plant_beside(&first, 0, 1);
     let request = RecoverPartitionRequest {
         topic: TOPIC.into(),
         topic_id: topic.id,
@@ -306,8 +308,6 @@ async fn a_forced_recovery_keeps_the_objects_of_the_old_log_until_a_trim() {
     })
     .await;
 
-    let first = bucket.segments().remove(0);
-    let [lost, replaced] = [0, 1].map(|it| plant_beside(&first, RECORDS.cast_unsigned(), it));
     let stored = retried("a record is stored", || {
         append(channel, batch(0, [value(0)]))
     });

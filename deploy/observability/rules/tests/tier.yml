@@ -76,3 +76,17 @@ tests:
             exp_annotations:
               summary: node1 has met a missing or damaged object in the tier.
               runbook: docs/run/alerts.md#keldatierdamaged
+
+  - name: a node finds the objects of another cluster
+    interval: 1m
+    input_series:
+      - {series: 'kelda_tier_shared{instance="node1"}', values: 0x9 1x20}
+    alert_rule_test:
+      - {alertname: KeldaTierShared, eval_time: 9m}
+      - alertname: KeldaTierShared
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: node1}
+            exp_annotations:
+              summary: node1 deletes no objects, since another cluster may need them.
+              runbook: docs/run/alerts.md#keldatiershared

@@ -85,7 +85,11 @@ pub(crate) async fn run(tier: Arc<Tier>, raft_groups: Groups, delay: Duration) {
 /// Returns the next pass, in case that the catalog keeps the topic.
 async fn run_pass(tier: &Tier, topic: u64, number: usize) -> Pass {
     let folder = names::topic(&tier.catalog.view().tier().root, topic);
-    if let Err(error) = tier.with_store(|store| empty(store, folder)).await {
+    let emptying = async {
+        tier.check_no_conflict().await?;
+        tier.with_store(|store| empty(store, folder)).await
+    };
+    if let Err(error) = emptying.await {
         tracing::warn!(topic_id = topic, %error, "cannot delete the objects of a deleted topic yet");
         // The next topic would most likely fail too.
         sleep(RETRY).await;

@@ -1,12 +1,15 @@
 //! Tiered storage: the older records of a topic are objects in a store that all nodes share (ADR 0062).
 //!
 //! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
-//! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic.
+//! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic,
+//! unless `history.rs` has found another cluster in the same folder.
 
 mod adopt;
 pub(crate) mod cold;
 mod deleted;
 pub(crate) mod hand_over;
+mod history;
+mod listing;
 mod metered;
 mod probe;
 mod rate;
@@ -117,7 +120,7 @@ pub(crate) enum TierState {
     /// The store lacks the cluster's marker, or another cluster uses its folder.
     OtherStore,
     SharedWithBackups,
-    /// The store works, but the cluster may be a copy of another one, and deletes nothing.
+    /// The store works, but the cluster may be a copy or has found one, and deletes nothing.
     Copy,
 }
 
@@ -325,7 +328,12 @@ impl Tier {
         let has_reported = catalog
             .tier_node(self.node)
             .is_some_and(|it| it.origin == self.origin);
-        has_reported && catalog.tier().is_pinned && !catalog.may_be_copy() && self.may_write()
+        has_reported && catalog.tier().is_pinned && !self.may_be_shared() && self.may_write()
+    }
+
+    /// Whether another cluster may need the objects.
+    fn may_be_shared(&self) -> bool {
+        self.catalog.view().may_be_copy() || self.probed.borrow().status.state == TierState::Copy
     }
 
     /// The cluster's marker if the store has it, and otherwise 0.

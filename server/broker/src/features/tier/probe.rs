@@ -65,6 +65,7 @@ pub(crate) async fn run(
         let awaits_upgrade = state == TierState::Waiting && tier.catalog.view().protocol() < THIRD;
         let works = awaits_upgrade || matches!(state, TierState::Ok | TierState::Copy);
         metrics.tier().set_usable(works);
+        metrics.tier().set_shared(state == TierState::Copy);
         publish(&tier, request, start, state, problem);
         retry = if works {
             PAUSE
@@ -251,6 +252,10 @@ async fn propose_marker(
 
 /// A cluster owns the objects if one of its nodes is no copy, or if the operator has deleted the owner's object.
 async fn check_owner(tier: &Tier, root: &str, marker: u64) -> Result<(), Problem> {
+    if tier.has_conflict().await? {
+        let text = "two clusters have written to the same folder of the store, as after the start of a disk snapshot, so no object is deleted: stop the other one for good or give it a copy of the store, and then run `kelda cluster adopt-tier`";
+        return Err(Problem(TierState::Copy, text.to_owned()));
+    }
     let catalog = tier.catalog.view();
     let is_copy = catalog.tier_node(tier.node).is_none_or(|it| it.is_copy);
     let has_owner = tier.has(names::owner(root)).await?;

@@ -5,15 +5,18 @@
 //! not grow with the history. A leader that is deposed, or whose upload fails, sweeps again later: the store may still carry out
 //! a put that the node has abandoned.
 
-use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use kelda_consensus::Groups;
 use kelda_machine::{
-    partition::tier::{Found, Sweep, Verdict},
+    partition::{
+        Partition,
+        tier::{Found, Sweep, Verdict},
+    },
     recovery::recoveries_before,
 };
 use kelda_proto::internal::v1::TierObject;
-use kelda_tier::{Store, StoreError, names, page};
+use kelda_tier::{StoreError, names, page};
 use kelda_types::RaftGroupId;
 use tokio::{
     sync::{Semaphore, watch},
@@ -21,7 +24,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{NAMES_AT_ONCE, Tier};
+use super::{NAMES_AT_ONCE, Tier, history::Reach, listing::Listing};
 use crate::{
     directory::{Directory, logs},
     log::Log,
@@ -29,6 +32,8 @@ use crate::{
 };
 
 const SWEEPS_AT_ONCE: usize = 4;
+/// A sweep deletes nothing before its listing ends, and leaves further objects to the next one.
+const NEEDLESS_MAX: usize = 100_000;
 const RETRY: Duration = Duration::from_secs(5);
 /// Pauses before the late sweeps: a deposed leader catches up in the first, and the store ends abandoned puts in the others.
 const LATE_PAUSE_SECONDS: [u64; 3] = [2, 15, 100];
@@ -53,8 +58,8 @@ impl Position {
         })
     }
 
-    /// The start offsets of the objects whose verdicts may have changed since `swept`.
-    fn unswept(self, swept: Option<Self>) -> [Range<u64>; 2] {
+    /// The objects whose verdicts may have changed since `swept` start before the first offset, or from the second on.
+    fn unswept(self, swept: Option<Self>) -> (u64, u64) {
         let from = swept.map_or(0, |it| it.paged_end);
         let is_trimmed = swept.is_some_and(|it| it.log_start != self.log_start);
         let front_end = if is_trimmed {
@@ -62,7 +67,7 @@ impl Position {
         } else {
             0
         };
-        [0..front_end, from..self.uploaded_end.max(self.log_start)]
+        (front_end, from)
     }
 }
 
@@ -152,7 +157,7 @@ impl Sweeper {
         let swept = progress.swept.filter(|it| it.term == now.term);
         // A change of the catalog ends the sleep, so a copy need not look again until then.
         let catalog = self.tier.catalog.view();
-        let is_done = swept == Some(now) || !catalog.tier().is_pinned || catalog.may_be_copy();
+        let is_done = swept == Some(now) || !catalog.tier().is_pinned || self.tier.may_be_shared();
         if !is_done && progress.task.is_empty() && self.tier.may_delete() {
             progress
                 .task
@@ -183,8 +188,10 @@ impl Sweeper {
     async fn sweep(self, log: Arc<Log>, swept: Option<Position>) -> Option<Position> {
         // The position comes first, so that the next sweep covers whatever happens in between.
         let (position, place) = (Position::of(&log), self.tier.place(&log)?);
-        let judge = log.raft_group.with_state(|it| it.sweep(place.generation));
+        let copy = |it: &Partition| (it.sweep(place.generation), it.log_start().0);
+        let (judge, log_start) = log.raft_group.with_state(copy);
         let (id, topic) = (log.raft_group.group().id(), log.topic.clone());
+        let replica = Arc::downgrade(&log);
         drop(log);
         sleep(self.delay).await;
         let _turn = self.turns.acquire().await.ok()?;
@@ -195,65 +202,85 @@ impl Sweeper {
         }
         // One without a survivor has started the log here. Nobody has trimmed the objects before that.
         let floor = recovery.start_offset.cast_unsigned();
-        let (ranges, path) = (position.unswept(swept), place.folder());
-        let sweeping = self.tier.with_store(|store| async move {
-            let mut folder = Folder {
-                store,
-                path,
-                judge,
-                page: None,
-            };
-            for range in ranges {
-                folder.sweep(range.start.max(floor)..range.end).await?;
+        let (front_end, from) = position.unswept(swept);
+        let mut folder = Folder {
+            tier: &self.tier,
+            path: place.folder(),
+            judge,
+            log_start,
+            abandoned_end: replica.upgrade()?.abandoned_end(),
+            page: None,
+            reach: Reach::new(position.term, place.generation),
+            needless: Vec::new(),
+        };
+        let sweeping = async {
+            folder.list(floor, front_end).await?;
+            folder.list(from.max(floor), u64::MAX).await?;
+            match replica.upgrade() {
+                Some(log) if folder.reach.judge(&log).await? => {}
+                _ => return Ok(false),
             }
-            Ok(())
-        });
-        if let Err(error) = sweeping.await {
-            tracing::warn!(topic, partition = place.partition.0, %error, "cannot delete old objects yet");
-            sleep(RETRY).await;
-            return None;
+            folder.delete().await
+        };
+        match sweeping.await {
+            Ok(is_whole) => is_whole.then_some(position),
+            Err(error) => {
+                tracing::warn!(topic, partition = place.partition.0, %error, "cannot delete old objects yet");
+                sleep(RETRY).await;
+                None
+            }
         }
-        Some(position)
     }
 }
 
 /// The objects of a partition during a sweep.
-struct Folder {
-    store: Arc<dyn Store>,
+struct Folder<'a> {
+    tier: &'a Tier,
     path: String,
     judge: Sweep,
+    /// That of `judge`.
+    log_start: u64,
+    /// See `Log::abandoned_end`.
+    abandoned_end: u64,
     /// The page that was read last, with its segments unless it is missing or damaged.
     page: Option<(TierObject, Option<Vec<TierObject>>)>,
+    reach: Reach,
+    needless: Vec<String>,
 }
 
-impl Folder {
-    /// Deletes the needless objects that start at these offsets.
-    async fn sweep(&mut self, offsets: Range<u64>) -> Result<(), StoreError> {
-        let mut next = (!offsets.is_empty()).then(|| names::before(&self.path, offsets.start));
-        while let Some(after) = next {
-            let listed = self
-                .store
-                .list(&self.path, Some(&after), NAMES_AT_ONCE)
-                .await?;
-            next = listed.get(NAMES_AT_ONCE - 1).map(|it| it.name.clone());
-            let mut needless = Vec::new();
-            for object in listed {
-                let Some(found) = parse(&object.name) else {
-                    continue;
-                };
-                if found.start_offset >= offsets.end {
-                    next = None;
-                    break;
+impl Folder<'_> {
+    /// Judges the objects that start at `start` or later, and before `end`.
+    async fn list(&mut self, start: u64, end: u64) -> Result<(), StoreError> {
+        let path = self.path.clone();
+        let mut listing = Listing::new(self.tier, &path, start);
+        while start < end
+            && let Some(objects) = listing.next().await?
+        {
+            for (found, object) in objects {
+                if found.start_offset >= end {
+                    return Ok(());
                 }
-                if self.is_needless(found).await? {
-                    needless.push(object.name);
+                let is_needless = self.is_needless(found).await?;
+                let is_trimmed = found.end_offset <= self.log_start;
+                self.reach.note(&found, is_needless && !is_trimmed);
+                let is_own = is_trimmed || found.end_offset <= self.abandoned_end;
+                if is_needless && is_own && self.needless.len() < NEEDLESS_MAX {
+                    self.needless.push(object.name);
                 }
-            }
-            if !needless.is_empty() {
-                self.store.delete(&needless).await?;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether no needless object is left.
+    async fn delete(&self) -> Result<bool, StoreError> {
+        for names in self.needless.chunks(NAMES_AT_ONCE).map(<[_]>::to_vec) {
+            self.tier.check_no_conflict().await?;
+            self.tier
+                .with_store(|store| async move { store.delete(&names).await })
+                .await?;
+        }
+        Ok(self.needless.len() < NEEDLESS_MAX)
     }
 
     async fn is_needless(&mut self, found: Found) -> Result<bool, StoreError> {
@@ -263,7 +290,10 @@ impl Folder {
         };
         if self.page.as_ref().is_none_or(|(last, _)| *last != asked) {
             let name = names::object(&self.path, &asked);
-            let segments = match self.store.get(&name, 0..asked.bytes).await {
+            let reading = self
+                .tier
+                .with_store(|store| async move { store.get(&name, 0..asked.bytes).await });
+            let segments = match reading.await {
                 Ok(bytes) => page::decode(&asked, bytes).ok(),
                 Err(StoreError::NotFound | StoreError::Archived) => None,
                 Err(error) => return Err(error),
@@ -273,16 +303,6 @@ impl Folder {
         let segments = self.page.as_ref().and_then(|(_, it)| it.as_deref());
         Ok(segments.is_some_and(|it| found.judge_by_page(it) == Verdict::Delete))
     }
-}
-
-fn parse(name: &str) -> Option<Found> {
-    names::parse(name).map(|name| Found {
-        is_page: name.is_page,
-        start_offset: name.start_offset,
-        end_offset: name.end_offset,
-        generation: name.generation,
-        crc32c: name.crc32c,
-    })
 }
 
 #[cfg(test)]
@@ -298,9 +318,9 @@ mod tests {
             paged_end,
         };
         let swept = at(10, 900, 950);
-        assert_eq!(swept.unswept(None), [0..0, 0..950]);
-        assert_eq!(at(10, 960, 990).unswept(Some(swept)), [0..0, 900..990]);
-        assert_eq!(at(20, 900, 950).unswept(Some(swept)), [0..20, 900..950]);
-        assert_eq!(at(999, 900, 950).unswept(Some(swept)), [0..900, 900..999]);
+        assert_eq!(swept.unswept(None), (0, 0));
+        assert_eq!(at(10, 960, 990).unswept(Some(swept)), (0, 900));
+        assert_eq!(at(20, 900, 950).unswept(Some(swept)), (20, 900));
+        assert_eq!(at(999, 900, 950).unswept(Some(swept)), (900, 900));
     }
 }

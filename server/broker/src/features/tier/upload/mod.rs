@@ -31,7 +31,7 @@ use self::{
     pace::{Budget, Job},
     status::Status,
 };
-use super::{Tier, rate::RateLimit};
+use super::{Tier, history, rate::RateLimit};
 use crate::{
     directory::{self, Directory},
     log::{Log, Stopped},
@@ -42,7 +42,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const LOGS_PER_INTERVAL: usize = 1000;
 /// The longest wait for a record to grow old, since the clock may be set meanwhile.
 const WAIT_MAX: Duration = Duration::from_secs(300);
-/// Jobs of `local.rs` at a time.
+/// Surveys and jobs of `local.rs` at a time.
 const RELEASES_AT_ONCE: usize = 64;
 /// A partition gets one short segment in so many intervals of retention.
 const INTERVALS_PER_SHORT: u32 = 10;
@@ -80,6 +80,7 @@ pub(crate) async fn run(
     };
     let _observed = status::observe(raft_groups.peers().metrics(), directory.clone());
     let mut lacking = raft_groups.peers().rooms().watch();
+    let mut probes = tier.changes();
     let (mut listed, mut logs) = (Arc::new(Directory::default()), Vec::new());
     loop {
         let asleep = raft_groups.asleep();
@@ -105,6 +106,7 @@ pub(crate) async fn run(
             () = raft_groups.rest(interval, asleep.filter(|_| is_idle)), if has_logs => {}
             () = sleep(wait.min(WAIT_MAX).max(interval)), if wait < Duration::MAX => {}
             Ok(()) = lacking.changed() => {}
+            Ok(()) = probes.changed() => {}
         }
     }
 }
@@ -130,6 +132,11 @@ impl Uploader {
             let pressure = log
                 .may_lead()
                 .then(|| Pressure::on(log, &lacking, is_tight));
+            if pressure.is_some() && log.begin_survey() {
+                let (log, releases) = (Arc::clone(log), Arc::clone(&self.releases));
+                let surveying = async move { history::survey(&log, &releases).await };
+                self.jobs.spawn(surveying.boxed());
+            }
             wait = wait.min(self.check_local(log, config, pressure));
             match pressure.filter(|_| config.tiered) {
                 Some(pressure) => wait = wait.min(self.check_upload(log, config, pressure).await),

@@ -41,7 +41,8 @@ pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<
     if let Some(base) = log.raft_group.compaction().base {
         return Err(Failure::Compacted(base.end_offset));
     }
-    add_pages(log, budget).boxed().await?;
+    let paged = add_pages(log, budget).boxed().await;
+    paged.inspect_err(|_| note_abandoned_puts(log))?;
     let (sender, mut steps) = mpsc::channel::<Step>(SEGMENTS_AHEAD);
     // If it fails, the segments that are under way are still committed.
     let cutting = cut_all(log, budget, segment_bytes, until, sender).map(Ok);
@@ -58,8 +59,12 @@ pub(super) async fn upload(log: &Log, budget: &Budget, until: Offset) -> Result<
         Ok(())
     };
     let ended = try_join(cutting.boxed(), committing.boxed()).await;
-    log.uploads().has_abandoned_puts |= ended.is_err();
-    ended?.0
+    ended.inspect_err(|_| note_abandoned_puts(log))?.0
+}
+
+fn note_abandoned_puts(log: &Log) {
+    log.raise_abandoned_end();
+    log.uploads().has_abandoned_puts = true;
 }
 
 async fn cut_all(
