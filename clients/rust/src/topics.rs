@@ -5,7 +5,7 @@ use kelda_proto::v1::{
     CreateTopicRequest, CreateTopicResponse, DeleteRecordsRequest, DeleteTopicRequest,
     DescribeTableRequest, DescribeTableResponse, ErrorReason, GetTopicRequest, ListOffsetsRequest,
     ListOffsetsResponse, ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic,
-    TopicConfig, UpdateSchemaRequest, UpdateTopicRequest,
+    TopicConfig, UpdateSchemaRequest, UpdateTopicRequest, VerifyTierRequest, VerifyTierResponse,
 };
 
 use crate::client::{Called, Client, table_service, topic_service};
@@ -157,6 +157,18 @@ impl Topics {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { table_service(channel).compact_topic(request).await }
+        });
+        called.await.result
+    }
+
+    /// Compares some objects of a tiered partition with the store. Call it again while the answer has a `next_offset`.
+    pub async fn verify_tier(
+        &self,
+        request: VerifyTierRequest,
+    ) -> Result<VerifyTierResponse, Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(request.clone());
+            async move { topic_service(channel).verify_tier(request).await }
         });
         called.await.result
     }

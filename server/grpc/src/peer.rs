@@ -18,7 +18,7 @@ use kelda_proto::internal::v1::{
     JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse,
     RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse,
     ReportRequest, ReportResponse, RestoreRequest, RestoreResponse, ShareRequest, ShareResponse,
-    TableRequest, TableResponse, TrimRequest, TrimResponse,
+    TableRequest, TableResponse, TrimRequest, TrimResponse, VerifyRequest, VerifyResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     home_response, introduce_response, raft_request,
@@ -266,6 +266,14 @@ impl PeerApi {
             error: Some(item(&error)),
             ..TrimResponse::default()
         })))
+    }
+
+    async fn verify(&self, request: Request<VerifyRequest>) -> Answered<VerifyResponse> {
+        let topics = self.broker_for(&request).await?.topics();
+        let asked = request.into_inner().request.unwrap_or_default();
+        let verified = topics.verify_here(&asked).await;
+        let (error, response) = (verified.as_ref().err().map(item), verified.ok());
+        Ok(Response::new(VerifyResponse { response, error }))
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answered<RestoreResponse> {

@@ -282,4 +282,8 @@ impl TopicService for Topics {
             trimmed => list.made(trimmed),
         }
     }
+
+    async fn verify_tier(&self, (proof, request): Call<VerifyTier>) -> Reply<VerifyTier> {
+        respond(self.topics.verify_tier(&proof, request.into_inner()).await)
+    }
 }

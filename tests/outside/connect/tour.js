@@ -44,6 +44,7 @@ async function reads({ call, refused }, topic) {
   await call("GetRecord", { topic, offset: "1" }, { record: { offset: "1", record: RECORD } });
   await refused("GetRecord", { topic, offset: INT64 }, "out_of_range", "OFFSET_OUT_OF_RANGE");
   await call("ListOffsets", { topic, position: EARLIEST }, { offsets: [{ endOffset: "4" }] });
+  await call("VerifyTier", { topic }, { missing: undefined });
   await call("ListTopics", { prefix: topic }, { topics: [{ name: topic }] });
   await call("GetTopicStats", { topics: [topic] }, { topics: [{ topic, records: "4" }] });
 }

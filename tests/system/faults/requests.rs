@@ -166,6 +166,10 @@ fn about_topics(call: &str, next: u64) -> Vec<u8> {
             topic,
             ..Default::default()
         }),
+        "VerifyTier" => framed(&v1::VerifyTierRequest {
+            topic,
+            ..Default::default()
+        }),
         "DeleteRecords" => framed(&v1::DeleteRecordsRequest {
             topic,
             partitions: (0..PARTITIONS).map(PartitionTrim::all).collect(),

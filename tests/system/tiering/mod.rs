@@ -15,3 +15,4 @@ mod reads;
 mod recovery;
 mod settings;
 mod uploads;
+mod verify;

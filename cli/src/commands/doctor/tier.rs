@@ -24,7 +24,7 @@ use crate::{
 
 const TIER: Check = Check("tier");
 const FIX_ACCESS: &str = "check that the bucket or directory exists, and that the node's endpoint and keys let it write, read, list and delete there";
-const FIX_OBJECT: &str = "put the object back (the node's log names it and its topic) and read these offsets again; otherwise this shows for an hour after their last read; see KeldaTierDamaged in docs/run/alerts.md";
+const FIX_OBJECT: &str = "put the object back (the node's log names its topic), then read these offsets again and run `kelda topic verify`; see KeldaTierDamaged in docs/run/alerts.md";
 const FIX_SAME: &str = "start every node with the same --tier";
 const FIX_BACKUPS: &str = "keep backups and tiered topics in separate locations";
 

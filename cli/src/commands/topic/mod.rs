@@ -12,6 +12,7 @@ pub(crate) mod silent;
 pub(crate) mod table;
 pub(crate) mod tier;
 mod trim;
+mod verify;
 pub(crate) mod view;
 
 use clap::Subcommand;
@@ -29,6 +30,7 @@ pub(crate) enum Topic {
     Trim(trim::Trim),
     Compact(compact::Compact),
     Release(release::Release),
+    Verify(verify::Verify),
 }
 
 impl Topic {
@@ -42,6 +44,7 @@ impl Topic {
             Self::Delete(command) => command.run(options).await,
             Self::Release(command) => command.run(options).await,
             Self::Compact(command) => command.run(options).await,
+            Self::Verify(command) => command.run(options).await,
             Self::Trim(command) => command.run(options).await,
         }
     }

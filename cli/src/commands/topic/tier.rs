@@ -84,7 +84,7 @@ pub(crate) fn damage(status: &TierStatus) -> Option<String> {
     let damage = status.damage?;
     let (first, last) = (damage.start_offset, damage.end_offset - 1);
     Some(format!(
-        "a read has met a missing or damaged object at offsets {first} to {last} of a partition"
+        "the node has met a missing, archived or damaged object at offsets {first} to {last} of a partition"
     ))
 }
 

@@ -45,6 +45,7 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Topic/DeleteTopic", "manage topic gone", &message!(DeleteTopicRequest, name: "gone")),
         rpc("Topic/AddPartitions", "manage topic gone", &message!(AddPartitionsRequest, name: "gone", partition_count: 2)),
         rpc("Topic/ListOffsets", "describe topic orders", &message!(ListOffsetsRequest, topic: "orders")),
+        rpc("Topic/VerifyTier", "manage topic orders", &message!(VerifyTierRequest, topic: "orders")),
         rpc("Topic/DeleteRecords", "manage topic gone", &message!(DeleteRecordsRequest, topic: "gone")),
         rpc("Schema/UpdateSchema", "manage topic orders", &message!(UpdateSchemaRequest, topic: "orders")),
         rpc("Schema/UpdateSchema", "describe topic orders", &message!(UpdateSchemaRequest, topic: "orders", validate_only: true)),

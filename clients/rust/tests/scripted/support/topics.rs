@@ -63,6 +63,10 @@ impl TopicService for Shared {
         Err(Status::unimplemented("no test needs it"))
     }
 
+    async fn verify_tier(&self, _: Request<VerifyTierRequest>) -> Answer<VerifyTierResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
     async fn list_offsets(&self, _: Request<ListOffsetsRequest>) -> Answer<ListOffsetsResponse> {
         Err(Status::unimplemented("no test needs it"))
     }

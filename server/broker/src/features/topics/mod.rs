@@ -10,6 +10,7 @@ mod restore;
 mod stale;
 mod tiering;
 mod trim;
+mod verify;
 
 use std::{sync::Arc, time::Duration};
 

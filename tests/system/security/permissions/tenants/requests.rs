@@ -73,6 +73,7 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Topic/UpdateTopic", 1, r#"{"name": "<topic>", "topicId": <id>, "config": {"retentionMs": 86400000}, "updateMask": "retentionMs"}"#),
     request("Topic/DeleteTopic", 1, r#"{"name": "<topic>", "topicId": <id>}"#),
     request("Topic/AddPartitions", 1, r#"{"name": "<topic>", "topicId": <id>, "partitionCount": <small>}"#),
+    request("Topic/VerifyTier", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
     request("Topic/ListOffsets", 2, r#"{"topic": "<topic>", "topicId": <id>, "position": <start>}"#),
     request("Topic/DeleteRecords", 1, r#"{"topic": "<topic>", "topicId": <id>, "partitions": [{"beforeOffset": <offset>}]}"#),
 

@@ -1,7 +1,7 @@
 //! The scrub: reads all replicas of this node slowly, so that damage is found before a second copy fails.
 //!
 //! Storage notes what it finds, and `reconcile/unhealthy.rs` replaces the replica from the others; `repair.rs` does what
-//! needs no others. A pass calls only storage, so quiet Raft groups stay quiet. Between two passes nothing wakes up.
+//! needs no others. A pass calls only storage and the tier, so quiet Raft groups stay quiet. Between two passes nothing wakes up.
 
 mod repair;
 mod walk;
@@ -15,7 +15,7 @@ use kelda_types::{CATALOG_GROUP, RaftGroupId};
 use tokio::{sync::watch, time::sleep};
 use walk::{Pace, Replica, StorageEnded};
 
-use crate::{Resources, blocking::run_blocking, directory::Directory};
+use crate::{Resources, blocking::run_blocking, directory::Directory, tier::upload::compare};
 
 /// A node that has just started needs its disk to catch up.
 const START_DELAY: Duration = Duration::from_secs(60);
@@ -122,6 +122,11 @@ impl Scrubber {
                     self.save(ScrubProgress { ended_ms, cursor }).await;
                     pace.rest().await;
                 }
+            }
+            if let Replica::Partition(partition) = &replica
+                && let Ok(log) = partition.log()
+            {
+                compare::scrub(log).await;
             }
         }
         self.storage.close_sealed();

@@ -25,7 +25,7 @@ use self::{
     cache::{Cache, Key, Miss, WAIT, Want},
     fetch::{Fetch, Run},
 };
-use super::{Tier, rate::RateLimit};
+use super::{Tier, rate::RateLimit, upload::compare};
 use crate::{
     Error, ReadBatch,
     log::{
@@ -113,12 +113,15 @@ impl ColdStore for Tier {
     }
 }
 
-/// Tells an operator of a damaged object that a read has met lately, unless its records are deleted by now.
-/// Only a leader would notice a repair.
+/// Tells an operator of a damaged object that a read has met lately, or that a comparison has missed, unless its records are
+/// deleted by now. Only a leader would notice a repair.
 pub(crate) fn recent_damage(log: &Log) -> Option<Range<i64>> {
-    let (offsets, met) = log.state::<LastDamage>().0.locked().clone()?;
-    let is_kept = i64::from(log.bounds().log_start) < offsets.end;
-    (is_kept && log.may_lead() && met.elapsed() < DAMAGE_AGE_MAX).then_some(offsets)
+    let met = log.state::<LastDamage>().0.locked().clone();
+    let met = met
+        .filter(|it| it.1.elapsed() < DAMAGE_AGE_MAX)
+        .map(|it| it.0);
+    let mut found = met.into_iter().chain(compare::missed(log));
+    found.find(|it| i64::from(log.bounds().log_start) < it.end && log.may_lead())
 }
 
 impl Log {

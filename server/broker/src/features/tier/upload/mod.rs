@@ -3,6 +3,7 @@
 //! One task checks the tiered logs of the node, and starts at most two jobs for each: `pipeline.rs` uploads on the leader, and
 //! `local.rs` gives up uploaded records on every replica. The task itself never waits for the store or for a commit.
 
+pub(crate) mod compare;
 mod cut;
 pub(crate) mod local;
 mod objects;

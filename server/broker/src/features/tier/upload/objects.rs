@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kelda_machine::partition::tier::{is_page, object_from};
 use kelda_proto::internal::v1::{
     TierCommand, TierObject, partition_command::Command, tier_command::Action,
 };
 use kelda_tier::{Damage, Store, StoreError, names, page};
+use kelda_types::Offset;
 use tokio::{runtime::Handle, task::JoinError};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -51,7 +53,7 @@ pub(super) type Task<T> = AbortOnDropHandle<Result<T, Failure>>;
 pub(super) struct Folder {
     store: Arc<dyn Store>,
     runtime: Handle,
-    name: String,
+    pub(super) name: String,
     /// Of new objects.
     pub(super) generation: u64,
 }
@@ -104,13 +106,31 @@ impl Folder {
         }
     }
 
+    /// The next segments that end after an offset: those of one page, or all that no page has.
+    pub(super) async fn segments_after(
+        &self,
+        log: &Log,
+        from: Offset,
+    ) -> Result<Vec<TierObject>, Failure> {
+        let (page, mut segments) = log.raft_group.with_state(|state| {
+            match object_from(state.tier_objects(), from).filter(is_page) {
+                None => (None, state.unpaged_segments().to_vec()),
+                page => (page, Vec::new()),
+            }
+        });
+        if let Some(page) = page {
+            segments = self.clone().spawn(|it| it.read_page(page)).await??;
+        }
+        segments.retain(|it| from.0 < it.end_offset);
+        Ok(segments)
+    }
+
     pub(super) async fn read_page(self, object: TierObject) -> Result<Vec<TierObject>, Failure> {
         let name = names::object(&self.name, &object);
+        let missing = Failure::Missing(object.start_offset, object.end_offset);
         match self.store.get(&name, 0..object.bytes).await {
-            Err(StoreError::NotFound | StoreError::Archived) => {
-                Err(Failure::Missing(object.start_offset, object.end_offset))
-            }
-            bytes => Ok(page::decode(&object, bytes?)?),
+            Err(StoreError::NotFound | StoreError::Archived) => Err(missing),
+            bytes => page::decode(&object, bytes?).map_err(|_| missing),
         }
     }
 }

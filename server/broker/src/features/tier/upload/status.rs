@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kelda_proto::v1::MissingRecords;
 use kelda_telemetry::{Metrics, TierUsage};
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::{sync::watch, time::Instant};
@@ -31,6 +32,8 @@ pub(super) struct Status {
     pub(super) verified_end: Offset,
     /// Whether they have missed a segment since the last one that succeeded.
     pub(super) has_missed: bool,
+    /// See `compare::missed`.
+    pub(super) missed: Option<MissingRecords>,
     /// Whether a disk of the partition needs space.
     pub(super) is_pressed: bool,
     pub(super) has_abandoned_puts: bool,

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kelda_machine::partition::tier::is_page;
 use kelda_proto::internal::v1::TierObject;
 use kelda_types::Offset;
 
@@ -24,24 +23,16 @@ pub(super) async fn verify(log: &Arc<Log>, end: Offset) -> Result<(), Failure> {
         let from = kept.max(log.uploads().verified_end);
         let next = log.raft_group.tier_object_from(from);
         // The offsets between objects were lost before their upload.
-        let Some(object) = next.filter(|it| from < end && it.start_offset < end.0) else {
+        if from >= end || next.is_none_or(|it| it.start_offset >= end.0) {
             note_verified(log, end);
             log.uploads().has_missed = false;
             return Ok(());
-        };
-        let mut segments = match is_page(&object) {
-            true => folder.clone().spawn(|it| it.read_page(object)).await??,
-            false => log
-                .raft_group
-                .with_state(|it| it.unpaged_segments().to_vec()),
-        };
-        // A page may have taken the segment since.
-        if !is_page(&object) && !segments.contains(&object) {
-            continue;
         }
-        segments.retain(|it| from.0 < it.end_offset && it.start_offset < end.0);
+        let mut segments = folder.segments_after(log, from).await?;
+        let reached = segments.last().map_or(end, |it| Offset(it.end_offset));
+        segments.retain(|it| it.start_offset < end.0);
         verify_segments(log, &folder, segments).await?;
-        note_verified(log, Offset(object.end_offset).min(end));
+        note_verified(log, reached.min(end));
     }
 }
 
@@ -57,7 +48,13 @@ async fn verify_segments(
     let mut checks = stream::iter(Vec::from_iter(checks)).buffered(CHECKS_AT_ONCE);
     while let Some((segment, checked)) = checks.next().await {
         match checked? {
-            Err(Failure::Missing(..)) => upload_again(log, segment).boxed().await?,
+            Err(missing @ Failure::Missing(..)) => {
+                // The leader may have deleted it for a trim that this replica applies in a moment.
+                if !std::mem::replace(&mut log.uploads().has_missed, true) {
+                    return Err(missing);
+                }
+                upload_again(log, segment).boxed().await?;
+            }
             checked => checked?,
         }
         note_verified(log, Offset(segment.end_offset));
@@ -71,12 +68,10 @@ fn note_verified(log: &Log, end: Offset) {
 }
 
 /// Any replica may do so, since the same batches make the same object. So the description stays as it is.
-async fn upload_again(log: &Log, segment: TierObject) -> Result<(), Failure> {
+pub(super) async fn upload_again(log: &Log, segment: TierObject) -> Result<(), Failure> {
     let (start, end) = (Offset(segment.start_offset), Offset(segment.end_offset));
     let missing = || Failure::Missing(start.0, end.0);
-    // The leader may have deleted it for a trim that this replica applies in a moment.
-    let is_retry = std::mem::replace(&mut log.uploads().has_missed, true);
-    if !is_retry || start < log.raft_group.view().keep_from.offset {
+    if start < log.raft_group.view().keep_from.offset {
         return Err(missing());
     }
     let _turn = log.tier().repairing.lock().await;
