@@ -66,7 +66,7 @@ impl Verify {
         if all.missing.is_empty() {
             return Ok(());
         }
-        let advice = "the store lacks objects: put them back, or give their records up with kelda topic trim";
+        let advice = "the store lacks objects: put them back, or see Move or replace the store in docs/run/tiering.md";
         Err(Failure::new(Exit::Damaged, advice))
     }
 }

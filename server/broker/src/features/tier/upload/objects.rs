@@ -22,7 +22,7 @@ pub(super) enum Failure {
     #[error("this node has not confirmed that its --tier is the store of the cluster")]
     Unverified,
     #[error(
-        "the store of this node lacks the object with the offsets from {0} to {1}, or has only a part of it: put it back, or trim the partition to offset {1}"
+        "the store of this node lacks the object with the offsets from {0} to {1}, or has only a part of it: put it back, or copy the records that you need and then trim the partition to offset {1}"
     )]
     Missing(u64, u64),
     #[error("the partition has as many objects as it can describe: lower its retention")]
