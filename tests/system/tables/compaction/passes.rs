@@ -137,7 +137,7 @@ async fn a_pass_that_falls_behind_a_producer_exceeds_its_rate() {
 }
 
 #[tokio::test]
-async fn a_disk_at_its_floor_holds_the_pass() {
+async fn a_disk_below_half_of_its_floor_holds_the_pass() {
     let directory = tempfile::tempdir().unwrap();
     let config = config(Some(directory.path()));
     let node = TestNode::start(config.clone()).await;

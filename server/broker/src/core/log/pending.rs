@@ -52,6 +52,21 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
+    /// A compressed batch counts as having values, since the caller's thread may not unpack it.
+    pub(crate) fn has_only_tombstones(&self) -> bool {
+        let batch = v1::RecordBatch {
+            compression: self.compression.into(),
+            record_count: self.summary.record_count.cast_signed(),
+            crc32c: self.crc32c,
+            records: self.records.clone(),
+        };
+        let mut has_values = false;
+        let note = |record: &[u8]| has_values |= batch::value_of(record).is_some();
+        self.compression == v1::Compression::None
+            && batch::check_stored(&batch, &batch::Rules::default(), note).is_ok()
+            && !has_values
+    }
+
     /// The batch as a stage has it.
     pub(crate) fn staged(&self) -> (BatchHeader, Part) {
         let header = BatchHeader {

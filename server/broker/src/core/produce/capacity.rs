@@ -14,8 +14,8 @@ use crate::{
     space,
 };
 
-/// Dead letters leave half of the floor free, or this much. Retention waits for them before it frees space.
-const DEAD_LETTER_FLOOR_MAX: u64 = 512 << 20;
+/// Dead letters and tombstones leave half of the floor free, or this much. Retention and compaction need them to free space.
+const LOWER_FLOOR_MAX: u64 = 512 << 20;
 
 /// A produce of at most so many bytes need not wait behind large ones.
 const SMALL_BYTES_MAX: u32 = 16 << 10;
@@ -83,31 +83,32 @@ impl Capacity {
     }
 
     /// Refuses records for partitions that are led here, if there is no free space on this disk, or on those of so many
-    /// replicas that they could not be committed.
+    /// replicas that they could not be committed. `are_tombstones` is asked only while a disk is at its floor.
     pub(super) fn check_free_space<'p>(
         &self,
         partitions: impl Iterator<Item = &'p Log>,
         bytes: u64,
+        are_tombstones: impl Fn() -> bool,
     ) -> Result<(), Error> {
         let mut partitions = partitions.peekable();
-        let Some(first) = partitions.peek() else {
+        let Some(first) = partitions.peek().copied() else {
             return Ok(());
         };
-        let has_dead_letters = first.topic.ends_with(DEAD_LETTER_SUFFIX);
+        let frees_space = || first.topic.ends_with(DEAD_LETTER_SUFFIX) || are_tombstones();
         let status = self.storage.free_space_after(bytes);
         let status = status.map_err(|error| Error::Internal {
             detail: error.to_string(),
         })?;
-        let floor_bytes = (status.floor_bytes / 2).min(DEAD_LETTER_FLOOR_MAX);
+        let floor_bytes = (status.floor_bytes / 2).min(LOWER_FLOOR_MAX);
         let has_room = self.storage.takes_records()
-            || has_dead_letters && status.free_bytes >= floor_bytes && !self.storage.is_full();
+            || frees_space() && status.free_bytes >= floor_bytes && !self.storage.is_full();
         if !has_room {
             return Err(space::disk_full(status));
         }
         let rooms = self.raft_groups.peers().rooms();
-        let mut full = rooms.full();
-        if !has_dead_letters {
-            full.extend(rooms.watch().borrow().iter());
+        let (mut full, lacking) = (rooms.full(), rooms.watch().borrow().clone());
+        if !lacking.is_empty() && !frees_space() {
+            full.extend(lacking);
         }
         partitions.try_for_each(|it| {
             space::check_majority(&self.raft_groups, it.raft_group.group(), full.clone())

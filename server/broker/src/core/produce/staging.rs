@@ -64,7 +64,8 @@ impl Producer {
         let targets: Vec<_> = targets.collect();
         if targets.is_empty() {
             // Conditions alone write entries too.
-            self.capacity.check_free_space(std::iter::once(&**log), 0)?;
+            self.capacity
+                .check_free_space(std::iter::once(&**log), 0, || false)?;
         }
         let permit = self.admit(&topic, &targets, None, Origin::Node).await?;
         let action = Action::Stage(Box::new(Stage {

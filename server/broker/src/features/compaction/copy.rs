@@ -115,8 +115,9 @@ impl Turn<'_> {
                 return Ok(());
             } else {
                 // Half a copy would only fill the disk. The size is not known before the records are marked.
+                let copy_bytes = work.pass.estimated_bytes();
                 if !std::mem::replace(&mut has_written, true) {
-                    self.check_room(work.pass.estimated_bytes())?;
+                    self.check_room(copy_bytes, copy_bytes)?;
                 }
                 let (carries, bytes) = work.take_carries();
                 self.wait(&mut pace, bytes).await?;
@@ -126,6 +127,7 @@ impl Turn<'_> {
                     return Err(Stop::Outdated);
                 }
                 let started = Instant::now();
+                self.check_room(bytes, copy_bytes)?;
                 self.write(carries, bytes).await?;
                 pace.rest(started, Instant::now());
             }
@@ -147,7 +149,6 @@ impl Turn<'_> {
     }
 
     async fn write(&self, carries: Vec<(Carry, Part)>, bytes: u64) -> Result<(), Stop> {
-        self.check_room(bytes)?;
         let (log, raft_group) = (self.log, self.log.raft_group.group());
         let counted = self.compactor.storage.free_space_after(bytes);
         counted.map_err(|error| log.storage_error(&error))?;

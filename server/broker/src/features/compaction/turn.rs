@@ -112,7 +112,7 @@ impl Turn<'_> {
                 },
             });
         }
-        self.check_room(0)?;
+        self.check_room(0, 0)?;
         let Survey {
             situation, hold, ..
         } = self.survey_with_needs().await?;
@@ -175,8 +175,9 @@ impl Turn<'_> {
         is_current.then_some(()).ok_or(Stop::Outdated)
     }
 
-    /// Fails if so many bytes would bring this disk to its floor, or if too many replicas are at theirs.
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), Stop> {
+    /// Fails unless the disks have room for the next `bytes` of a copy with `copy_bytes` in all. It may take half of the floor,
+    /// since nothing else frees the space of a table.
+    pub(super) fn check_room(&self, bytes: u64, copy_bytes: u64) -> Result<(), Stop> {
         let Compactor {
             storage,
             raft_groups,
@@ -186,10 +187,16 @@ impl Turn<'_> {
             .free_space()
             .map_err(|error| self.log.storage_error(&error))?;
         let free_bytes = disk.free_bytes.saturating_add(disk.reusable_bytes);
-        let lacking = raft_groups.peers().rooms().watch().borrow().clone();
-        let has_room = storage.takes_records()
-            && bytes <= free_bytes.saturating_sub(disk.floor_bytes)
-            && space::check_majority(raft_groups, self.log.raft_group.group(), lacking).is_ok();
+        let (rooms, kept_bytes) = (raft_groups.peers().rooms(), disk.floor_bytes / 2);
+        // Followers take records down to three quarters of their floor, and their exact room is not known.
+        let refusing = match copy_bytes <= disk.floor_bytes / 4 {
+            true => rooms.full(),
+            false => rooms.watch().borrow().clone(),
+        };
+        let has_room = disk.free_bytes >= kept_bytes
+            && bytes <= free_bytes - kept_bytes
+            && raft_groups.full_disk().is_none()
+            && space::check_majority(raft_groups, self.log.raft_group.group(), refusing).is_ok();
         has_room
             .then_some(())
             .ok_or(Stop::Held(CompactionHold::Disk))

@@ -168,7 +168,7 @@ impl Admitted<'_> {
         if is_next {
             producer
                 .capacity
-                .check_free_space([&**log].into_iter(), self.bytes)?;
+                .check_free_space([&**log].into_iter(), self.bytes, || false)?;
             let view = log.raft_group.view();
             let next = i64::from(view.end);
             carries.retain(|(it, _)| it.start_offset >= next);
