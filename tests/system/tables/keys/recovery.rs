@@ -1,11 +1,11 @@
 //! A table on a disk that is full or damaged.
 
-use kelda_proto::v1::{self, ErrorReason};
+use kelda_proto::v1::{self, ErrorReason, put_key_request::Condition};
 use kelda_server::config::Config;
-use support::{TestNode, config, wait::eventually};
+use support::{TestNode, config, rot, wait::eventually};
 
 use super::{delete, get, put, refused, request, send};
-use crate::tables::fixtures::{compact, create, indexed};
+use crate::tables::fixtures::{compact, create, describe, indexed};
 
 #[tokio::test]
 async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
@@ -40,4 +40,43 @@ async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
     let partition = compact(channel).await.remove(0);
     // One value and two tombstones are left.
     assert_eq!((partition.hold, partition.compacted_records), (0, 3));
+}
+
+#[tokio::test]
+async fn damage_costs_no_key_that_was_written_after_it_and_gives_no_old_value() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = || config(Some(directory.path()));
+    let node = TestNode::start(config()).await;
+    create(&node.channel, 1, indexed()).await;
+    let damaged = "7f3a9c1e5b8d2f6a4c0e9b7d, and the rest";
+    for (key, value) in [("stale", "old"), ("stale", damaged), ("newer", "sound")] {
+        put(&node.channel, key, value).await.unwrap();
+    }
+    node.node.shutdown().await;
+    rot::flip_payload(directory.path(), &damaged[..24]);
+    let node = TestNode::start(config()).await;
+    let channel = &node.channel;
+
+    assert_eq!(get(channel, "newer").await.unwrap().revision, Some(2));
+    for key in ["stale", "unknown"] {
+        let details = refused(get(channel, key).await, ErrorReason::CorruptData);
+        assert_eq!(details["from_offset"], "1");
+    }
+    let conditional = |key, revision| {
+        send(
+            channel,
+            request(key, "next", Some(Condition::IfRevision(revision))),
+        )
+    };
+    let (stale, newer) = tokio::join!(conditional("stale", 0), conditional("newer", 2));
+    refused(stale, ErrorReason::CorruptData);
+    newer.unwrap();
+    let revision = put(channel, "stale", "again").await.unwrap();
+    assert_eq!(
+        get(channel, "stale").await.unwrap().revision,
+        Some(revision)
+    );
+    delete(channel, "stale").await;
+    refused(get(channel, "stale").await, ErrorReason::KeyNotFound);
+    assert!(describe(channel).await.unwrap()[0].has_lost_records);
 }

@@ -1,5 +1,7 @@
 //! The errors of compacted and indexed topics. None shows a key, since keys are users' data and errors are logged.
 
+use std::ops::Range;
+
 use kelda_admission::reply::Reply;
 use kelda_proto::v1::ErrorReason;
 use kelda_types::{Offset, PartitionNumber, TopicId};
@@ -37,6 +39,15 @@ pub enum TableError {
     IndexLoading {
         topic: String,
         partition: PartitionNumber,
+    },
+    #[error(
+        "offsets {} to {} in partition {partition} of topic {topic} are damaged, and may have changed any key that was not written since: put the key again without a condition, or salvage the node",
+        .offsets.start, .offsets.end - 1
+    )]
+    KeysDamaged {
+        topic: String,
+        partition: PartitionNumber,
+        offsets: Range<i64>,
     },
     #[error("topic {topic} has no key index: run `kelda topic alter {topic} --key-index`")]
     IndexDisabled { topic: String },
@@ -80,6 +91,7 @@ impl TableError {
             Self::PartitionsFixed { .. } => ErrorReason::PartitionsFixed,
             Self::IndexFull { .. } => ErrorReason::KeyIndexFull,
             Self::IndexLoading { .. } => ErrorReason::KeyIndexLoading,
+            Self::KeysDamaged { .. } => ErrorReason::CorruptData,
             Self::IndexDisabled { .. } => ErrorReason::KeyIndexDisabled,
             Self::CompactionDisabled { .. } => ErrorReason::CompactionDisabled,
             Self::KeyNotFound { .. } => ErrorReason::KeyNotFound,
@@ -115,6 +127,13 @@ impl TableError {
                 limit_bytes,
             } => at(topic, partition).with("limit_bytes", limit_bytes),
             Self::IndexLoading { topic, partition } => at(topic, partition),
+            Self::KeysDamaged {
+                topic,
+                partition,
+                offsets,
+            } => at(topic, partition)
+                .with("from_offset", &offsets.start)
+                .with("to_offset", &offsets.end),
             Self::PartitionsFixed { topic }
             | Self::IndexDisabled { topic }
             | Self::CompactionDisabled { topic }

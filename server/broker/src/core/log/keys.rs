@@ -11,6 +11,9 @@ use kelda_types::Offset;
 
 use super::{Answer, pending::Key};
 
+/// That of a key, unless it is absent. It is an error if damage may have changed the key.
+pub(crate) type Revision = Result<Option<Offset>, crate::Error>;
+
 /// Makes the index of a replica, which stays empty unless the topic has one.
 pub(crate) type NewKeys = fn(Key, PartitionGroup) -> Box<dyn Keys>;
 
@@ -20,7 +23,7 @@ pub(crate) trait Keys: Any + Send + Sync {
 
     /// An end of the log, no older than this call, and the revisions of these keys there. It fails at once while the index has
     /// far to go, since the caller holds up others.
-    fn revisions<'a>(&'a self, hashes: &'a [u128]) -> Answer<'a, (Offset, Vec<Option<Offset>>)>;
+    fn revisions<'a>(&'a self, hashes: &'a [u128]) -> Answer<'a, (Offset, Vec<Revision>)>;
 
     /// Whether so many more bytes would take the node's indexes beyond their budget.
     fn may_overflow(&self, bytes: u64) -> bool;

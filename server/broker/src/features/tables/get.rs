@@ -61,9 +61,13 @@ impl Getter {
         key: &[u8],
     ) -> Result<Option<KeyEntry>, Error> {
         log.accumulator.key_unlocked(key).await?;
-        let hash = log.index().hasher.hash(key);
+        let index = log.index();
+        let hash = index.hasher.hash(key);
         for _ in 0..ATTEMPTS_MAX {
-            let Some(revision) = log.index().current(|it| it.keys.revision(hash)).await? else {
+            let Some(revision) = index
+                .despite_damage(|it| index.revision(it, hash))
+                .await??
+            else {
                 return Ok(None);
             };
             let cached = self.cache.locked().entries.get(&hash).cloned();

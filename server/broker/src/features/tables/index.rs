@@ -2,8 +2,9 @@
 
 use std::{
     any::Any,
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     future::ready,
+    ops::Range,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -19,9 +20,10 @@ use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     Error, TableError,
+    contract::offset,
     log::{
         Answer, Log,
-        keys::{KeyHasher, Keys},
+        keys::{KeyHasher, Keys, Revision},
         pending::Key,
     },
 };
@@ -30,6 +32,8 @@ use crate::{
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// An index takes some tenths of a second for so many offsets.
 const FAR_BEHIND: u64 = 1 << 20;
+/// They take 2 MiB outside the budget. Further deleted keys count as damaged.
+const DELETED_MAX: usize = 100_000;
 
 /// The memory of all key indexes of a node.
 pub(super) struct Budget {
@@ -61,6 +65,10 @@ pub(super) struct Loaded {
     pub(super) misplaced_records: u64,
     /// The offset after the last lost record.
     pub(super) lost_before: Offset,
+    /// The last offsets that the only replica cannot read. They may have changed any key that has no later record.
+    pub(super) damaged: Option<Range<i64>>,
+    /// Keys with a tombstone after them, up to `DELETED_MAX`.
+    deleted: HashSet<u128>,
     /// The keys and bytes that the budget counts for it.
     charged: (u64, u64),
 }
@@ -91,6 +99,8 @@ impl Loaded {
             budget,
             misplaced_records: 0,
             lost_before: Offset(0),
+            damaged: None,
+            deleted: HashSet::new(),
             charged: (0, 0),
         }
     }
@@ -98,6 +108,27 @@ impl Loaded {
     pub(super) fn trim(&mut self, log_start: Offset) {
         self.keys.trim(log_start);
         self.end = self.end.max(log_start);
+        self.damaged.take_if(|it| it.end <= i64::from(log_start));
+    }
+
+    /// Goes on after records that cannot be read.
+    pub(super) fn skip(&mut self, damaged: Range<i64>) {
+        self.end = self.end.max(offset(damaged.end));
+        (self.damaged, self.deleted) = (Some(damaged), HashSet::new());
+    }
+
+    pub(super) fn delete(&mut self, hash: u128) {
+        self.keys.delete(hash);
+        if self.damaged.is_some() && self.deleted.len() < DELETED_MAX {
+            self.deleted.insert(hash);
+        }
+    }
+
+    /// Whether a key has this revision for certain.
+    pub(super) fn is_certain(&self, revision: Option<Offset>) -> bool {
+        let is_after =
+            |damaged: &Range<i64>| revision.is_some_and(|it| i64::from(it) >= damaged.end);
+        self.damaged.as_ref().is_none_or(is_after)
     }
 
     fn charge(&mut self, keys: u64, bytes: u64) {
@@ -137,13 +168,13 @@ impl Keys for Index {
         &self.hasher
     }
 
-    fn revisions<'a>(&'a self, hashes: &'a [u128]) -> Answer<'a, (Offset, Vec<Option<Offset>>)> {
+    fn revisions<'a>(&'a self, hashes: &'a [u128]) -> Answer<'a, (Offset, Vec<Revision>)> {
         let end = self.raft_group.view().end;
         if let Ok(FAR_BEHIND..) = self.peek(|it| end.0.saturating_sub(it.end.0)) {
             return Box::pin(ready(Err(self.loading())));
         }
-        Box::pin(self.current(|loaded| {
-            let revisions = hashes.iter().map(|it| loaded.keys.revision(*it));
+        Box::pin(self.despite_damage(|loaded| {
+            let revisions = hashes.iter().map(|it| self.revision(loaded, *it));
             (loaded.end, revisions.collect())
         }))
     }
@@ -154,7 +185,7 @@ impl Keys for Index {
     }
 
     fn add_growth(&self, hashes: HashMap<u128, bool>, bytes: u64) -> Answer<'_, u64> {
-        let adding = self.current(move |loaded| {
+        let adding = self.despite_damage(move |loaded| {
             let growth = |(hash, expires): (&u128, &bool)| loaded.keys.growth(*hash, *expires);
             let added: u64 = hashes.iter().map(growth).sum();
             let grows = added > 0 || loaded.keys.has_history();
@@ -170,6 +201,36 @@ impl Keys for Index {
 impl Index {
     /// Looks at the index once it has all records that this replica had applied at the call.
     pub(super) async fn current<T>(&self, look: impl FnOnce(&Loaded) -> T) -> Result<T, Error> {
+        let looking = self.despite_damage(|it| self.check(it, None).map(|()| look(it)));
+        looking.await?
+    }
+
+    pub(super) fn revision(&self, loaded: &Loaded, hash: u128) -> Revision {
+        let revision = loaded.keys.revision(hash);
+        if !loaded.deleted.contains(&hash) {
+            self.check(loaded, revision)?;
+        }
+        Ok(revision)
+    }
+
+    fn check(&self, loaded: &Loaded, revision: Option<Offset>) -> Result<(), Error> {
+        match loaded.damaged.clone() {
+            Some(offsets) if !loaded.is_certain(revision) => {
+                Err(Error::Table(TableError::KeysDamaged {
+                    topic: self.partition.topic.clone(),
+                    partition: self.partition.number,
+                    offsets,
+                }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// As [`Index::current`], for a caller that trusts only the revisions that are certain.
+    pub(super) async fn despite_damage<T>(
+        &self,
+        look: impl FnOnce(&Loaded) -> T,
+    ) -> Result<T, Error> {
         let end = self.raft_group.view().end;
         let waiting = async {
             loop {

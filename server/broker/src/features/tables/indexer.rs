@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     Error, Reader,
+    contract::offset,
     log::{Log, keys::KeyHasher},
 };
 
@@ -87,7 +88,11 @@ impl Indexer<'_> {
             let loaded = Some(Loaded::new(keys, Arc::clone(self.budget)));
             let failure = None;
             self.index.change(|it| *it = State { loaded, failure });
-            self.follow().await;
+            // Both may end anywhere, since the index is discarded.
+            tokio::select! {
+                () = self.follow() => {}
+                () = self.damage_passes() => {}
+            }
         }
     }
 
@@ -121,11 +126,31 @@ impl Indexer<'_> {
                 }
                 // Retention has overtaken the read.
                 Err(Error::OffsetOutOfRange { .. }) => yield_now().await,
+                Err(error) if let Some(offsets) = error.damaged() => {
+                    self.update(|it| it.skip(offsets));
+                }
                 Err(error) => {
                     self.index.change(|it| it.failure = Some(error));
                     sleep(RETRY_INTERVAL).await;
                     self.index.change(|it| it.failure = None);
                 }
+            }
+        }
+    }
+
+    /// Ends when damaged records can be read again, as after a passing fault of the disk. It waits as long as none are damaged.
+    async fn damage_passes(&self) {
+        loop {
+            let changed = self.index.changed();
+            let Ok(Some(damaged)) = self.index.peek(|it| it.damaged.clone()) else {
+                changed.await;
+                continue;
+            };
+            sleep(RETRY_INTERVAL).await;
+            let local = self.reader.local_reader(self.log);
+            let from = offset(damaged.start).max(self.log.bounds().log_start);
+            if local.sources(from, 0).await.is_ok() {
+                return;
             }
         }
     }
@@ -257,7 +282,7 @@ fn apply(loaded: &mut Loaded, (offset, change): &(Offset, Change)) {
     let end = Offset(offset.0 + 1);
     match *change {
         Change::Put(hash, expire_time_ms) => loaded.keys.put(hash, *offset, expire_time_ms),
-        Change::Delete(hash) => loaded.keys.delete(hash),
+        Change::Delete(hash) => loaded.delete(hash),
         Change::Keyless => {}
         Change::Misplaced => loaded.misplaced_records += 1,
         Change::Lost => loaded.lost_before = end,

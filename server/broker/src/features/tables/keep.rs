@@ -146,9 +146,10 @@ impl Tables {
     async fn expire_due(&self, log: &Arc<Log>, now_ms: i64) -> Result<bool, Error> {
         let directory = self.lookup.directory();
         let topic = directory.topic_of(&log.topic, Some(log.topic_id))?;
-        let due = log.index().current(|loaded| {
+        let due = log.index().despite_damage(|loaded| {
             let due = loaded.keys.expiring(held_before_ms(topic)..=now_ms);
-            due.take(EXPIRIES_AT_ONCE).map(|it| it.1).collect()
+            let due = due.map(|it| it.1).filter(|it| loaded.is_certain(Some(*it)));
+            due.take(EXPIRIES_AT_ONCE).collect()
         });
         let mut due: Vec<Offset> = due.await?;
         if due.is_empty() || !log.raft_group.group().confirm_lead().await {

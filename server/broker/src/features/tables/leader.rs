@@ -206,11 +206,12 @@ impl Tables {
         let topic = self.lookup.find(&log.topic, Some(log.topic_id)).await?;
         let mut described = self.compactor.describe(log);
         if topic.config.key_index {
-            let counting = log.index().current(|loaded| {
+            let counting = log.index().despite_damage(|loaded| {
                 described.key_count = Some(loaded.keys.key_count().cast_signed());
                 described.index_bytes = loaded.keys.bytes().cast_signed();
                 described.misplaced_records = loaded.misplaced_records.cast_signed();
-                described.has_lost_records |= loaded.lost_before > loaded.keys.log_start();
+                described.has_lost_records |=
+                    loaded.lost_before > loaded.keys.log_start() || loaded.damaged.is_some();
             });
             // Without an index, the count stays absent.
             let _ = counting.await;

@@ -44,6 +44,13 @@ impl Inner {
         };
         let (mut written, mut deleted, mut deferred) = (HashSet::new(), HashSet::new(), Vec::new());
         for ((write, change), revision) in writes.into_iter().zip(changes).zip(revisions) {
+            let revision = match revision {
+                Ok(revision) => revision,
+                Err(error) => {
+                    write.fail(Failure::Broker(Box::new(error)));
+                    continue;
+                }
+            };
             let condition = write.key_condition.unwrap_or_default();
             // A present key stays so, whichever of the puts before this write are stored.
             let survives_puts = condition.is_present && condition.revision.is_none();

@@ -266,7 +266,7 @@ impl Inner {
                 let (index, topic_id) = (self.index(), self.key.topic_id);
                 let hash = index.hasher().hash(&condition.key);
                 let (indexed, revisions) = index.revisions(&[hash]).await?;
-                match revisions[0] {
+                match revisions[0].clone()? {
                     _ if indexed != end => Err(TransactionError::Conflict.into()),
                     revision if holds(demand, revision) => Ok(()),
                     revision => Err(TableError::RevisionMismatch { revision, topic_id }.into()),
