@@ -42,7 +42,8 @@ pub(super) async fn write_first_entry(
     let membership = Membership::new(vec![members.keys().copied().collect()], members);
     let id = EntryId {
         term: 0,
-        leader: founders[0],
+        // A founder of release 0.4 names itself here, and its entry must not count as the older one.
+        leader: founders.iter().copied().fold(me, NodeId::min),
         index: LogIndex(0),
     };
     let entry = encode::encode_entry(&RaftEntry {

@@ -156,9 +156,10 @@ impl Office {
                 // It may have been started again, and lead no more.
                 seat.doubt();
             }
-            seat.note_leader(seat.live_leader(&signs).is_some());
-            let before = cases.remove(&seat.id);
-            let Some((step, patience)) = need(seat, &signs) else {
+            let (before, needed) = (cases.remove(&seat.id), need(seat, &signs));
+            let lacks_majority = matches!(needed, Some((Step::Wait, _)));
+            seat.note_leaderless(!lacks_majority && seat.live_leader(&signs).is_none());
+            let Some((step, patience)) = needed else {
                 continue;
             };
             let case = before.filter(|case| case.step == step).unwrap_or(Case {

@@ -99,12 +99,12 @@ impl Seat {
             .filter(|it| *it == self.node() || signs.lives(*it))
     }
 
-    pub(crate) fn note_leader(&self, has_leader: bool) {
+    pub(crate) fn note_leaderless(&self, is_leaderless: bool) {
         let mut since = self.leaderless.locked();
-        *since = (!has_leader).then(|| since.unwrap_or_else(Instant::now));
+        *since = is_leaderless.then(|| since.unwrap_or_else(Instant::now));
     }
 
-    /// For how long it has had no live leader.
+    /// For how long it has had no live leader, although most voters live.
     pub(crate) fn leaderless_for(&self) -> Duration {
         self.leaderless
             .locked()

@@ -57,6 +57,8 @@ pub fn assess(
         .iter()
         .filter_map(|(node, it)| Some((*node, it, it.last?)));
     let best = logs
+        // Each founder writes the first entry by itself.
+        .filter(|(_, _, last)| last.index > 0)
         .filter(|(_, _, last)| recoveries_before(last.term) >= placed.recovery.emptied_count)
         .max_by_key(|(_, it, last)| (last.term, last.node, last.index, !it.damaged, it.end_offset));
     // During a move, only the log knows who votes.
@@ -79,7 +81,12 @@ pub fn assess(
     let lost: BTreeSet<NodeId> = members.filter(is_lost).copied().collect();
     // If all copies are damaged but at hand, a salvage saves more than an empty log.
     let is_for_salvage = best.is_none() && lost.is_subset(live);
-    let is_stuck = best.is_some_and(|(_, it, _)| it.leaderless_seconds >= LEADERLESS_SECONDS_MAX);
+    // Replicas that have just returned may elect a leader in a moment.
+    let has_waited = |it: &InspectedReplica| it.leaderless_seconds >= LEADERLESS_SECONDS_MAX;
+    let mut sound = replicas
+        .values()
+        .filter(|it| it.last.is_some() && !it.damaged);
+    let is_stuck = best.is_some_and(|(_, it, _)| has_waited(it)) && sound.all(has_waited);
     (is_stuck || configs.iter().any(lacks_majority) && !is_for_salvage).then(|| Loss {
         lost,
         survivor: best.map(|(node, ..)| node),

@@ -62,6 +62,8 @@ fn only_a_partition_that_cannot_elect_is_lost_and_the_newest_log_survives() {
         (vec![(1, &electing), (2, &empty)], None),
         (vec![(1, &stuck), (2, &empty)], Some(1)),
         (vec![(1, &stuck), (2, &leading)], None),
+        (vec![(1, &stuck), (2, &sound)], None),
+        (vec![(2, &replica(0, 0, &[&[1, 2, 3]]))], Some(0)),
         (vec![], Some(0)),
         (vec![(2, &sound)], Some(2)),
         (vec![(1, &sound), (2, &sound)], None),
