@@ -96,6 +96,19 @@ async fn a_cluster_spares_an_object_that_it_has_not_put_and_then_all_others() {
 }
 
 #[tokio::test]
+async fn a_replaced_store_does_not_come_back_into_use() {
+    let (former, empty) = (Bucket::new(), Bucket::new());
+    let directory = tempfile::tempdir().unwrap();
+    let data = Some(directory.path());
+    let node = TestNode::start(former.config(data)).await;
+    fill(&node).await;
+    let node = node.restart(empty.config(data)).await;
+    adopt(&node).await;
+    let node = node.restart(former.config(data)).await;
+    probed(&node, TierState::OtherStore).await;
+}
+
+#[tokio::test]
 async fn an_empty_store_replaces_a_lost_one_once_no_node_has_that() {
     let (lost, empty) = (Bucket::new(), Bucket::new());
     let mut cluster = lost.cluster(3).await;

@@ -132,7 +132,10 @@ async fn probe(
     }
     let known = tier.catalog.view().tier().clone();
     // A lifecycle rule expires the marker long before any segment, since it is written only once.
-    if marker == 0 && has_newest_objects(tier, directory).await? {
+    if marker == 0
+        && has_newest_objects(tier, directory).await == Ok(true)
+        && has_any_marker(tier).await == Ok(false)
+    {
         tier.put_marker(&known.root, known.marker).await?;
         marker = known.marker;
         tier.probed.send_modify(|probed| probed.marker = marker);
@@ -198,6 +201,17 @@ async fn has_newest_objects(
         }
     }
     Ok(!newest.is_empty())
+}
+
+/// A store that the cluster has replaced still has its former marker, and may have the newest objects too.
+async fn has_any_marker(tier: &Tier) -> Result<bool, StoreError> {
+    let root = tier.catalog.view().tier().root.clone();
+    let prefix = names::marker(&root, "");
+    tier.with_store(|store| async move {
+        let next = store.list(&root, Some(&prefix), 1).await?;
+        Ok(next.iter().any(|it| it.name.starts_with(&prefix)))
+    })
+    .await
 }
 
 /// Makes each kind of request that tiering needs.
