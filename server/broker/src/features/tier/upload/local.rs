@@ -206,8 +206,9 @@ pub(super) async fn release(log: &Arc<Log>) -> Result<(), Failure> {
         return Ok(());
     }
     let (end, result) = if start <= raft_group.with_state(|it| it.tier().uploaded_end) {
-        let result = verify(log, start).await;
-        (start.min(log.uploads().verified_end), result)
+        let mut verified = kept;
+        let result = verify(log, &mut verified, start).await;
+        (verified, result)
     } else if log.tier().is_verified() && log.tier().confirm_store().await {
         // A full follower has only the marker to go by: the descriptions stand behind the records that it refuses.
         (start, Ok(()))

@@ -28,9 +28,7 @@ pub(super) struct Status {
     /// The first offset that is not uploaded, and its append time.
     pub(super) oldest_pending: Option<(Offset, i64)>,
     pub(super) checked: Option<Box<Checked>>,
-    /// The checks before purges have found the objects up to here.
-    pub(super) verified_end: Offset,
-    /// Whether they have missed a segment since the last one that succeeded.
+    /// Whether a check before a purge has missed a segment since the last one that succeeded.
     pub(super) has_missed: bool,
     /// See `compare::missed`.
     pub(super) missed: Option<MissingRecords>,

@@ -1,7 +1,5 @@
 //! Checks each object whose records a replica is about to purge, and uploads a missing one again.
 
-use std::sync::Arc;
-
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::internal::v1::TierObject;
 use kelda_types::Offset;
@@ -15,56 +13,48 @@ use crate::log::Log;
 /// Segments of a partition that are checked at a time.
 const CHECKS_AT_ONCE: usize = 16;
 
-/// Raises `Status::verified_end` to `end` or beyond, as far as this node's store has the objects.
-pub(super) async fn verify(log: &Arc<Log>, end: Offset) -> Result<(), Failure> {
+/// Raises `verified` to `end`, as far as this node's store has the objects. No check counts for a later purge.
+pub(super) async fn verify(log: &Log, verified: &mut Offset, end: Offset) -> Result<(), Failure> {
     let folder = Folder::of(log)?;
-    loop {
-        let kept = log.raft_group.view().keep_from.offset;
-        let from = kept.max(log.uploads().verified_end);
-        let next = log.raft_group.tier_object_from(from);
-        // The offsets between objects were lost before their upload.
-        if from >= end || next.is_none_or(|it| it.start_offset >= end.0) {
-            note_verified(log, end);
-            log.uploads().has_missed = false;
-            return Ok(());
-        }
-        let mut segments = folder.segments_after(log, from).await?;
-        let reached = segments.last().map_or(end, |it| Offset(it.end_offset));
-        segments.retain(|it| it.start_offset < end.0);
-        verify_segments(log, &folder, segments).await?;
-        note_verified(log, reached.min(end));
-    }
-}
-
-async fn verify_segments(
-    log: &Log,
-    folder: &Folder,
-    segments: Vec<TierObject>,
-) -> Result<(), Failure> {
-    let checks = segments.into_iter().map(|segment| {
-        let folder = folder.clone();
-        async move { (segment, folder.spawn(|it| it.check(segment)).await) }.boxed()
-    });
-    let mut checks = stream::iter(Vec::from_iter(checks)).buffered(CHECKS_AT_ONCE);
-    while let Some((segment, checked)) = checks.next().await {
-        match checked? {
-            Err(missing @ Failure::Missing(..)) => {
+    // The offsets between objects were lost before their upload.
+    let is_covered = |it: TierObject| it.start_offset < end.0;
+    while *verified < end
+        && log
+            .raft_group
+            .tier_object_from(*verified)
+            .is_some_and(is_covered)
+    {
+        let segments = folder.segments_after(log, *verified).await?;
+        let reached = segments
+            .last()
+            .map_or(*verified, |it| Offset(it.end_offset));
+        let checks = segments
+            .into_iter()
+            .filter(|it| is_covered(*it))
+            .map(|segment| {
+                let folder = folder.clone();
+                async move { (segment, folder.spawn(|it| it.check(segment)).await) }.boxed()
+            });
+        let mut checks = stream::iter(Vec::from_iter(checks)).buffered(CHECKS_AT_ONCE);
+        while let Some((segment, checked)) = checks.next().await {
+            match checked? {
                 // The leader may have deleted it for a trim that this replica applies in a moment.
-                if !std::mem::replace(&mut log.uploads().has_missed, true) {
-                    return Err(missing);
+                Err(Failure::Missing(..)) if has_missed_before(log) => {
+                    upload_again(log, segment).boxed().await?;
                 }
-                upload_again(log, segment).boxed().await?;
+                checked => checked?,
             }
-            checked => checked?,
+            *verified = end.min(Offset(segment.end_offset));
         }
-        note_verified(log, Offset(segment.end_offset));
+        *verified = end.min(reached);
     }
+    *verified = end;
+    log.uploads().has_missed = false;
     Ok(())
 }
 
-fn note_verified(log: &Log, end: Offset) {
-    let mut status = log.uploads();
-    status.verified_end = status.verified_end.max(end);
+fn has_missed_before(log: &Log) -> bool {
+    std::mem::replace(&mut log.uploads().has_missed, true)
 }
 
 /// Any replica may do so, since the same batches make the same object. So the description stays as it is.
