@@ -93,6 +93,8 @@ class Running:
             output = file.read().decode(errors="replace")
         if timed_out:
             output += f"\nthe test did not end within {self._timeout_seconds:.0f} s"
+        elif "test result:" not in output:
+            output += f"\nthe process ended in the middle of the test, with status {self._process.returncode}"
         # A process that exits with 0 in the middle of its test has not passed.
         passed = self._process.returncode == 0 and "test result: ok. 1 passed" in output
         return Outcome(self.test, passed, time.monotonic() - self._started, self._cpu_seconds, output)

@@ -134,7 +134,9 @@ impl Node {
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let security = secrets.start(&config, &metrics, threads.background.handle())?;
         let roll = Roll::new(gossip::start_number()?);
-        let storage = opening::open_storage(&config, marker.as_ref(), &metrics, &roll).await?;
+        let storage =
+            opening::open_storage(&config, marker.as_ref(), &metrics, &roll, &threads.owner)
+                .await?;
         standing::begin(&config, &storage, &roll).await;
         let this = describe(&config, &reach);
         let others = watch::Sender::default();

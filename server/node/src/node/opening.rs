@@ -1,6 +1,6 @@
 //! Opens the storage, and compares it with the marker before the node says anything to others.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use kelda_proto::internal::v1::CatalogState;
 
@@ -20,8 +20,9 @@ pub(super) async fn open_storage(
     marker: Option<&Marker>,
     metrics: &Arc<Metrics>,
     roll: &Roll,
+    owner: &Arc<()>,
 ) -> Result<Storage, StartError> {
-    let storage = open(config, metrics, roll).await?;
+    let storage = open(config, metrics, roll, Arc::downgrade(owner)).await?;
     let Some(marker) = marker else {
         return Ok(storage);
     };
@@ -36,9 +37,15 @@ pub(super) async fn open_storage(
     Err(StartError::WrongMarker { path, detail })
 }
 
-async fn open(config: &Config, metrics: &Arc<Metrics>, roll: &Roll) -> Result<Storage, StartError> {
+async fn open(
+    config: &Config,
+    metrics: &Arc<Metrics>,
+    roll: &Roll,
+    owner: Weak<()>,
+) -> Result<Storage, StartError> {
     let metrics = Arc::clone(metrics);
     let (aging, noting, roll) = (roll.clone(), roll.clone(), roll.clone());
+    let exit = Hooks::exiting(crate::telemetry::logging::end).on_fatal;
     let hooks = Hooks {
         notes: Arc::new(move || noting.notes()),
         on_commit: Arc::new(move |commit| {
@@ -47,7 +54,12 @@ async fn open(config: &Config, metrics: &Arc<Metrics>, roll: &Roll) -> Result<St
             log.committed(commit.entries, commit.bytes, commit.duration);
             log.synced(commit.sync_duration);
         }),
-        ..Hooks::exiting(crate::telemetry::logging::end)
+        // A program that has dropped its node may delete the directory before the last write.
+        on_fatal: Arc::new(move |error| {
+            if owner.strong_count() > 0 {
+                exit(error);
+            }
+        }),
     };
     let (config, writers) = (config.storage(), config.writers());
     storage::upgrade(&config, &writers).await?;

@@ -1,6 +1,6 @@
 //! Starts the threads of a node.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kelda_sys::release_free_pages;
 use tokio::{runtime::Handle, time::timeout};
@@ -25,6 +25,8 @@ pub(super) struct Threads {
     /// Only with `--tier`. A stop does not wait for it.
     pub(super) tier: Option<Thread>,
     pub(super) export: Option<Export>,
+    /// Tells storage whether the node still exists.
+    pub(super) owner: Arc<()>,
 }
 
 impl Threads {
@@ -41,6 +43,7 @@ impl Threads {
             pulse: start("pulse")?,
             tier: tier.transpose()?,
             export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
+            owner: Arc::default(),
         })
     }
 
