@@ -40,7 +40,7 @@ const (
 	TierState_TIER_STATE_OTHER_STORE TierState = 5
 	// The location has backups, so the node does not use it.
 	TierState_TIER_STATE_SHARED_WITH_BACKUPS TierState = 6
-	// The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing.
+	// The cluster is a copy, or has found the objects of one. It reads and uploads, but deletes nothing.
 	TierState_TIER_STATE_COPY TierState = 7
 )
 
@@ -376,7 +376,8 @@ type TierStatus struct {
 	UploadLagMs int64 `protobuf:"varint,5,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
 	// Why a replica of this node cannot upload its records, or free their space. Empty: none has failed.
 	UploadError string `protobuf:"bytes,6,opt,name=upload_error,json=uploadError,proto3" json:"upload_error,omitempty"`
-	// Set for up to an hour after a read has met a missing or damaged object. It does not affect `state`.
+	// Set for up to an hour after a read has met a missing or damaged object, and while VerifyTier or the scrub misses one.
+	// It does not affect `state`.
 	Damage        *TierDamage `protobuf:"bytes,7,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -461,6 +462,89 @@ func (x *TierStatus) GetDamage() *TierDamage {
 	return nil
 }
 
+// Asks to adopt the store.
+type AdoptTierRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdoptTierRequest) Reset() {
+	*x = AdoptTierRequest{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdoptTierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdoptTierRequest) ProtoMessage() {}
+
+func (x *AdoptTierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdoptTierRequest.ProtoReflect.Descriptor instead.
+func (*AdoptTierRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+}
+
+// The store afterwards.
+type AdoptTierResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The result of a new check. Absent: the node has no --tier and needs none.
+	Tier          *TierStatus `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdoptTierResponse) Reset() {
+	*x = AdoptTierResponse{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdoptTierResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdoptTierResponse) ProtoMessage() {}
+
+func (x *AdoptTierResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdoptTierResponse.ProtoReflect.Descriptor instead.
+func (*AdoptTierResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AdoptTierResponse) GetTier() *TierStatus {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
 // Records whose object is missing or damaged. Only the node's log names their topic, which the caller may have no right to see.
 type TierDamage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -474,7 +558,7 @@ type TierDamage struct {
 
 func (x *TierDamage) Reset() {
 	*x = TierDamage{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -486,7 +570,7 @@ func (x *TierDamage) String() string {
 func (*TierDamage) ProtoMessage() {}
 
 func (x *TierDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -499,7 +583,7 @@ func (x *TierDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierDamage.ProtoReflect.Descriptor instead.
 func (*TierDamage) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TierDamage) GetStartOffset() int64 {
@@ -536,7 +620,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +632,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +645,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StorageStatus) GetUsedBytes() int64 {
@@ -608,7 +692,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +704,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +717,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 // The nodes.
@@ -647,7 +731,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +743,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +756,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -724,7 +808,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +820,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +833,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Node) GetId() uint64 {
@@ -868,7 +952,7 @@ type GetAssignmentPlanRequest struct {
 
 func (x *GetAssignmentPlanRequest) Reset() {
 	*x = GetAssignmentPlanRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +964,7 @@ func (x *GetAssignmentPlanRequest) String() string {
 func (*GetAssignmentPlanRequest) ProtoMessage() {}
 
 func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +977,7 @@ func (x *GetAssignmentPlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetAssignmentPlanRequest) GetMovesMax() int32 {
@@ -916,7 +1000,7 @@ type GetAssignmentPlanResponse struct {
 
 func (x *GetAssignmentPlanResponse) Reset() {
 	*x = GetAssignmentPlanResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1012,7 @@ func (x *GetAssignmentPlanResponse) String() string {
 func (*GetAssignmentPlanResponse) ProtoMessage() {}
 
 func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1025,7 @@ func (x *GetAssignmentPlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentPlanResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentPlanResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetAssignmentPlanResponse) GetMoves() []*AssignmentMove {
@@ -983,7 +1067,7 @@ type AssignmentMove struct {
 
 func (x *AssignmentMove) Reset() {
 	*x = AssignmentMove{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1079,7 @@ func (x *AssignmentMove) String() string {
 func (*AssignmentMove) ProtoMessage() {}
 
 func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1092,7 @@ func (x *AssignmentMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentMove.ProtoReflect.Descriptor instead.
 func (*AssignmentMove) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AssignmentMove) GetTopic() string {
@@ -1076,7 +1160,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1172,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1185,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 // The moves that were begun.
@@ -1117,7 +1201,7 @@ type RebalanceResponse struct {
 
 func (x *RebalanceResponse) Reset() {
 	*x = RebalanceResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1129,7 +1213,7 @@ func (x *RebalanceResponse) String() string {
 func (*RebalanceResponse) ProtoMessage() {}
 
 func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1142,7 +1226,7 @@ func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RebalanceResponse) GetMoves() []*AssignmentMove {
@@ -1172,7 +1256,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1268,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1281,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -1225,7 +1309,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1321,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1334,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DrainNodeResponse) GetNode() *Node {
@@ -1273,7 +1357,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1369,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1382,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -1328,7 +1412,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1424,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1437,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveNodeResponse) GetRemoved() bool {
@@ -1387,7 +1471,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1483,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1496,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferLeadershipRequest) GetTopic() string {
@@ -1452,7 +1536,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1548,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1561,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 // Asks for the partitions that have lost their majority.
@@ -1495,7 +1579,7 @@ type ListLostPartitionsRequest struct {
 
 func (x *ListLostPartitionsRequest) Reset() {
 	*x = ListLostPartitionsRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1591,7 @@ func (x *ListLostPartitionsRequest) String() string {
 func (*ListLostPartitionsRequest) ProtoMessage() {}
 
 func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1604,7 @@ func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListLostPartitionsRequest) GetTopic() string {
@@ -1557,7 +1641,7 @@ type ListLostPartitionsResponse struct {
 
 func (x *ListLostPartitionsResponse) Reset() {
 	*x = ListLostPartitionsResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1653,7 @@ func (x *ListLostPartitionsResponse) String() string {
 func (*ListLostPartitionsResponse) ProtoMessage() {}
 
 func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1666,7 @@ func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLostPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ListLostPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListLostPartitionsResponse) GetPartitions() []*LostPartition {
@@ -1624,7 +1708,7 @@ type LostPartition struct {
 
 func (x *LostPartition) Reset() {
 	*x = LostPartition{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1720,7 @@ func (x *LostPartition) String() string {
 func (*LostPartition) ProtoMessage() {}
 
 func (x *LostPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1733,7 @@ func (x *LostPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPartition.ProtoReflect.Descriptor instead.
 func (*LostPartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LostPartition) GetTopic() string {
@@ -1727,7 +1811,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1823,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1836,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecoverPartitionRequest) GetTopic() string {
@@ -1799,7 +1883,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1895,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1908,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 // Asks for changes.
@@ -1841,7 +1925,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1937,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1950,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatIntervalMs() int32 {
@@ -1900,7 +1984,7 @@ type WatchClusterResponse struct {
 
 func (x *WatchClusterResponse) Reset() {
 	*x = WatchClusterResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +1996,7 @@ func (x *WatchClusterResponse) String() string {
 func (*WatchClusterResponse) ProtoMessage() {}
 
 func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2009,7 @@ func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterResponse.ProtoReflect.Descriptor instead.
 func (*WatchClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchClusterResponse) GetEvent() isWatchClusterResponse_Event {
@@ -2009,7 +2093,7 @@ type ClusterUpdate struct {
 
 func (x *ClusterUpdate) Reset() {
 	*x = ClusterUpdate{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2105,7 @@ func (x *ClusterUpdate) String() string {
 func (*ClusterUpdate) ProtoMessage() {}
 
 func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2118,7 @@ func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUpdate.ProtoReflect.Descriptor instead.
 func (*ClusterUpdate) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClusterUpdate) GetNodes() []*Node {
@@ -2107,7 +2191,7 @@ type PartitionAssignment struct {
 
 func (x *PartitionAssignment) Reset() {
 	*x = PartitionAssignment{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2203,7 @@ func (x *PartitionAssignment) String() string {
 func (*PartitionAssignment) ProtoMessage() {}
 
 func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2216,7 @@ func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionAssignment.ProtoReflect.Descriptor instead.
 func (*PartitionAssignment) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PartitionAssignment) GetTopic() string {
@@ -2212,7 +2296,7 @@ type RetentionHold struct {
 
 func (x *RetentionHold) Reset() {
 	*x = RetentionHold{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2308,7 @@ func (x *RetentionHold) String() string {
 func (*RetentionHold) ProtoMessage() {}
 
 func (x *RetentionHold) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2321,7 @@ func (x *RetentionHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionHold.ProtoReflect.Descriptor instead.
 func (*RetentionHold) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RetentionHold) GetGroup() string {
@@ -2265,7 +2349,7 @@ type ClusterHeartbeat struct {
 
 func (x *ClusterHeartbeat) Reset() {
 	*x = ClusterHeartbeat{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2361,7 @@ func (x *ClusterHeartbeat) String() string {
 func (*ClusterHeartbeat) ProtoMessage() {}
 
 func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2374,7 @@ func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeartbeat.ProtoReflect.Descriptor instead.
 func (*ClusterHeartbeat) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ClusterHeartbeat) GetCatalogVersion() uint64 {
@@ -2311,7 +2395,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2323,7 +2407,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2336,7 +2420,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -2355,7 +2439,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2451,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2464,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
 }
 
 // Deletes a quota.
@@ -2394,7 +2478,7 @@ type DeleteQuotaRequest struct {
 
 func (x *DeleteQuotaRequest) Reset() {
 	*x = DeleteQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2490,7 @@ func (x *DeleteQuotaRequest) String() string {
 func (*DeleteQuotaRequest) ProtoMessage() {}
 
 func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2503,7 @@ func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeleteQuotaRequest) GetKey() *QuotaKey {
@@ -2438,7 +2522,7 @@ type DeleteQuotaResponse struct {
 
 func (x *DeleteQuotaResponse) Reset() {
 	*x = DeleteQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2534,7 @@ func (x *DeleteQuotaResponse) String() string {
 func (*DeleteQuotaResponse) ProtoMessage() {}
 
 func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[33]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2547,7 @@ func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{33}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{35}
 }
 
 // Asks for the quotas.
@@ -2475,7 +2559,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2571,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[34]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2584,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{34}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{36}
 }
 
 // The quotas.
@@ -2514,7 +2598,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2610,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[35]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2623,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{35}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*QuotaInfo {
@@ -2585,7 +2669,10 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\rcheck_time_ms\x18\x04 \x01(\x03R\vcheckTimeMs\x12\"\n" +
 	"\rupload_lag_ms\x18\x05 \x01(\x03R\vuploadLagMs\x12!\n" +
 	"\fupload_error\x18\x06 \x01(\tR\vuploadError\x12,\n" +
-	"\x06damage\x18\a \x01(\v2\x14.kelda.v1.TierDamageR\x06damage\"N\n" +
+	"\x06damage\x18\a \x01(\v2\x14.kelda.v1.TierDamageR\x06damage\"\x12\n" +
+	"\x10AdoptTierRequest\"=\n" +
+	"\x11AdoptTierResponse\x12(\n" +
+	"\x04tier\x18\x01 \x01(\v2\x14.kelda.v1.TierStatusR\x04tier\"N\n" +
 	"\n" +
 	"TierDamage\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
@@ -2760,7 +2847,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\x1fASSIGNMENT_REASON_RACK_REPEATED\x10\x04\x12)\n" +
 	"%ASSIGNMENT_REASON_REPLICAS_UNBALANCED\x10\x05\x12%\n" +
 	"!ASSIGNMENT_REASON_LOAD_UNBALANCED\x10\x06\x12(\n" +
-	"$ASSIGNMENT_REASON_LEADERS_UNBALANCED\x10\a2\x95\b\n" +
+	"$ASSIGNMENT_REASON_LEADERS_UNBALANCED\x10\a2\xdb\b\n" +
 	"\x0eClusterService\x12D\n" +
 	"\tGetStatus\x12\x1a.kelda.v1.GetStatusRequest\x1a\x1b.kelda.v1.GetStatusResponse\x12D\n" +
 	"\tListNodes\x12\x1a.kelda.v1.ListNodesRequest\x1a\x1b.kelda.v1.ListNodesResponse\x12\\\n" +
@@ -2771,7 +2858,8 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"RemoveNode\x12\x1b.kelda.v1.RemoveNodeRequest\x1a\x1c.kelda.v1.RemoveNodeResponse\x12_\n" +
 	"\x12TransferLeadership\x12#.kelda.v1.TransferLeadershipRequest\x1a$.kelda.v1.TransferLeadershipResponse\x12_\n" +
 	"\x12ListLostPartitions\x12#.kelda.v1.ListLostPartitionsRequest\x1a$.kelda.v1.ListLostPartitionsResponse\x12Y\n" +
-	"\x10RecoverPartition\x12!.kelda.v1.RecoverPartitionRequest\x1a\".kelda.v1.RecoverPartitionResponse\x12O\n" +
+	"\x10RecoverPartition\x12!.kelda.v1.RecoverPartitionRequest\x1a\".kelda.v1.RecoverPartitionResponse\x12D\n" +
+	"\tAdoptTier\x12\x1a.kelda.v1.AdoptTierRequest\x1a\x1b.kelda.v1.AdoptTierResponse\x12O\n" +
 	"\fWatchCluster\x12\x1d.kelda.v1.WatchClusterRequest\x1a\x1e.kelda.v1.WatchClusterResponse0\x01\x12A\n" +
 	"\bSetQuota\x12\x19.kelda.v1.SetQuotaRequest\x1a\x1a.kelda.v1.SetQuotaResponse\x12J\n" +
 	"\vDeleteQuota\x12\x1c.kelda.v1.DeleteQuotaRequest\x1a\x1d.kelda.v1.DeleteQuotaResponse\x12G\n" +
@@ -2792,110 +2880,115 @@ func file_kelda_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(TierState)(0),                     // 0: kelda.v1.TierState
 	(AssignmentReason)(0),              // 1: kelda.v1.AssignmentReason
 	(*GetStatusRequest)(nil),           // 2: kelda.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 3: kelda.v1.GetStatusResponse
 	(*TierStatus)(nil),                 // 4: kelda.v1.TierStatus
-	(*TierDamage)(nil),                 // 5: kelda.v1.TierDamage
-	(*StorageStatus)(nil),              // 6: kelda.v1.StorageStatus
-	(*ListNodesRequest)(nil),           // 7: kelda.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),          // 8: kelda.v1.ListNodesResponse
-	(*Node)(nil),                       // 9: kelda.v1.Node
-	(*GetAssignmentPlanRequest)(nil),   // 10: kelda.v1.GetAssignmentPlanRequest
-	(*GetAssignmentPlanResponse)(nil),  // 11: kelda.v1.GetAssignmentPlanResponse
-	(*AssignmentMove)(nil),             // 12: kelda.v1.AssignmentMove
-	(*RebalanceRequest)(nil),           // 13: kelda.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),          // 14: kelda.v1.RebalanceResponse
-	(*DrainNodeRequest)(nil),           // 15: kelda.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),          // 16: kelda.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),          // 17: kelda.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 18: kelda.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 19: kelda.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 20: kelda.v1.TransferLeadershipResponse
-	(*ListLostPartitionsRequest)(nil),  // 21: kelda.v1.ListLostPartitionsRequest
-	(*ListLostPartitionsResponse)(nil), // 22: kelda.v1.ListLostPartitionsResponse
-	(*LostPartition)(nil),              // 23: kelda.v1.LostPartition
-	(*RecoverPartitionRequest)(nil),    // 24: kelda.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil),   // 25: kelda.v1.RecoverPartitionResponse
-	(*WatchClusterRequest)(nil),        // 26: kelda.v1.WatchClusterRequest
-	(*WatchClusterResponse)(nil),       // 27: kelda.v1.WatchClusterResponse
-	(*ClusterUpdate)(nil),              // 28: kelda.v1.ClusterUpdate
-	(*PartitionAssignment)(nil),        // 29: kelda.v1.PartitionAssignment
-	(*RetentionHold)(nil),              // 30: kelda.v1.RetentionHold
-	(*ClusterHeartbeat)(nil),           // 31: kelda.v1.ClusterHeartbeat
-	(*SetQuotaRequest)(nil),            // 32: kelda.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),           // 33: kelda.v1.SetQuotaResponse
-	(*DeleteQuotaRequest)(nil),         // 34: kelda.v1.DeleteQuotaRequest
-	(*DeleteQuotaResponse)(nil),        // 35: kelda.v1.DeleteQuotaResponse
-	(*ListQuotasRequest)(nil),          // 36: kelda.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),         // 37: kelda.v1.ListQuotasResponse
-	(*Limits)(nil),                     // 38: kelda.v1.Limits
-	(*timestamppb.Timestamp)(nil),      // 39: google.protobuf.Timestamp
-	(*Topic)(nil),                      // 40: kelda.v1.Topic
-	(*Replica)(nil),                    // 41: kelda.v1.Replica
-	(*Quota)(nil),                      // 42: kelda.v1.Quota
-	(*QuotaKey)(nil),                   // 43: kelda.v1.QuotaKey
-	(*QuotaInfo)(nil),                  // 44: kelda.v1.QuotaInfo
+	(*AdoptTierRequest)(nil),           // 5: kelda.v1.AdoptTierRequest
+	(*AdoptTierResponse)(nil),          // 6: kelda.v1.AdoptTierResponse
+	(*TierDamage)(nil),                 // 7: kelda.v1.TierDamage
+	(*StorageStatus)(nil),              // 8: kelda.v1.StorageStatus
+	(*ListNodesRequest)(nil),           // 9: kelda.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 10: kelda.v1.ListNodesResponse
+	(*Node)(nil),                       // 11: kelda.v1.Node
+	(*GetAssignmentPlanRequest)(nil),   // 12: kelda.v1.GetAssignmentPlanRequest
+	(*GetAssignmentPlanResponse)(nil),  // 13: kelda.v1.GetAssignmentPlanResponse
+	(*AssignmentMove)(nil),             // 14: kelda.v1.AssignmentMove
+	(*RebalanceRequest)(nil),           // 15: kelda.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),          // 16: kelda.v1.RebalanceResponse
+	(*DrainNodeRequest)(nil),           // 17: kelda.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),          // 18: kelda.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),          // 19: kelda.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 20: kelda.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 21: kelda.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 22: kelda.v1.TransferLeadershipResponse
+	(*ListLostPartitionsRequest)(nil),  // 23: kelda.v1.ListLostPartitionsRequest
+	(*ListLostPartitionsResponse)(nil), // 24: kelda.v1.ListLostPartitionsResponse
+	(*LostPartition)(nil),              // 25: kelda.v1.LostPartition
+	(*RecoverPartitionRequest)(nil),    // 26: kelda.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil),   // 27: kelda.v1.RecoverPartitionResponse
+	(*WatchClusterRequest)(nil),        // 28: kelda.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),       // 29: kelda.v1.WatchClusterResponse
+	(*ClusterUpdate)(nil),              // 30: kelda.v1.ClusterUpdate
+	(*PartitionAssignment)(nil),        // 31: kelda.v1.PartitionAssignment
+	(*RetentionHold)(nil),              // 32: kelda.v1.RetentionHold
+	(*ClusterHeartbeat)(nil),           // 33: kelda.v1.ClusterHeartbeat
+	(*SetQuotaRequest)(nil),            // 34: kelda.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 35: kelda.v1.SetQuotaResponse
+	(*DeleteQuotaRequest)(nil),         // 36: kelda.v1.DeleteQuotaRequest
+	(*DeleteQuotaResponse)(nil),        // 37: kelda.v1.DeleteQuotaResponse
+	(*ListQuotasRequest)(nil),          // 38: kelda.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),         // 39: kelda.v1.ListQuotasResponse
+	(*Limits)(nil),                     // 40: kelda.v1.Limits
+	(*timestamppb.Timestamp)(nil),      // 41: google.protobuf.Timestamp
+	(*Topic)(nil),                      // 42: kelda.v1.Topic
+	(*Replica)(nil),                    // 43: kelda.v1.Replica
+	(*Quota)(nil),                      // 44: kelda.v1.Quota
+	(*QuotaKey)(nil),                   // 45: kelda.v1.QuotaKey
+	(*QuotaInfo)(nil),                  // 46: kelda.v1.QuotaInfo
 }
 var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
-	9,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
-	6,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
-	38, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
-	39, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	11, // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
+	8,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
+	40, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
+	41, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
 	4,  // 4: kelda.v1.GetStatusResponse.tier:type_name -> kelda.v1.TierStatus
 	0,  // 5: kelda.v1.TierStatus.state:type_name -> kelda.v1.TierState
-	5,  // 6: kelda.v1.TierStatus.damage:type_name -> kelda.v1.TierDamage
-	9,  // 7: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
-	12, // 8: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
-	1,  // 9: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
-	12, // 10: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
-	9,  // 11: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
-	23, // 12: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
-	28, // 13: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
-	28, // 14: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
-	31, // 15: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
-	9,  // 16: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
-	40, // 17: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
-	29, // 18: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
-	41, // 19: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
-	30, // 20: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
-	42, // 21: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
-	43, // 22: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
-	44, // 23: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
-	2,  // 24: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
-	7,  // 25: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
-	10, // 26: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
-	13, // 27: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
-	15, // 28: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
-	17, // 29: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
-	19, // 30: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
-	21, // 31: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
-	24, // 32: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
-	26, // 33: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
-	32, // 34: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
-	34, // 35: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
-	36, // 36: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
-	3,  // 37: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
-	8,  // 38: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
-	11, // 39: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
-	14, // 40: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
-	16, // 41: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
-	18, // 42: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
-	20, // 43: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
-	22, // 44: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
-	25, // 45: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
-	27, // 46: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
-	33, // 47: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
-	35, // 48: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
-	37, // 49: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
-	37, // [37:50] is the sub-list for method output_type
-	24, // [24:37] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	7,  // 6: kelda.v1.TierStatus.damage:type_name -> kelda.v1.TierDamage
+	4,  // 7: kelda.v1.AdoptTierResponse.tier:type_name -> kelda.v1.TierStatus
+	11, // 8: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
+	14, // 9: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
+	1,  // 10: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
+	14, // 11: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
+	11, // 12: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
+	25, // 13: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
+	30, // 14: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
+	30, // 15: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
+	33, // 16: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
+	11, // 17: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
+	42, // 18: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
+	31, // 19: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
+	43, // 20: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
+	32, // 21: kelda.v1.PartitionAssignment.retention_hold:type_name -> kelda.v1.RetentionHold
+	44, // 22: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
+	45, // 23: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
+	46, // 24: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
+	2,  // 25: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
+	9,  // 26: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
+	12, // 27: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
+	15, // 28: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
+	17, // 29: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
+	19, // 30: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
+	21, // 31: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
+	23, // 32: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
+	26, // 33: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
+	5,  // 34: kelda.v1.ClusterService.AdoptTier:input_type -> kelda.v1.AdoptTierRequest
+	28, // 35: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
+	34, // 36: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
+	36, // 37: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
+	38, // 38: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
+	3,  // 39: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
+	10, // 40: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
+	13, // 41: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
+	16, // 42: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
+	18, // 43: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
+	20, // 44: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
+	22, // 45: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
+	24, // 46: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
+	27, // 47: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
+	6,  // 48: kelda.v1.ClusterService.AdoptTier:output_type -> kelda.v1.AdoptTierResponse
+	29, // 49: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
+	35, // 50: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
+	37, // 51: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
+	39, // 52: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
+	39, // [39:53] is the sub-list for method output_type
+	25, // [25:39] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_cluster_service_proto_init() }
@@ -2907,26 +3000,26 @@ func file_kelda_v1_cluster_service_proto_init() {
 	file_kelda_v1_quota_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_cluster_service_proto_msgTypes[1].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[4].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[10].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[12].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[19].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[21].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[22].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[25].OneofWrappers = []any{
+	file_kelda_v1_cluster_service_proto_msgTypes[23].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[27].OneofWrappers = []any{
 		(*WatchClusterResponse_State)(nil),
 		(*WatchClusterResponse_Change)(nil),
 		(*WatchClusterResponse_Heartbeat)(nil),
 	}
-	file_kelda_v1_cluster_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_cluster_service_proto_rawDesc), len(file_kelda_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

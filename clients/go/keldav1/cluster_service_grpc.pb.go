@@ -28,6 +28,7 @@ const (
 	ClusterService_TransferLeadership_FullMethodName = "/kelda.v1.ClusterService/TransferLeadership"
 	ClusterService_ListLostPartitions_FullMethodName = "/kelda.v1.ClusterService/ListLostPartitions"
 	ClusterService_RecoverPartition_FullMethodName   = "/kelda.v1.ClusterService/RecoverPartition"
+	ClusterService_AdoptTier_FullMethodName          = "/kelda.v1.ClusterService/AdoptTier"
 	ClusterService_WatchCluster_FullMethodName       = "/kelda.v1.ClusterService/WatchCluster"
 	ClusterService_SetQuota_FullMethodName           = "/kelda.v1.ClusterService/SetQuota"
 	ClusterService_DeleteQuota_FullMethodName        = "/kelda.v1.ClusterService/DeleteQuota"
@@ -73,6 +74,10 @@ type ClusterServiceClient interface {
 	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
 	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
 	RecoverPartition(ctx context.Context, in *RecoverPartitionRequest, opts ...grpc.CallOption) (*RecoverPartitionResponse, error)
+	// Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
+	// STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
+	// whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+	AdoptTier(ctx context.Context, in *AdoptTierRequest, opts ...grpc.CallOption) (*AdoptTierResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
 	// Several changes of one thing may come as one. The stream ends with NOT_READY when the node stops: watch another
@@ -185,6 +190,16 @@ func (c *clusterServiceClient) RecoverPartition(ctx context.Context, in *Recover
 	return out, nil
 }
 
+func (c *clusterServiceClient) AdoptTier(ctx context.Context, in *AdoptTierRequest, opts ...grpc.CallOption) (*AdoptTierResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdoptTierResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AdoptTier_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClusterResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[0], ClusterService_WatchCluster_FullMethodName, cOpts...)
@@ -273,6 +288,10 @@ type ClusterServiceServer interface {
 	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
 	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
 	RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error)
+	// Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
+	// STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
+	// whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+	AdoptTier(context.Context, *AdoptTierRequest) (*AdoptTierResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
 	// Several changes of one thing may come as one. The stream ends with NOT_READY when the node stops: watch another
@@ -321,6 +340,9 @@ func (UnimplementedClusterServiceServer) ListLostPartitions(context.Context, *Li
 }
 func (UnimplementedClusterServiceServer) RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecoverPartition not implemented")
+}
+func (UnimplementedClusterServiceServer) AdoptTier(context.Context, *AdoptTierRequest) (*AdoptTierResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdoptTier not implemented")
 }
 func (UnimplementedClusterServiceServer) WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[WatchClusterResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchCluster not implemented")
@@ -517,6 +539,24 @@ func _ClusterService_RecoverPartition_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_AdoptTier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdoptTierRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AdoptTier(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AdoptTier_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AdoptTier(ctx, req.(*AdoptTierRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_WatchCluster_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchClusterRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -624,6 +664,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecoverPartition",
 			Handler:    _ClusterService_RecoverPartition_Handler,
+		},
+		{
+			MethodName: "AdoptTier",
+			Handler:    _ClusterService_AdoptTier_Handler,
 		},
 		{
 			MethodName: "SetQuota",

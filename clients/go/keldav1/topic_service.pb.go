@@ -1165,6 +1165,207 @@ func (x *DeleteRecordsResponse) GetTopicId() uint64 {
 	return 0
 }
 
+// Asks to verify objects of a partition.
+type VerifyTierRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// 0 at first, and then the next_offset of the last answer.
+	StartOffset int64 `protobuf:"varint,3,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// Id that the topic must have.
+	TopicId       *uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyTierRequest) Reset() {
+	*x = VerifyTierRequest{}
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyTierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyTierRequest) ProtoMessage() {}
+
+func (x *VerifyTierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyTierRequest.ProtoReflect.Descriptor instead.
+func (*VerifyTierRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *VerifyTierRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *VerifyTierRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *VerifyTierRequest) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *VerifyTierRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// What the store has. All is empty for a partition without objects.
+type VerifyTierResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Segments that it has now.
+	SegmentCount int64 `protobuf:"varint,1,opt,name=segment_count,json=segmentCount,proto3" json:"segment_count,omitempty"`
+	// Those of them that this call has uploaded again.
+	RepairedCount int64 `protobuf:"varint,2,opt,name=repaired_count,json=repairedCount,proto3" json:"repaired_count,omitempty"`
+	// The records whose objects it lacks, or has in another size, in ascending order.
+	Missing []*MissingRecords `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// Where to continue. Absent: there are no further objects.
+	NextOffset    *int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyTierResponse) Reset() {
+	*x = VerifyTierResponse{}
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyTierResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyTierResponse) ProtoMessage() {}
+
+func (x *VerifyTierResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyTierResponse.ProtoReflect.Descriptor instead.
+func (*VerifyTierResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *VerifyTierResponse) GetSegmentCount() int64 {
+	if x != nil {
+		return x.SegmentCount
+	}
+	return 0
+}
+
+func (x *VerifyTierResponse) GetRepairedCount() int64 {
+	if x != nil {
+		return x.RepairedCount
+	}
+	return 0
+}
+
+func (x *VerifyTierResponse) GetMissing() []*MissingRecords {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *VerifyTierResponse) GetNextOffset() int64 {
+	if x != nil && x.NextOffset != nil {
+		return *x.NextOffset
+	}
+	return 0
+}
+
+// Consecutive records whose objects are missing.
+type MissingRecords struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// First offset.
+	StartOffset int64 `protobuf:"varint,1,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// Offset after the last.
+	EndOffset     int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingRecords) Reset() {
+	*x = MissingRecords{}
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingRecords) ProtoMessage() {}
+
+func (x *MissingRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingRecords.ProtoReflect.Descriptor instead.
+func (*MissingRecords) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *MissingRecords) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *MissingRecords) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 var File_kelda_v1_topic_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_service_proto_rawDesc = "" +
@@ -1250,7 +1451,24 @@ const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\arecords\"g\n" +
 	"\x15DeleteRecordsResponse\x123\n" +
 	"\aoffsets\x18\x01 \x03(\v2\x19.kelda.v1.PartitionOffsetR\aoffsets\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId2\xee\x04\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x97\x01\n" +
+	"\x11VerifyTierRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fstart_offset\x18\x03 \x01(\x03R\vstartOffset\x12\x1e\n" +
+	"\btopic_id\x18\x04 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"\xca\x01\n" +
+	"\x12VerifyTierResponse\x12#\n" +
+	"\rsegment_count\x18\x01 \x01(\x03R\fsegmentCount\x12%\n" +
+	"\x0erepaired_count\x18\x02 \x01(\x03R\rrepairedCount\x122\n" +
+	"\amissing\x18\x03 \x03(\v2\x18.kelda.v1.MissingRecordsR\amissing\x12$\n" +
+	"\vnext_offset\x18\x04 \x01(\x03H\x00R\n" +
+	"nextOffset\x88\x01\x01B\x0e\n" +
+	"\f_next_offset\"R\n" +
+	"\x0eMissingRecords\x12!\n" +
+	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset2\xb7\x05\n" +
 	"\fTopicService\x12J\n" +
 	"\vCreateTopic\x12\x1c.kelda.v1.CreateTopicRequest\x1a\x1d.kelda.v1.CreateTopicResponse\x12A\n" +
 	"\bGetTopic\x12\x19.kelda.v1.GetTopicRequest\x1a\x1a.kelda.v1.GetTopicResponse\x12G\n" +
@@ -1260,7 +1478,9 @@ const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\vDeleteTopic\x12\x1c.kelda.v1.DeleteTopicRequest\x1a\x1d.kelda.v1.DeleteTopicResponse\x12P\n" +
 	"\rAddPartitions\x12\x1e.kelda.v1.AddPartitionsRequest\x1a\x1f.kelda.v1.AddPartitionsResponse\x12J\n" +
 	"\vListOffsets\x12\x1c.kelda.v1.ListOffsetsRequest\x1a\x1d.kelda.v1.ListOffsetsResponse\x12P\n" +
-	"\rDeleteRecords\x12\x1e.kelda.v1.DeleteRecordsRequest\x1a\x1f.kelda.v1.DeleteRecordsResponseBd\n" +
+	"\rDeleteRecords\x12\x1e.kelda.v1.DeleteRecordsRequest\x1a\x1f.kelda.v1.DeleteRecordsResponse\x12G\n" +
+	"\n" +
+	"VerifyTier\x12\x1b.kelda.v1.VerifyTierRequest\x1a\x1c.kelda.v1.VerifyTierResponseBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -1275,7 +1495,7 @@ func file_kelda_v1_topic_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_topic_service_proto_rawDescData
 }
 
-var file_kelda_v1_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_kelda_v1_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_kelda_v1_topic_service_proto_goTypes = []any{
 	(*CreateTopicRequest)(nil),    // 0: kelda.v1.CreateTopicRequest
 	(*CreateTopicResponse)(nil),   // 1: kelda.v1.CreateTopicResponse
@@ -1295,49 +1515,55 @@ var file_kelda_v1_topic_service_proto_goTypes = []any{
 	(*DeleteRecordsRequest)(nil),  // 15: kelda.v1.DeleteRecordsRequest
 	(*PartitionTrim)(nil),         // 16: kelda.v1.PartitionTrim
 	(*DeleteRecordsResponse)(nil), // 17: kelda.v1.DeleteRecordsResponse
-	(*TopicConfig)(nil),           // 18: kelda.v1.TopicConfig
-	(*Schema)(nil),                // 19: kelda.v1.Schema
-	(*SchemaConfig)(nil),          // 20: kelda.v1.SchemaConfig
-	(*Topic)(nil),                 // 21: kelda.v1.Topic
-	(*fieldmaskpb.FieldMask)(nil), // 22: google.protobuf.FieldMask
-	(*StartPosition)(nil),         // 23: kelda.v1.StartPosition
+	(*VerifyTierRequest)(nil),     // 18: kelda.v1.VerifyTierRequest
+	(*VerifyTierResponse)(nil),    // 19: kelda.v1.VerifyTierResponse
+	(*MissingRecords)(nil),        // 20: kelda.v1.MissingRecords
+	(*TopicConfig)(nil),           // 21: kelda.v1.TopicConfig
+	(*Schema)(nil),                // 22: kelda.v1.Schema
+	(*SchemaConfig)(nil),          // 23: kelda.v1.SchemaConfig
+	(*Topic)(nil),                 // 24: kelda.v1.Topic
+	(*fieldmaskpb.FieldMask)(nil), // 25: google.protobuf.FieldMask
+	(*StartPosition)(nil),         // 26: kelda.v1.StartPosition
 }
 var file_kelda_v1_topic_service_proto_depIdxs = []int32{
-	18, // 0: kelda.v1.CreateTopicRequest.config:type_name -> kelda.v1.TopicConfig
-	19, // 1: kelda.v1.CreateTopicRequest.schema:type_name -> kelda.v1.Schema
-	20, // 2: kelda.v1.CreateTopicRequest.schema_config:type_name -> kelda.v1.SchemaConfig
-	21, // 3: kelda.v1.CreateTopicResponse.topic:type_name -> kelda.v1.Topic
-	21, // 4: kelda.v1.GetTopicResponse.topic:type_name -> kelda.v1.Topic
-	21, // 5: kelda.v1.ListTopicsResponse.topics:type_name -> kelda.v1.Topic
-	18, // 6: kelda.v1.UpdateTopicRequest.config:type_name -> kelda.v1.TopicConfig
-	22, // 7: kelda.v1.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	21, // 8: kelda.v1.UpdateTopicResponse.topic:type_name -> kelda.v1.Topic
-	21, // 9: kelda.v1.AddPartitionsResponse.topic:type_name -> kelda.v1.Topic
-	23, // 10: kelda.v1.ListOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	21, // 0: kelda.v1.CreateTopicRequest.config:type_name -> kelda.v1.TopicConfig
+	22, // 1: kelda.v1.CreateTopicRequest.schema:type_name -> kelda.v1.Schema
+	23, // 2: kelda.v1.CreateTopicRequest.schema_config:type_name -> kelda.v1.SchemaConfig
+	24, // 3: kelda.v1.CreateTopicResponse.topic:type_name -> kelda.v1.Topic
+	24, // 4: kelda.v1.GetTopicResponse.topic:type_name -> kelda.v1.Topic
+	24, // 5: kelda.v1.ListTopicsResponse.topics:type_name -> kelda.v1.Topic
+	21, // 6: kelda.v1.UpdateTopicRequest.config:type_name -> kelda.v1.TopicConfig
+	25, // 7: kelda.v1.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	24, // 8: kelda.v1.UpdateTopicResponse.topic:type_name -> kelda.v1.Topic
+	24, // 9: kelda.v1.AddPartitionsResponse.topic:type_name -> kelda.v1.Topic
+	26, // 10: kelda.v1.ListOffsetsRequest.position:type_name -> kelda.v1.StartPosition
 	14, // 11: kelda.v1.ListOffsetsResponse.offsets:type_name -> kelda.v1.PartitionOffset
 	16, // 12: kelda.v1.DeleteRecordsRequest.partitions:type_name -> kelda.v1.PartitionTrim
 	14, // 13: kelda.v1.DeleteRecordsResponse.offsets:type_name -> kelda.v1.PartitionOffset
-	0,  // 14: kelda.v1.TopicService.CreateTopic:input_type -> kelda.v1.CreateTopicRequest
-	2,  // 15: kelda.v1.TopicService.GetTopic:input_type -> kelda.v1.GetTopicRequest
-	4,  // 16: kelda.v1.TopicService.ListTopics:input_type -> kelda.v1.ListTopicsRequest
-	6,  // 17: kelda.v1.TopicService.UpdateTopic:input_type -> kelda.v1.UpdateTopicRequest
-	8,  // 18: kelda.v1.TopicService.DeleteTopic:input_type -> kelda.v1.DeleteTopicRequest
-	10, // 19: kelda.v1.TopicService.AddPartitions:input_type -> kelda.v1.AddPartitionsRequest
-	12, // 20: kelda.v1.TopicService.ListOffsets:input_type -> kelda.v1.ListOffsetsRequest
-	15, // 21: kelda.v1.TopicService.DeleteRecords:input_type -> kelda.v1.DeleteRecordsRequest
-	1,  // 22: kelda.v1.TopicService.CreateTopic:output_type -> kelda.v1.CreateTopicResponse
-	3,  // 23: kelda.v1.TopicService.GetTopic:output_type -> kelda.v1.GetTopicResponse
-	5,  // 24: kelda.v1.TopicService.ListTopics:output_type -> kelda.v1.ListTopicsResponse
-	7,  // 25: kelda.v1.TopicService.UpdateTopic:output_type -> kelda.v1.UpdateTopicResponse
-	9,  // 26: kelda.v1.TopicService.DeleteTopic:output_type -> kelda.v1.DeleteTopicResponse
-	11, // 27: kelda.v1.TopicService.AddPartitions:output_type -> kelda.v1.AddPartitionsResponse
-	13, // 28: kelda.v1.TopicService.ListOffsets:output_type -> kelda.v1.ListOffsetsResponse
-	17, // 29: kelda.v1.TopicService.DeleteRecords:output_type -> kelda.v1.DeleteRecordsResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	20, // 14: kelda.v1.VerifyTierResponse.missing:type_name -> kelda.v1.MissingRecords
+	0,  // 15: kelda.v1.TopicService.CreateTopic:input_type -> kelda.v1.CreateTopicRequest
+	2,  // 16: kelda.v1.TopicService.GetTopic:input_type -> kelda.v1.GetTopicRequest
+	4,  // 17: kelda.v1.TopicService.ListTopics:input_type -> kelda.v1.ListTopicsRequest
+	6,  // 18: kelda.v1.TopicService.UpdateTopic:input_type -> kelda.v1.UpdateTopicRequest
+	8,  // 19: kelda.v1.TopicService.DeleteTopic:input_type -> kelda.v1.DeleteTopicRequest
+	10, // 20: kelda.v1.TopicService.AddPartitions:input_type -> kelda.v1.AddPartitionsRequest
+	12, // 21: kelda.v1.TopicService.ListOffsets:input_type -> kelda.v1.ListOffsetsRequest
+	15, // 22: kelda.v1.TopicService.DeleteRecords:input_type -> kelda.v1.DeleteRecordsRequest
+	18, // 23: kelda.v1.TopicService.VerifyTier:input_type -> kelda.v1.VerifyTierRequest
+	1,  // 24: kelda.v1.TopicService.CreateTopic:output_type -> kelda.v1.CreateTopicResponse
+	3,  // 25: kelda.v1.TopicService.GetTopic:output_type -> kelda.v1.GetTopicResponse
+	5,  // 26: kelda.v1.TopicService.ListTopics:output_type -> kelda.v1.ListTopicsResponse
+	7,  // 27: kelda.v1.TopicService.UpdateTopic:output_type -> kelda.v1.UpdateTopicResponse
+	9,  // 28: kelda.v1.TopicService.DeleteTopic:output_type -> kelda.v1.DeleteTopicResponse
+	11, // 29: kelda.v1.TopicService.AddPartitions:output_type -> kelda.v1.AddPartitionsResponse
+	13, // 30: kelda.v1.TopicService.ListOffsets:output_type -> kelda.v1.ListOffsetsResponse
+	17, // 31: kelda.v1.TopicService.DeleteRecords:output_type -> kelda.v1.DeleteRecordsResponse
+	19, // 32: kelda.v1.TopicService.VerifyTier:output_type -> kelda.v1.VerifyTierResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_service_proto_init() }
@@ -1357,13 +1583,15 @@ func file_kelda_v1_topic_service_proto_init() {
 		(*PartitionTrim_BeforeOffset)(nil),
 		(*PartitionTrim_All)(nil),
 	}
+	file_kelda_v1_topic_service_proto_msgTypes[18].OneofWrappers = []any{}
+	file_kelda_v1_topic_service_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_topic_service_proto_rawDesc), len(file_kelda_v1_topic_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	TopicService_AddPartitions_FullMethodName = "/kelda.v1.TopicService/AddPartitions"
 	TopicService_ListOffsets_FullMethodName   = "/kelda.v1.TopicService/ListOffsets"
 	TopicService_DeleteRecords_FullMethodName = "/kelda.v1.TopicService/DeleteRecords"
+	TopicService_VerifyTier_FullMethodName    = "/kelda.v1.TopicService/VerifyTier"
 )
 
 // TopicServiceClient is the client API for TopicService service.
@@ -61,6 +62,9 @@ type TopicServiceClient interface {
 	ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error)
 	// Deletes the oldest records of partitions. This cannot be undone.
 	DeleteRecords(ctx context.Context, in *DeleteRecordsRequest, opts ...grpc.CallOption) (*DeleteRecordsResponse, error)
+	// Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+	VerifyTier(ctx context.Context, in *VerifyTierRequest, opts ...grpc.CallOption) (*VerifyTierResponse, error)
 }
 
 type topicServiceClient struct {
@@ -151,6 +155,16 @@ func (c *topicServiceClient) DeleteRecords(ctx context.Context, in *DeleteRecord
 	return out, nil
 }
 
+func (c *topicServiceClient) VerifyTier(ctx context.Context, in *VerifyTierRequest, opts ...grpc.CallOption) (*VerifyTierResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyTierResponse)
+	err := c.cc.Invoke(ctx, TopicService_VerifyTier_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TopicServiceServer is the server API for TopicService service.
 // All implementations must embed UnimplementedTopicServiceServer
 // for forward compatibility.
@@ -183,6 +197,9 @@ type TopicServiceServer interface {
 	ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error)
 	// Deletes the oldest records of partitions. This cannot be undone.
 	DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error)
+	// Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+	VerifyTier(context.Context, *VerifyTierRequest) (*VerifyTierResponse, error)
 	mustEmbedUnimplementedTopicServiceServer()
 }
 
@@ -216,6 +233,9 @@ func (UnimplementedTopicServiceServer) ListOffsets(context.Context, *ListOffsets
 }
 func (UnimplementedTopicServiceServer) DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteRecords not implemented")
+}
+func (UnimplementedTopicServiceServer) VerifyTier(context.Context, *VerifyTierRequest) (*VerifyTierResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyTier not implemented")
 }
 func (UnimplementedTopicServiceServer) mustEmbedUnimplementedTopicServiceServer() {}
 func (UnimplementedTopicServiceServer) testEmbeddedByValue()                      {}
@@ -382,6 +402,24 @@ func _TopicService_DeleteRecords_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TopicService_VerifyTier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyTierRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicServiceServer).VerifyTier(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TopicService_VerifyTier_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicServiceServer).VerifyTier(ctx, req.(*VerifyTierRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TopicService_ServiceDesc is the grpc.ServiceDesc for TopicService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -420,6 +458,10 @@ var TopicService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteRecords",
 			Handler:    _TopicService_DeleteRecords_Handler,
+		},
+		{
+			MethodName: "VerifyTier",
+			Handler:    _TopicService_VerifyTier_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -266,6 +266,10 @@ type GetStatusResponse = stubs.GetStatusResponse
 
 type TierStatus = stubs.TierStatus
 
+type AdoptTierRequest = stubs.AdoptTierRequest
+
+type AdoptTierResponse = stubs.AdoptTierResponse
+
 type TierDamage = stubs.TierDamage
 
 type StorageStatus = stubs.StorageStatus
@@ -357,6 +361,8 @@ const ClusterService_TransferLeadership_FullMethodName = stubs.ClusterService_Tr
 const ClusterService_ListLostPartitions_FullMethodName = stubs.ClusterService_ListLostPartitions_FullMethodName
 
 const ClusterService_RecoverPartition_FullMethodName = stubs.ClusterService_RecoverPartition_FullMethodName
+
+const ClusterService_AdoptTier_FullMethodName = stubs.ClusterService_AdoptTier_FullMethodName
 
 const ClusterService_WatchCluster_FullMethodName = stubs.ClusterService_WatchCluster_FullMethodName
 
@@ -1788,6 +1794,12 @@ type PartitionTrim_All = stubs.PartitionTrim_All
 
 type DeleteRecordsResponse = stubs.DeleteRecordsResponse
 
+type VerifyTierRequest = stubs.VerifyTierRequest
+
+type VerifyTierResponse = stubs.VerifyTierResponse
+
+type MissingRecords = stubs.MissingRecords
+
 var File_kelda_v1_topic_service_proto = stubs.File_kelda_v1_topic_service_proto
 
 const TopicService_CreateTopic_FullMethodName = stubs.TopicService_CreateTopic_FullMethodName
@@ -1805,6 +1817,8 @@ const TopicService_AddPartitions_FullMethodName = stubs.TopicService_AddPartitio
 const TopicService_ListOffsets_FullMethodName = stubs.TopicService_ListOffsets_FullMethodName
 
 const TopicService_DeleteRecords_FullMethodName = stubs.TopicService_DeleteRecords_FullMethodName
+
+const TopicService_VerifyTier_FullMethodName = stubs.TopicService_VerifyTier_FullMethodName
 
 type TopicServiceClient = stubs.TopicServiceClient
 

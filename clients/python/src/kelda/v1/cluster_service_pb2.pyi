@@ -44,7 +44,7 @@ class _TierStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TierState.V
     TIER_STATE_SHARED_WITH_BACKUPS: _TierState.ValueType  # 6
     """The location has backups, so the node does not use it."""
     TIER_STATE_COPY: _TierState.ValueType  # 7
-    """The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing."""
+    """The cluster is a copy, or has found the objects of one. It reads and uploads, but deletes nothing."""
 
 class TierState(_TierState, metaclass=_TierStateEnumTypeWrapper):
     """Whether a node can use the store of tiered topics."""
@@ -64,7 +64,7 @@ TIER_STATE_OTHER_STORE: TierState.ValueType  # 5
 TIER_STATE_SHARED_WITH_BACKUPS: TierState.ValueType  # 6
 """The location has backups, so the node does not use it."""
 TIER_STATE_COPY: TierState.ValueType  # 7
-"""The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing."""
+"""The cluster is a copy, or has found the objects of one. It reads and uploads, but deletes nothing."""
 Global___TierState: _TypeAlias = TierState  # noqa: Y015
 
 class _AssignmentReason:
@@ -250,7 +250,9 @@ class TierStatus(_message.Message):
     """Why a replica of this node cannot upload its records, or free their space. Empty: none has failed."""
     @_builtins.property
     def damage(self) -> Global___TierDamage:
-        """Set for up to an hour after a read has met a missing or damaged object. It does not affect `state`."""
+        """Set for up to an hour after a read has met a missing or damaged object, and while VerifyTier or the scrub misses one.
+        It does not affect `state`.
+        """
 
     def __init__(
         self,
@@ -270,6 +272,47 @@ class TierStatus(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TierStatus: _TypeAlias = TierStatus  # noqa: Y015
+
+@_typing.final
+class AdoptTierRequest(_message.Message):
+    """Asks to adopt the store."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AdoptTierRequest: _TypeAlias = AdoptTierRequest  # noqa: Y015
+
+@_typing.final
+class AdoptTierResponse(_message.Message):
+    """The store afterwards."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TIER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def tier(self) -> Global___TierStatus:
+        """The result of a new check. Absent: the node has no --tier and needs none."""
+
+    def __init__(
+        self,
+        *,
+        tier: Global___TierStatus | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tier", b"tier"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["tier", b"tier"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AdoptTierResponse: _TypeAlias = AdoptTierResponse  # noqa: Y015
 
 @_typing.final
 class TierDamage(_message.Message):

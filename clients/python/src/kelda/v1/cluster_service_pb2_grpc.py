@@ -84,6 +84,11 @@ class ClusterServiceStub:
                 request_serializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.FromString,
                 _registered_method=True)
+        self.AdoptTier = channel.unary_unary(
+                '/kelda.v1.ClusterService/AdoptTier',
+                request_serializer=kelda_dot_v1_dot_cluster__service__pb2.AdoptTierRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_cluster__service__pb2.AdoptTierResponse.FromString,
+                _registered_method=True)
         self.WatchCluster = channel.unary_stream(
                 '/kelda.v1.ClusterService/WatchCluster',
                 request_serializer=kelda_dot_v1_dot_cluster__service__pb2.WatchClusterRequest.SerializeToString,
@@ -188,6 +193,15 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AdoptTier(self, request, context):
+        """Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
+        STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
+        whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def WatchCluster(self, request, context):
         """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
         `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
@@ -267,6 +281,11 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.RecoverPartition,
                     request_deserializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.SerializeToString,
+            ),
+            'AdoptTier': grpc.unary_unary_rpc_method_handler(
+                    servicer.AdoptTier,
+                    request_deserializer=kelda_dot_v1_dot_cluster__service__pb2.AdoptTierRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_cluster__service__pb2.AdoptTierResponse.SerializeToString,
             ),
             'WatchCluster': grpc.unary_stream_rpc_method_handler(
                     servicer.WatchCluster,
@@ -537,6 +556,33 @@ class ClusterService:
             '/kelda.v1.ClusterService/RecoverPartition',
             kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.SerializeToString,
             kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AdoptTier(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.ClusterService/AdoptTier',
+            kelda_dot_v1_dot_cluster__service__pb2.AdoptTierRequest.SerializeToString,
+            kelda_dot_v1_dot_cluster__service__pb2.AdoptTierResponse.FromString,
             options,
             channel_credentials,
             insecure,

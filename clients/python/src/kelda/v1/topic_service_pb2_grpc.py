@@ -78,6 +78,11 @@ class TopicServiceStub:
                 request_serializer=kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsResponse.FromString,
                 _registered_method=True)
+        self.VerifyTier = channel.unary_unary(
+                '/kelda.v1.TopicService/VerifyTier',
+                request_serializer=kelda_dot_v1_dot_topic__service__pb2.VerifyTierRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_topic__service__pb2.VerifyTierResponse.FromString,
+                _registered_method=True)
 
 
 class TopicServiceServicer:
@@ -150,6 +155,14 @@ class TopicServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def VerifyTier(self, request, context):
+        """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_TopicServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -192,6 +205,11 @@ def add_TopicServiceServicer_to_server(servicer, server):
                     servicer.DeleteRecords,
                     request_deserializer=kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsResponse.SerializeToString,
+            ),
+            'VerifyTier': grpc.unary_unary_rpc_method_handler(
+                    servicer.VerifyTier,
+                    request_deserializer=kelda_dot_v1_dot_topic__service__pb2.VerifyTierRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_topic__service__pb2.VerifyTierResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -414,6 +432,33 @@ class TopicService:
             '/kelda.v1.TopicService/DeleteRecords',
             kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsRequest.SerializeToString,
             kelda_dot_v1_dot_topic__service__pb2.DeleteRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def VerifyTier(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.TopicService/VerifyTier',
+            kelda_dot_v1_dot_topic__service__pb2.VerifyTierRequest.SerializeToString,
+            kelda_dot_v1_dot_topic__service__pb2.VerifyTierResponse.FromString,
             options,
             channel_credentials,
             insecure,

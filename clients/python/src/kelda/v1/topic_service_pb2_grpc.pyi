@@ -65,6 +65,10 @@ class TopicServiceStub:
     """Finds offsets by position or time, for all or some partitions."""
     DeleteRecords: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.DeleteRecordsRequest, _topic_service_pb2.DeleteRecordsResponse]
     """Deletes the oldest records of partitions. This cannot be undone."""
+    VerifyTier: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.VerifyTierRequest, _topic_service_pb2.VerifyTierResponse]
+    """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+    """
 
 @_typing.type_check_only
 class TopicServiceAsyncStub(TopicServiceStub):
@@ -103,6 +107,10 @@ class TopicServiceAsyncStub(TopicServiceStub):
     """Finds offsets by position or time, for all or some partitions."""
     DeleteRecords: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.DeleteRecordsRequest, _topic_service_pb2.DeleteRecordsResponse]  # type: ignore[assignment]
     """Deletes the oldest records of partitions. This cannot be undone."""
+    VerifyTier: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.VerifyTierRequest, _topic_service_pb2.VerifyTierResponse]  # type: ignore[assignment]
+    """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+    """
 
 class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages topics. Any node takes any call. A change that was answered is durable and known to the answering node.
@@ -186,5 +194,15 @@ class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_topic_service_pb2.DeleteRecordsResponse, _abc.Awaitable[_topic_service_pb2.DeleteRecordsResponse]]:
         """Deletes the oldest records of partitions. This cannot be undone."""
+
+    @_abc_1.abstractmethod
+    def VerifyTier(
+        self,
+        request: _topic_service_pb2.VerifyTierRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_topic_service_pb2.VerifyTierResponse, _abc.Awaitable[_topic_service_pb2.VerifyTierResponse]]:
+        """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+        """
 
 def add_TopicServiceServicer_to_server(servicer: TopicServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/cluster_service.proto.
  */
 export const file_kelda_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3Qi1AMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIbCg5jbHVzdGVyX2RpZ2VzdBgMIAEoCUgCiAEBEiIKBHRpZXIYDSABKAsyFC5rZWxkYS52MS5UaWVyU3RhdHVzQg0KC19jbHVzdGVyX2lkQhQKEl9jYXRhbG9nX2xlYWRlcl9pZEIRCg9fY2x1c3Rlcl9kaWdlc3QivQEKClRpZXJTdGF0dXMSIgoFc3RhdGUYASABKA4yEy5rZWxkYS52MS5UaWVyU3RhdGUSEAoIbG9jYXRpb24YAiABKAkSDwoHcHJvYmxlbRgDIAEoCRIVCg1jaGVja190aW1lX21zGAQgASgDEhUKDXVwbG9hZF9sYWdfbXMYBSABKAMSFAoMdXBsb2FkX2Vycm9yGAYgASgJEiQKBmRhbWFnZRgHIAEoCzIULmtlbGRhLnYxLlRpZXJEYW1hZ2UiNgoKVGllckRhbWFnZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyKKAQoNU3RvcmFnZVN0YXR1cxISCgp1c2VkX2J5dGVzGAEgASgDEhcKCmZyZWVfYnl0ZXMYAiABKANIAIgBARITCgtmbG9vcl9ieXRlcxgDIAEoAxIQCgh3cml0YWJsZRgEIAEoCBIWCg5yZXVzYWJsZV9ieXRlcxgFIAEoA0INCgtfZnJlZV9ieXRlcyISChBMaXN0Tm9kZXNSZXF1ZXN0IjIKEUxpc3ROb2Rlc1Jlc3BvbnNlEh0KBW5vZGVzGAEgAygLMg4ua2VsZGEudjEuTm9kZSLXAgoETm9kZRIKCgJpZBgBIAEoBBIMCgRuYW1lGAIgASgJEg8KB2FkZHJlc3MYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIRCgRyYWNrGAUgASgJSACIAQESGQoMcGVlcl9hZGRyZXNzGAYgASgJSAGIAQESEAoIZHJhaW5pbmcYByABKAgSDQoFYWxpdmUYCCABKAgSFQoNcmVwbGljYV9jb3VudBgJIAEoBRIUCgxsZWFkZXJfY291bnQYCiABKAUSEgoKbGFja3Nfcm9vbRgLIAEoCBINCgVyZWFkeRgMIAEoCBIVCg1jYXRhbG9nX3ZvdGVyGA0gASgIEhUKDWxlYWRzX2NhdGFsb2cYDiABKAgSGgoNa2Fma2FfYWRkcmVzcxgPIAEoCUgCiAEBQgcKBV9yYWNrQg8KDV9wZWVyX2FkZHJlc3NCEAoOX2thZmthX2FkZHJlc3MiLQoYR2V0QXNzaWdubWVudFBsYW5SZXF1ZXN0EhEKCW1vdmVzX21heBgBIAEoBSJkChlHZXRBc3NpZ25tZW50UGxhblJlc3BvbnNlEicKBW1vdmVzGAEgAygLMhgua2VsZGEudjEuQXNzaWdubWVudE1vdmUSHgoWbW92aW5nX3BhcnRpdGlvbl9jb3VudBgCIAEoBSL+AQoOQXNzaWdubWVudE1vdmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhcKD29sZF9yZXBsaWNhX2lkcxgDIAMoBBIXCg9uZXdfcmVwbGljYV9pZHMYBCADKAQSGgoNb2xkX2xlYWRlcl9pZBgFIAEoBEgAiAEBEhoKDW5ld19sZWFkZXJfaWQYBiABKARIAYgBARIqCgZyZWFzb24YByABKA4yGi5rZWxkYS52MS5Bc3NpZ25tZW50UmVhc29uEhAKCHRvcGljX2lkGAggASgEQhAKDl9vbGRfbGVhZGVyX2lkQhAKDl9uZXdfbGVhZGVyX2lkIhIKEFJlYmFsYW5jZVJlcXVlc3QiXAoRUmViYWxhbmNlUmVzcG9uc2USJwoFbW92ZXMYASADKAsyGC5rZWxkYS52MS5Bc3NpZ25tZW50TW92ZRIeChZtb3ZpbmdfcGFydGl0aW9uX2NvdW50GAIgASgFIjEKEERyYWluTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIMCgR1bmRvGAIgASgIIjEKEURyYWluTm9kZVJlc3BvbnNlEhwKBG5vZGUYASABKAsyDi5rZWxkYS52MS5Ob2RlIjMKEVJlbW92ZU5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSDQoFZm9yY2UYAiABKAgiPAoSUmVtb3ZlTm9kZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAgSFQoNcmVwbGljYV9jb3VudBgCIAEoBSJyChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIPCgdub2RlX2lkGAMgASgEEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkIhwKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlInMKGUxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QSEgoFdG9waWMYASABKAlIAIgBARIWCglwYXJ0aXRpb24YAiABKAVIAYgBARISCgpwYWdlX3Rva2VuGAMgASgJQggKBl90b3BpY0IMCgpfcGFydGl0aW9uImIKGkxpc3RMb3N0UGFydGl0aW9uc1Jlc3BvbnNlEisKCnBhcnRpdGlvbnMYASADKAsyFy5rZWxkYS52MS5Mb3N0UGFydGl0aW9uEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKIAgoNTG9zdFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSFQoNbG9zdF9ub2RlX2lkcxgEIAMoBBIYCgtzdXJ2aXZvcl9pZBgFIAEoBEgAiAEBEhwKD2tlcHRfZW5kX29mZnNldBgGIAEoA0gBiAEBEiAKE2tlcHRfYXBwZW5kX3RpbWVfbXMYByABKANIAogBARIWCg5yZWNvdmVyeV9jb3VudBgIIAEoDUIOCgxfc3Vydml2b3JfaWRCEgoQX2tlcHRfZW5kX29mZnNldEIWChRfa2VwdF9hcHBlbmRfdGltZV9tcyKPAQoXUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJcGFydGl0aW9uGAMgASgFEhgKC3N1cnZpdm9yX2lkGAQgASgESACIAQESFgoOcmVjb3ZlcnlfY291bnQYBSABKA1CDgoMX3N1cnZpdm9yX2lkIhoKGFJlY292ZXJQYXJ0aXRpb25SZXNwb25zZSJJChNXYXRjaENsdXN0ZXJSZXF1ZXN0Eh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgBIAEoBRITCgtvbmx5X3Vud2VsbBgCIAEoCCKlAQoUV2F0Y2hDbHVzdGVyUmVzcG9uc2USKAoFc3RhdGUYASABKAsyFy5rZWxkYS52MS5DbHVzdGVyVXBkYXRlSAASKQoGY2hhbmdlGAIgASgLMhcua2VsZGEudjEuQ2x1c3RlclVwZGF0ZUgAEi8KCWhlYXJ0YmVhdBgDIAEoCzIaLmtlbGRhLnYxLkNsdXN0ZXJIZWFydGJlYXRIAEIHCgVldmVudCLCAQoNQ2x1c3RlclVwZGF0ZRIdCgVub2RlcxgBIAMoCzIOLmtlbGRhLnYxLk5vZGUSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoBBIfCgZ0b3BpY3MYAyADKAsyDy5rZWxkYS52MS5Ub3BpYxIWCg5yZW1vdmVkX3RvcGljcxgEIAMoCRIxCgpwYXJ0aXRpb25zGAUgAygLMh0ua2VsZGEudjEuUGFydGl0aW9uQXNzaWdubWVudBIMCgRtb3JlGAYgASgIIoECChNQYXJ0aXRpb25Bc3NpZ25tZW50Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIWCglsZWFkZXJfaWQYAyABKARIAIgBARITCgtyZXBsaWNhX2lkcxgEIAMoBBIPCgdzZXR0bGVkGAUgASgIEiEKBnVud2VsbBgGIAMoCzIRLmtlbGRhLnYxLlJlcGxpY2ESEAoIdG9waWNfaWQYByABKAQSFgoObGVhZGVyX3Vua25vd24YCCABKAgSLwoOcmV0ZW50aW9uX2hvbGQYCSABKAsyFy5rZWxkYS52MS5SZXRlbnRpb25Ib2xkQgwKCl9sZWFkZXJfaWQiLwoNUmV0ZW50aW9uSG9sZBINCgVncm91cBgBIAEoCRIPCgd3YWl0aW5nGAIgASgIIisKEENsdXN0ZXJIZWFydGJlYXQSFwoPY2F0YWxvZ192ZXJzaW9uGAEgASgEIjEKD1NldFF1b3RhUmVxdWVzdBIeCgVxdW90YRgBIAEoCzIPLmtlbGRhLnYxLlF1b3RhIhIKEFNldFF1b3RhUmVzcG9uc2UiNQoSRGVsZXRlUXVvdGFSZXF1ZXN0Eh8KA2tleRgBIAEoCzISLmtlbGRhLnYxLlF1b3RhS2V5IhUKE0RlbGV0ZVF1b3RhUmVzcG9uc2UiEwoRTGlzdFF1b3Rhc1JlcXVlc3QiOQoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiMKBnF1b3RhcxgBIAMoCzITLmtlbGRhLnYxLlF1b3RhSW5mbyrXAQoJVGllclN0YXRlEhoKFlRJRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1USUVSX1NUQVRFX09LEAESFgoSVElFUl9TVEFURV9XQUlUSU5HEAISFgoSVElFUl9TVEFURV9GQUlMSU5HEAMSFgoSVElFUl9TVEFURV9NSVNTSU5HEAQSGgoWVElFUl9TVEFURV9PVEhFUl9TVE9SRRAFEiIKHlRJRVJfU1RBVEVfU0hBUkVEX1dJVEhfQkFDS1VQUxAGEhMKD1RJRVJfU1RBVEVfQ09QWRAHKskCChBBc3NpZ25tZW50UmVhc29uEiEKHUFTU0lHTk1FTlRfUkVBU09OX1VOU1BFQ0lGSUVEEAASIgoeQVNTSUdOTUVOVF9SRUFTT05fTk9ERV9SRU1PVkVEEAESIwofQVNTSUdOTUVOVF9SRUFTT05fTk9ERV9EUkFJTklORxACEigKJEFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FUSU9OX0ZBQ1RPUhADEiMKH0FTU0lHTk1FTlRfUkVBU09OX1JBQ0tfUkVQRUFURUQQBBIpCiVBU1NJR05NRU5UX1JFQVNPTl9SRVBMSUNBU19VTkJBTEFOQ0VEEAUSJQohQVNTSUdOTUVOVF9SRUFTT05fTE9BRF9VTkJBTEFOQ0VEEAYSKAokQVNTSUdOTUVOVF9SRUFTT05fTEVBREVSU19VTkJBTEFOQ0VEEAcylQgKDkNsdXN0ZXJTZXJ2aWNlEkQKCUdldFN0YXR1cxIaLmtlbGRhLnYxLkdldFN0YXR1c1JlcXVlc3QaGy5rZWxkYS52MS5HZXRTdGF0dXNSZXNwb25zZRJECglMaXN0Tm9kZXMSGi5rZWxkYS52MS5MaXN0Tm9kZXNSZXF1ZXN0Ghsua2VsZGEudjEuTGlzdE5vZGVzUmVzcG9uc2USXAoRR2V0QXNzaWdubWVudFBsYW4SIi5rZWxkYS52MS5HZXRBc3NpZ25tZW50UGxhblJlcXVlc3QaIy5rZWxkYS52MS5HZXRBc3NpZ25tZW50UGxhblJlc3BvbnNlEkQKCVJlYmFsYW5jZRIaLmtlbGRhLnYxLlJlYmFsYW5jZVJlcXVlc3QaGy5rZWxkYS52MS5SZWJhbGFuY2VSZXNwb25zZRJECglEcmFpbk5vZGUSGi5rZWxkYS52MS5EcmFpbk5vZGVSZXF1ZXN0Ghsua2VsZGEudjEuRHJhaW5Ob2RlUmVzcG9uc2USRwoKUmVtb3ZlTm9kZRIbLmtlbGRhLnYxLlJlbW92ZU5vZGVSZXF1ZXN0Ghwua2VsZGEudjEuUmVtb3ZlTm9kZVJlc3BvbnNlEl8KElRyYW5zZmVyTGVhZGVyc2hpcBIjLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJC5rZWxkYS52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJfChJMaXN0TG9zdFBhcnRpdGlvbnMSIy5rZWxkYS52MS5MaXN0TG9zdFBhcnRpdGlvbnNSZXF1ZXN0GiQua2VsZGEudjEuTGlzdExvc3RQYXJ0aXRpb25zUmVzcG9uc2USWQoQUmVjb3ZlclBhcnRpdGlvbhIhLmtlbGRhLnYxLlJlY292ZXJQYXJ0aXRpb25SZXF1ZXN0GiIua2VsZGEudjEuUmVjb3ZlclBhcnRpdGlvblJlc3BvbnNlEk8KDFdhdGNoQ2x1c3RlchIdLmtlbGRhLnYxLldhdGNoQ2x1c3RlclJlcXVlc3QaHi5rZWxkYS52MS5XYXRjaENsdXN0ZXJSZXNwb25zZTABEkEKCFNldFF1b3RhEhkua2VsZGEudjEuU2V0UXVvdGFSZXF1ZXN0Ghoua2VsZGEudjEuU2V0UXVvdGFSZXNwb25zZRJKCgtEZWxldGVRdW90YRIcLmtlbGRhLnYxLkRlbGV0ZVF1b3RhUmVxdWVzdBodLmtlbGRhLnYxLkRlbGV0ZVF1b3RhUmVzcG9uc2USRwoKTGlzdFF1b3RhcxIbLmtlbGRhLnYxLkxpc3RRdW90YXNSZXF1ZXN0Ghwua2VsZGEudjEuTGlzdFF1b3Rhc1Jlc3BvbnNlQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
+  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3Qi1AMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIbCg5jbHVzdGVyX2RpZ2VzdBgMIAEoCUgCiAEBEiIKBHRpZXIYDSABKAsyFC5rZWxkYS52MS5UaWVyU3RhdHVzQg0KC19jbHVzdGVyX2lkQhQKEl9jYXRhbG9nX2xlYWRlcl9pZEIRCg9fY2x1c3Rlcl9kaWdlc3QivQEKClRpZXJTdGF0dXMSIgoFc3RhdGUYASABKA4yEy5rZWxkYS52MS5UaWVyU3RhdGUSEAoIbG9jYXRpb24YAiABKAkSDwoHcHJvYmxlbRgDIAEoCRIVCg1jaGVja190aW1lX21zGAQgASgDEhUKDXVwbG9hZF9sYWdfbXMYBSABKAMSFAoMdXBsb2FkX2Vycm9yGAYgASgJEiQKBmRhbWFnZRgHIAEoCzIULmtlbGRhLnYxLlRpZXJEYW1hZ2UiEgoQQWRvcHRUaWVyUmVxdWVzdCI3ChFBZG9wdFRpZXJSZXNwb25zZRIiCgR0aWVyGAEgASgLMhQua2VsZGEudjEuVGllclN0YXR1cyI2CgpUaWVyRGFtYWdlEhQKDHN0YXJ0X29mZnNldBgBIAEoAxISCgplbmRfb2Zmc2V0GAIgASgDIooBCg1TdG9yYWdlU3RhdHVzEhIKCnVzZWRfYnl0ZXMYASABKAMSFwoKZnJlZV9ieXRlcxgCIAEoA0gAiAEBEhMKC2Zsb29yX2J5dGVzGAMgASgDEhAKCHdyaXRhYmxlGAQgASgIEhYKDnJldXNhYmxlX2J5dGVzGAUgASgDQg0KC19mcmVlX2J5dGVzIhIKEExpc3ROb2Rlc1JlcXVlc3QiMgoRTGlzdE5vZGVzUmVzcG9uc2USHQoFbm9kZXMYASADKAsyDi5rZWxkYS52MS5Ob2RlItcCCgROb2RlEgoKAmlkGAEgASgEEgwKBG5hbWUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEhEKBHJhY2sYBSABKAlIAIgBARIZCgxwZWVyX2FkZHJlc3MYBiABKAlIAYgBARIQCghkcmFpbmluZxgHIAEoCBINCgVhbGl2ZRgIIAEoCBIVCg1yZXBsaWNhX2NvdW50GAkgASgFEhQKDGxlYWRlcl9jb3VudBgKIAEoBRISCgpsYWNrc19yb29tGAsgASgIEg0KBXJlYWR5GAwgASgIEhUKDWNhdGFsb2dfdm90ZXIYDSABKAgSFQoNbGVhZHNfY2F0YWxvZxgOIAEoCBIaCg1rYWZrYV9hZGRyZXNzGA8gASgJSAKIAQFCBwoFX3JhY2tCDwoNX3BlZXJfYWRkcmVzc0IQCg5fa2Fma2FfYWRkcmVzcyItChhHZXRBc3NpZ25tZW50UGxhblJlcXVlc3QSEQoJbW92ZXNfbWF4GAEgASgFImQKGUdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USJwoFbW92ZXMYASADKAsyGC5rZWxkYS52MS5Bc3NpZ25tZW50TW92ZRIeChZtb3ZpbmdfcGFydGl0aW9uX2NvdW50GAIgASgFIv4BCg5Bc3NpZ25tZW50TW92ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFwoPb2xkX3JlcGxpY2FfaWRzGAMgAygEEhcKD25ld19yZXBsaWNhX2lkcxgEIAMoBBIaCg1vbGRfbGVhZGVyX2lkGAUgASgESACIAQESGgoNbmV3X2xlYWRlcl9pZBgGIAEoBEgBiAEBEioKBnJlYXNvbhgHIAEoDjIaLmtlbGRhLnYxLkFzc2lnbm1lbnRSZWFzb24SEAoIdG9waWNfaWQYCCABKARCEAoOX29sZF9sZWFkZXJfaWRCEAoOX25ld19sZWFkZXJfaWQiEgoQUmViYWxhbmNlUmVxdWVzdCJcChFSZWJhbGFuY2VSZXNwb25zZRInCgVtb3ZlcxgBIAMoCzIYLmtlbGRhLnYxLkFzc2lnbm1lbnRNb3ZlEh4KFm1vdmluZ19wYXJ0aXRpb25fY291bnQYAiABKAUiMQoQRHJhaW5Ob2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEgwKBHVuZG8YAiABKAgiMQoRRHJhaW5Ob2RlUmVzcG9uc2USHAoEbm9kZRgBIAEoCzIOLmtlbGRhLnYxLk5vZGUiMwoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBINCgVmb3JjZRgCIAEoCCI8ChJSZW1vdmVOb2RlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCBIVCg1yZXBsaWNhX2NvdW50GAIgASgFInIKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg8KB25vZGVfaWQYAyABKAQSFQoIdG9waWNfaWQYBCABKARIAIgBAUILCglfdG9waWNfaWQiHAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UicwoZTGlzdExvc3RQYXJ0aXRpb25zUmVxdWVzdBISCgV0b3BpYxgBIAEoCUgAiAEBEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEhIKCnBhZ2VfdG9rZW4YAyABKAlCCAoGX3RvcGljQgwKCl9wYXJ0aXRpb24iYgoaTGlzdExvc3RQYXJ0aXRpb25zUmVzcG9uc2USKwoKcGFydGl0aW9ucxgBIAMoCzIXLmtlbGRhLnYxLkxvc3RQYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIogCCg1Mb3N0UGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIVCg1sb3N0X25vZGVfaWRzGAQgAygEEhgKC3N1cnZpdm9yX2lkGAUgASgESACIAQESHAoPa2VwdF9lbmRfb2Zmc2V0GAYgASgDSAGIAQESIAoTa2VwdF9hcHBlbmRfdGltZV9tcxgHIAEoA0gCiAEBEhYKDnJlY292ZXJ5X2NvdW50GAggASgNQg4KDF9zdXJ2aXZvcl9pZEISChBfa2VwdF9lbmRfb2Zmc2V0QhYKFF9rZXB0X2FwcGVuZF90aW1lX21zIo8BChdSZWNvdmVyUGFydGl0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSGAoLc3Vydml2b3JfaWQYBCABKARIAIgBARIWCg5yZWNvdmVyeV9jb3VudBgFIAEoDUIOCgxfc3Vydml2b3JfaWQiGgoYUmVjb3ZlclBhcnRpdGlvblJlc3BvbnNlIkkKE1dhdGNoQ2x1c3RlclJlcXVlc3QSHQoVaGVhcnRiZWF0X2ludGVydmFsX21zGAEgASgFEhMKC29ubHlfdW53ZWxsGAIgASgIIqUBChRXYXRjaENsdXN0ZXJSZXNwb25zZRIoCgVzdGF0ZRgBIAEoCzIXLmtlbGRhLnYxLkNsdXN0ZXJVcGRhdGVIABIpCgZjaGFuZ2UYAiABKAsyFy5rZWxkYS52MS5DbHVzdGVyVXBkYXRlSAASLwoJaGVhcnRiZWF0GAMgASgLMhoua2VsZGEudjEuQ2x1c3RlckhlYXJ0YmVhdEgAQgcKBWV2ZW50IsIBCg1DbHVzdGVyVXBkYXRlEh0KBW5vZGVzGAEgAygLMg4ua2VsZGEudjEuTm9kZRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygEEh8KBnRvcGljcxgDIAMoCzIPLmtlbGRhLnYxLlRvcGljEhYKDnJlbW92ZWRfdG9waWNzGAQgAygJEjEKCnBhcnRpdGlvbnMYBSADKAsyHS5rZWxkYS52MS5QYXJ0aXRpb25Bc3NpZ25tZW50EgwKBG1vcmUYBiABKAgigQIKE1BhcnRpdGlvbkFzc2lnbm1lbnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhYKCWxlYWRlcl9pZBgDIAEoBEgAiAEBEhMKC3JlcGxpY2FfaWRzGAQgAygEEg8KB3NldHRsZWQYBSABKAgSIQoGdW53ZWxsGAYgAygLMhEua2VsZGEudjEuUmVwbGljYRIQCgh0b3BpY19pZBgHIAEoBBIWCg5sZWFkZXJfdW5rbm93bhgIIAEoCBIvCg5yZXRlbnRpb25faG9sZBgJIAEoCzIXLmtlbGRhLnYxLlJldGVudGlvbkhvbGRCDAoKX2xlYWRlcl9pZCIvCg1SZXRlbnRpb25Ib2xkEg0KBWdyb3VwGAEgASgJEg8KB3dhaXRpbmcYAiABKAgiKwoQQ2x1c3RlckhlYXJ0YmVhdBIXCg9jYXRhbG9nX3ZlcnNpb24YASABKAQiMQoPU2V0UXVvdGFSZXF1ZXN0Eh4KBXF1b3RhGAEgASgLMg8ua2VsZGEudjEuUXVvdGEiEgoQU2V0UXVvdGFSZXNwb25zZSI1ChJEZWxldGVRdW90YVJlcXVlc3QSHwoDa2V5GAEgASgLMhIua2VsZGEudjEuUXVvdGFLZXkiFQoTRGVsZXRlUXVvdGFSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI5ChJMaXN0UXVvdGFzUmVzcG9uc2USIwoGcXVvdGFzGAEgAygLMhMua2VsZGEudjEuUXVvdGFJbmZvKtcBCglUaWVyU3RhdGUSGgoWVElFUl9TVEFURV9VTlNQRUNJRklFRBAAEhEKDVRJRVJfU1RBVEVfT0sQARIWChJUSUVSX1NUQVRFX1dBSVRJTkcQAhIWChJUSUVSX1NUQVRFX0ZBSUxJTkcQAxIWChJUSUVSX1NUQVRFX01JU1NJTkcQBBIaChZUSUVSX1NUQVRFX09USEVSX1NUT1JFEAUSIgoeVElFUl9TVEFURV9TSEFSRURfV0lUSF9CQUNLVVBTEAYSEwoPVElFUl9TVEFURV9DT1BZEAcqyQIKEEFzc2lnbm1lbnRSZWFzb24SIQodQVNTSUdOTUVOVF9SRUFTT05fVU5TUEVDSUZJRUQQABIiCh5BU1NJR05NRU5UX1JFQVNPTl9OT0RFX1JFTU9WRUQQARIjCh9BU1NJR05NRU5UX1JFQVNPTl9OT0RFX0RSQUlOSU5HEAISKAokQVNTSUdOTUVOVF9SRUFTT05fUkVQTElDQVRJT05fRkFDVE9SEAMSIwofQVNTSUdOTUVOVF9SRUFTT05fUkFDS19SRVBFQVRFRBAEEikKJUFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FTX1VOQkFMQU5DRUQQBRIlCiFBU1NJR05NRU5UX1JFQVNPTl9MT0FEX1VOQkFMQU5DRUQQBhIoCiRBU1NJR05NRU5UX1JFQVNPTl9MRUFERVJTX1VOQkFMQU5DRUQQBzLbCAoOQ2x1c3RlclNlcnZpY2USRAoJR2V0U3RhdHVzEhoua2VsZGEudjEuR2V0U3RhdHVzUmVxdWVzdBobLmtlbGRhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkQKCUxpc3ROb2RlcxIaLmtlbGRhLnYxLkxpc3ROb2Rlc1JlcXVlc3QaGy5rZWxkYS52MS5MaXN0Tm9kZXNSZXNwb25zZRJcChFHZXRBc3NpZ25tZW50UGxhbhIiLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVxdWVzdBojLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USRAoJUmViYWxhbmNlEhoua2VsZGEudjEuUmViYWxhbmNlUmVxdWVzdBobLmtlbGRhLnYxLlJlYmFsYW5jZVJlc3BvbnNlEkQKCURyYWluTm9kZRIaLmtlbGRhLnYxLkRyYWluTm9kZVJlcXVlc3QaGy5rZWxkYS52MS5EcmFpbk5vZGVSZXNwb25zZRJHCgpSZW1vdmVOb2RlEhsua2VsZGEudjEuUmVtb3ZlTm9kZVJlcXVlc3QaHC5rZWxkYS52MS5SZW1vdmVOb2RlUmVzcG9uc2USXwoSVHJhbnNmZXJMZWFkZXJzaGlwEiMua2VsZGEudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBokLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEl8KEkxpc3RMb3N0UGFydGl0aW9ucxIjLmtlbGRhLnYxLkxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QaJC5rZWxkYS52MS5MaXN0TG9zdFBhcnRpdGlvbnNSZXNwb25zZRJZChBSZWNvdmVyUGFydGl0aW9uEiEua2VsZGEudjEuUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QaIi5rZWxkYS52MS5SZWNvdmVyUGFydGl0aW9uUmVzcG9uc2USRAoJQWRvcHRUaWVyEhoua2VsZGEudjEuQWRvcHRUaWVyUmVxdWVzdBobLmtlbGRhLnYxLkFkb3B0VGllclJlc3BvbnNlEk8KDFdhdGNoQ2x1c3RlchIdLmtlbGRhLnYxLldhdGNoQ2x1c3RlclJlcXVlc3QaHi5rZWxkYS52MS5XYXRjaENsdXN0ZXJSZXNwb25zZTABEkEKCFNldFF1b3RhEhkua2VsZGEudjEuU2V0UXVvdGFSZXF1ZXN0Ghoua2VsZGEudjEuU2V0UXVvdGFSZXNwb25zZRJKCgtEZWxldGVRdW90YRIcLmtlbGRhLnYxLkRlbGV0ZVF1b3RhUmVxdWVzdBodLmtlbGRhLnYxLkRlbGV0ZVF1b3RhUmVzcG9uc2USRwoKTGlzdFF1b3RhcxIbLmtlbGRhLnYxLkxpc3RRdW90YXNSZXF1ZXN0Ghwua2VsZGEudjEuTGlzdFF1b3Rhc1Jlc3BvbnNlQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
 
 /**
  * Asks for the status.
@@ -191,7 +191,8 @@ export type TierStatus = Message<"kelda.v1.TierStatus"> & {
   uploadError: string;
 
   /**
-   * Set for up to an hour after a read has met a missing or damaged object. It does not affect `state`.
+   * Set for up to an hour after a read has met a missing or damaged object, and while VerifyTier or the scrub misses one.
+   * It does not affect `state`.
    *
    * @generated from field: kelda.v1.TierDamage damage = 7;
    */
@@ -204,6 +205,42 @@ export type TierStatus = Message<"kelda.v1.TierStatus"> & {
  */
 export const TierStatusSchema: GenMessage<TierStatus> = /*@__PURE__*/
   messageDesc(file_kelda_v1_cluster_service, 2);
+
+/**
+ * Asks to adopt the store.
+ *
+ * @generated from message kelda.v1.AdoptTierRequest
+ */
+export type AdoptTierRequest = Message<"kelda.v1.AdoptTierRequest"> & {
+};
+
+/**
+ * Describes the message kelda.v1.AdoptTierRequest.
+ * Use `create(AdoptTierRequestSchema)` to create a new message.
+ */
+export const AdoptTierRequestSchema: GenMessage<AdoptTierRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 3);
+
+/**
+ * The store afterwards.
+ *
+ * @generated from message kelda.v1.AdoptTierResponse
+ */
+export type AdoptTierResponse = Message<"kelda.v1.AdoptTierResponse"> & {
+  /**
+   * The result of a new check. Absent: the node has no --tier and needs none.
+   *
+   * @generated from field: kelda.v1.TierStatus tier = 1;
+   */
+  tier?: TierStatus | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.AdoptTierResponse.
+ * Use `create(AdoptTierResponseSchema)` to create a new message.
+ */
+export const AdoptTierResponseSchema: GenMessage<AdoptTierResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 4);
 
 /**
  * Records whose object is missing or damaged. Only the node's log names their topic, which the caller may have no right to see.
@@ -231,7 +268,7 @@ export type TierDamage = Message<"kelda.v1.TierDamage"> & {
  * Use `create(TierDamageSchema)` to create a new message.
  */
 export const TierDamageSchema: GenMessage<TierDamage> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 3);
+  messageDesc(file_kelda_v1_cluster_service, 5);
 
 /**
  * Storage of a node.
@@ -281,7 +318,7 @@ export type StorageStatus = Message<"kelda.v1.StorageStatus"> & {
  * Use `create(StorageStatusSchema)` to create a new message.
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 4);
+  messageDesc(file_kelda_v1_cluster_service, 6);
 
 /**
  * Asks for the nodes.
@@ -296,7 +333,7 @@ export type ListNodesRequest = Message<"kelda.v1.ListNodesRequest"> & {
  * Use `create(ListNodesRequestSchema)` to create a new message.
  */
 export const ListNodesRequestSchema: GenMessage<ListNodesRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 5);
+  messageDesc(file_kelda_v1_cluster_service, 7);
 
 /**
  * The nodes.
@@ -317,7 +354,7 @@ export type ListNodesResponse = Message<"kelda.v1.ListNodesResponse"> & {
  * Use `create(ListNodesResponseSchema)` to create a new message.
  */
 export const ListNodesResponseSchema: GenMessage<ListNodesResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 6);
+  messageDesc(file_kelda_v1_cluster_service, 8);
 
 /**
  * A node of the cluster.
@@ -439,7 +476,7 @@ export type Node = Message<"kelda.v1.Node"> & {
  * Use `create(NodeSchema)` to create a new message.
  */
 export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 7);
+  messageDesc(file_kelda_v1_cluster_service, 9);
 
 /**
  * Asks for the plan.
@@ -460,7 +497,7 @@ export type GetAssignmentPlanRequest = Message<"kelda.v1.GetAssignmentPlanReques
  * Use `create(GetAssignmentPlanRequestSchema)` to create a new message.
  */
 export const GetAssignmentPlanRequestSchema: GenMessage<GetAssignmentPlanRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 8);
+  messageDesc(file_kelda_v1_cluster_service, 10);
 
 /**
  * The plan.
@@ -488,7 +525,7 @@ export type GetAssignmentPlanResponse = Message<"kelda.v1.GetAssignmentPlanRespo
  * Use `create(GetAssignmentPlanResponseSchema)` to create a new message.
  */
 export const GetAssignmentPlanResponseSchema: GenMessage<GetAssignmentPlanResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 9);
+  messageDesc(file_kelda_v1_cluster_service, 11);
 
 /**
  * A move of one replica or of leadership.
@@ -558,7 +595,7 @@ export type AssignmentMove = Message<"kelda.v1.AssignmentMove"> & {
  * Use `create(AssignmentMoveSchema)` to create a new message.
  */
 export const AssignmentMoveSchema: GenMessage<AssignmentMove> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 10);
+  messageDesc(file_kelda_v1_cluster_service, 12);
 
 /**
  * Asks for the plan to be carried out.
@@ -573,7 +610,7 @@ export type RebalanceRequest = Message<"kelda.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 11);
+  messageDesc(file_kelda_v1_cluster_service, 13);
 
 /**
  * The moves that were begun.
@@ -601,7 +638,7 @@ export type RebalanceResponse = Message<"kelda.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 12);
+  messageDesc(file_kelda_v1_cluster_service, 14);
 
 /**
  * Asks for a node to be drained.
@@ -629,7 +666,7 @@ export type DrainNodeRequest = Message<"kelda.v1.DrainNodeRequest"> & {
  * Use `create(DrainNodeRequestSchema)` to create a new message.
  */
 export const DrainNodeRequestSchema: GenMessage<DrainNodeRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 13);
+  messageDesc(file_kelda_v1_cluster_service, 15);
 
 /**
  * The node is being drained, or no longer.
@@ -650,7 +687,7 @@ export type DrainNodeResponse = Message<"kelda.v1.DrainNodeResponse"> & {
  * Use `create(DrainNodeResponseSchema)` to create a new message.
  */
 export const DrainNodeResponseSchema: GenMessage<DrainNodeResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 14);
+  messageDesc(file_kelda_v1_cluster_service, 16);
 
 /**
  * Asks for a node to be removed.
@@ -678,7 +715,7 @@ export type RemoveNodeRequest = Message<"kelda.v1.RemoveNodeRequest"> & {
  * Use `create(RemoveNodeRequestSchema)` to create a new message.
  */
 export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 15);
+  messageDesc(file_kelda_v1_cluster_service, 17);
 
 /**
  * The node is removed, or being removed.
@@ -706,7 +743,7 @@ export type RemoveNodeResponse = Message<"kelda.v1.RemoveNodeResponse"> & {
  * Use `create(RemoveNodeResponseSchema)` to create a new message.
  */
 export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 16);
+  messageDesc(file_kelda_v1_cluster_service, 18);
 
 /**
  * Asks for another leader.
@@ -748,7 +785,7 @@ export type TransferLeadershipRequest = Message<"kelda.v1.TransferLeadershipRequ
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 17);
+  messageDesc(file_kelda_v1_cluster_service, 19);
 
 /**
  * The node leads.
@@ -763,7 +800,7 @@ export type TransferLeadershipResponse = Message<"kelda.v1.TransferLeadershipRes
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 18);
+  messageDesc(file_kelda_v1_cluster_service, 20);
 
 /**
  * Asks for the partitions that have lost their majority.
@@ -798,7 +835,7 @@ export type ListLostPartitionsRequest = Message<"kelda.v1.ListLostPartitionsRequ
  * Use `create(ListLostPartitionsRequestSchema)` to create a new message.
  */
 export const ListLostPartitionsRequestSchema: GenMessage<ListLostPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 19);
+  messageDesc(file_kelda_v1_cluster_service, 21);
 
 /**
  * A page of partitions, in the order of their creation.
@@ -826,7 +863,7 @@ export type ListLostPartitionsResponse = Message<"kelda.v1.ListLostPartitionsRes
  * Use `create(ListLostPartitionsResponseSchema)` to create a new message.
  */
 export const ListLostPartitionsResponseSchema: GenMessage<ListLostPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 20);
+  messageDesc(file_kelda_v1_cluster_service, 22);
 
 /**
  * A partition that has lost its majority, and what is left of it.
@@ -896,7 +933,7 @@ export type LostPartition = Message<"kelda.v1.LostPartition"> & {
  * Use `create(LostPartitionSchema)` to create a new message.
  */
 export const LostPartitionSchema: GenMessage<LostPartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 21);
+  messageDesc(file_kelda_v1_cluster_service, 23);
 
 /**
  * Accepts the loss that a LostPartition describes. Each field MUST be as it is there.
@@ -945,7 +982,7 @@ export type RecoverPartitionRequest = Message<"kelda.v1.RecoverPartitionRequest"
  * Use `create(RecoverPartitionRequestSchema)` to create a new message.
  */
 export const RecoverPartitionRequestSchema: GenMessage<RecoverPartitionRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 22);
+  messageDesc(file_kelda_v1_cluster_service, 24);
 
 /**
  * The partition goes on.
@@ -960,7 +997,7 @@ export type RecoverPartitionResponse = Message<"kelda.v1.RecoverPartitionRespons
  * Use `create(RecoverPartitionResponseSchema)` to create a new message.
  */
 export const RecoverPartitionResponseSchema: GenMessage<RecoverPartitionResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 23);
+  messageDesc(file_kelda_v1_cluster_service, 25);
 
 /**
  * Asks for changes.
@@ -989,7 +1026,7 @@ export type WatchClusterRequest = Message<"kelda.v1.WatchClusterRequest"> & {
  * Use `create(WatchClusterRequestSchema)` to create a new message.
  */
 export const WatchClusterRequestSchema: GenMessage<WatchClusterRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 24);
+  messageDesc(file_kelda_v1_cluster_service, 26);
 
 /**
  * The cluster, or a change of it.
@@ -1034,7 +1071,7 @@ export type WatchClusterResponse = Message<"kelda.v1.WatchClusterResponse"> & {
  * Use `create(WatchClusterResponseSchema)` to create a new message.
  */
 export const WatchClusterResponseSchema: GenMessage<WatchClusterResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 25);
+  messageDesc(file_kelda_v1_cluster_service, 27);
 
 /**
  * Nodes, topics and leaders.
@@ -1091,7 +1128,7 @@ export type ClusterUpdate = Message<"kelda.v1.ClusterUpdate"> & {
  * Use `create(ClusterUpdateSchema)` to create a new message.
  */
 export const ClusterUpdateSchema: GenMessage<ClusterUpdate> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 26);
+  messageDesc(file_kelda_v1_cluster_service, 28);
 
 /**
  * Where a partition is.
@@ -1169,7 +1206,7 @@ export type PartitionAssignment = Message<"kelda.v1.PartitionAssignment"> & {
  * Use `create(PartitionAssignmentSchema)` to create a new message.
  */
 export const PartitionAssignmentSchema: GenMessage<PartitionAssignment> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 27);
+  messageDesc(file_kelda_v1_cluster_service, 29);
 
 /**
  * A consumer group for which retention waits.
@@ -1198,7 +1235,7 @@ export type RetentionHold = Message<"kelda.v1.RetentionHold"> & {
  * Use `create(RetentionHoldSchema)` to create a new message.
  */
 export const RetentionHoldSchema: GenMessage<RetentionHold> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 28);
+  messageDesc(file_kelda_v1_cluster_service, 30);
 
 /**
  * Nothing has changed.
@@ -1219,7 +1256,7 @@ export type ClusterHeartbeat = Message<"kelda.v1.ClusterHeartbeat"> & {
  * Use `create(ClusterHeartbeatSchema)` to create a new message.
  */
 export const ClusterHeartbeatSchema: GenMessage<ClusterHeartbeat> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 29);
+  messageDesc(file_kelda_v1_cluster_service, 31);
 
 /**
  * Sets a quota.
@@ -1240,7 +1277,7 @@ export type SetQuotaRequest = Message<"kelda.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 30);
+  messageDesc(file_kelda_v1_cluster_service, 32);
 
 /**
  * The quota is set.
@@ -1255,7 +1292,7 @@ export type SetQuotaResponse = Message<"kelda.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 31);
+  messageDesc(file_kelda_v1_cluster_service, 33);
 
 /**
  * Deletes a quota.
@@ -1276,7 +1313,7 @@ export type DeleteQuotaRequest = Message<"kelda.v1.DeleteQuotaRequest"> & {
  * Use `create(DeleteQuotaRequestSchema)` to create a new message.
  */
 export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 32);
+  messageDesc(file_kelda_v1_cluster_service, 34);
 
 /**
  * The quota is gone.
@@ -1291,7 +1328,7 @@ export type DeleteQuotaResponse = Message<"kelda.v1.DeleteQuotaResponse"> & {
  * Use `create(DeleteQuotaResponseSchema)` to create a new message.
  */
 export const DeleteQuotaResponseSchema: GenMessage<DeleteQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 33);
+  messageDesc(file_kelda_v1_cluster_service, 35);
 
 /**
  * Asks for the quotas.
@@ -1306,7 +1343,7 @@ export type ListQuotasRequest = Message<"kelda.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 34);
+  messageDesc(file_kelda_v1_cluster_service, 36);
 
 /**
  * The quotas.
@@ -1327,7 +1364,7 @@ export type ListQuotasResponse = Message<"kelda.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 35);
+  messageDesc(file_kelda_v1_cluster_service, 37);
 
 /**
  * Whether a node can use the store of tiered topics.
@@ -1385,7 +1422,7 @@ export enum TierState {
   SHARED_WITH_BACKUPS = 6,
 
   /**
-   * The cluster is a copy of the one that owns the objects. It reads and uploads, but deletes nothing.
+   * The cluster is a copy, or has found the objects of one. It reads and uploads, but deletes nothing.
    *
    * @generated from enum value: TIER_STATE_COPY = 7;
    */
@@ -1577,6 +1614,18 @@ export const ClusterService: GenService<{
     methodKind: "unary";
     input: typeof RecoverPartitionRequestSchema;
     output: typeof RecoverPartitionResponseSchema;
+  },
+  /**
+   * Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
+   * STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
+   * whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+   *
+   * @generated from rpc kelda.v1.ClusterService.AdoptTier
+   */
+  adoptTier: {
+    methodKind: "unary";
+    input: typeof AdoptTierRequestSchema;
+    output: typeof AdoptTierResponseSchema;
   },
   /**
    * Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with

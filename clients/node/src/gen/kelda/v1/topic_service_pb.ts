@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/topic_service.proto.
  */
 export const file_kelda_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS90b3BpY19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSL9AQoSQ3JlYXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFwoPcGFydGl0aW9uX2NvdW50GAIgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgDIAEoBRIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIEiAKBnNjaGVtYRgGIAEoCzIQLmtlbGRhLnYxLlNjaGVtYRItCg1zY2hlbWFfY29uZmlnGAcgASgLMhYua2VsZGEudjEuU2NoZW1hQ29uZmlnEhUKDWlmX25vdF9leGlzdHMYCCABKAgiRgoTQ3JlYXRlVG9waWNSZXNwb25zZRIeCgV0b3BpYxgBIAEoCzIPLmtlbGRhLnYxLlRvcGljEg8KB2V4aXN0ZWQYAiABKAgiQwoPR2V0VG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiMgoQR2V0VG9waWNSZXNwb25zZRIeCgV0b3BpYxgBIAEoCzIPLmtlbGRhLnYxLlRvcGljIkoKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKAUSEgoKcGFnZV90b2tlbhgDIAEoCSJOChJMaXN0VG9waWNzUmVzcG9uc2USHwoGdG9waWNzGAEgAygLMg8ua2VsZGEudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJItMBChJVcGRhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIlCgZjb25maWcYAiABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgFEhcKD3BhcnRpdGlvbl9jb3VudBgFIAEoBRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCI1ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEh4KBXRvcGljGAEgASgLMg8ua2VsZGEudjEuVG9waWMiRgoSRGVsZXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiFQoTRGVsZXRlVG9waWNSZXNwb25zZSJhChRBZGRQYXJ0aXRpb25zUmVxdWVzdBIMCgRuYW1lGAEgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgCIAEoBRIVCgh0b3BpY19pZBgDIAEoBEgAiAEBQgsKCV90b3BpY19pZCI3ChVBZGRQYXJ0aXRpb25zUmVzcG9uc2USHgoFdG9waWMYASABKAsyDy5rZWxkYS52MS5Ub3BpYyKGAQoSTGlzdE9mZnNldHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhcnRpdGlvbnMYAiADKAUSKQoIcG9zaXRpb24YAyABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkIlMKE0xpc3RPZmZzZXRzUmVzcG9uc2USKgoHb2Zmc2V0cxgBIAMoCzIZLmtlbGRhLnYxLlBhcnRpdGlvbk9mZnNldBIQCgh0b3BpY19pZBgCIAEoBCJiCg9QYXJ0aXRpb25PZmZzZXQSEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIYChBsb2dfc3RhcnRfb2Zmc2V0GAMgASgDEhIKCmVuZF9vZmZzZXQYBCABKAMidgoURGVsZXRlUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoKcGFydGl0aW9ucxgCIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvblRyaW0SFQoIdG9waWNfaWQYAyABKARIAIgBAUILCglfdG9waWNfaWQiVQoNUGFydGl0aW9uVHJpbRIRCglwYXJ0aXRpb24YASABKAUSFwoNYmVmb3JlX29mZnNldBgCIAEoA0gAEg0KA2FsbBgDIAEoCEgAQgkKB3JlY29yZHMiVQoVRGVsZXRlUmVjb3Jkc1Jlc3BvbnNlEioKB29mZnNldHMYASADKAsyGS5rZWxkYS52MS5QYXJ0aXRpb25PZmZzZXQSEAoIdG9waWNfaWQYAiABKAQy7gQKDFRvcGljU2VydmljZRJKCgtDcmVhdGVUb3BpYxIcLmtlbGRhLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBodLmtlbGRhLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USQQoIR2V0VG9waWMSGS5rZWxkYS52MS5HZXRUb3BpY1JlcXVlc3QaGi5rZWxkYS52MS5HZXRUb3BpY1Jlc3BvbnNlEkcKCkxpc3RUb3BpY3MSGy5rZWxkYS52MS5MaXN0VG9waWNzUmVxdWVzdBocLmtlbGRhLnYxLkxpc3RUb3BpY3NSZXNwb25zZRJKCgtVcGRhdGVUb3BpYxIcLmtlbGRhLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBodLmtlbGRhLnYxLlVwZGF0ZVRvcGljUmVzcG9uc2USSgoLRGVsZXRlVG9waWMSHC5rZWxkYS52MS5EZWxldGVUb3BpY1JlcXVlc3QaHS5rZWxkYS52MS5EZWxldGVUb3BpY1Jlc3BvbnNlElAKDUFkZFBhcnRpdGlvbnMSHi5rZWxkYS52MS5BZGRQYXJ0aXRpb25zUmVxdWVzdBofLmtlbGRhLnYxLkFkZFBhcnRpdGlvbnNSZXNwb25zZRJKCgtMaXN0T2Zmc2V0cxIcLmtlbGRhLnYxLkxpc3RPZmZzZXRzUmVxdWVzdBodLmtlbGRhLnYxLkxpc3RPZmZzZXRzUmVzcG9uc2USUAoNRGVsZXRlUmVjb3JkcxIeLmtlbGRhLnYxLkRlbGV0ZVJlY29yZHNSZXF1ZXN0Gh8ua2VsZGEudjEuRGVsZXRlUmVjb3Jkc1Jlc3BvbnNlQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_protobuf_field_mask, file_kelda_v1_position, file_kelda_v1_topic]);
+  fileDesc("ChxrZWxkYS92MS90b3BpY19zZXJ2aWNlLnByb3RvEghrZWxkYS52MSL9AQoSQ3JlYXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFwoPcGFydGl0aW9uX2NvdW50GAIgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgDIAEoBRIlCgZjb25maWcYBCABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIEiAKBnNjaGVtYRgGIAEoCzIQLmtlbGRhLnYxLlNjaGVtYRItCg1zY2hlbWFfY29uZmlnGAcgASgLMhYua2VsZGEudjEuU2NoZW1hQ29uZmlnEhUKDWlmX25vdF9leGlzdHMYCCABKAgiRgoTQ3JlYXRlVG9waWNSZXNwb25zZRIeCgV0b3BpYxgBIAEoCzIPLmtlbGRhLnYxLlRvcGljEg8KB2V4aXN0ZWQYAiABKAgiQwoPR2V0VG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiMgoQR2V0VG9waWNSZXNwb25zZRIeCgV0b3BpYxgBIAEoCzIPLmtlbGRhLnYxLlRvcGljIkoKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKAUSEgoKcGFnZV90b2tlbhgDIAEoCSJOChJMaXN0VG9waWNzUmVzcG9uc2USHwoGdG9waWNzGAEgAygLMg8ua2VsZGEudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJItMBChJVcGRhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIlCgZjb25maWcYAiABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgFEhcKD3BhcnRpdGlvbl9jb3VudBgFIAEoBRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCI1ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEh4KBXRvcGljGAEgASgLMg8ua2VsZGEudjEuVG9waWMiRgoSRGVsZXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiFQoTRGVsZXRlVG9waWNSZXNwb25zZSJhChRBZGRQYXJ0aXRpb25zUmVxdWVzdBIMCgRuYW1lGAEgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgCIAEoBRIVCgh0b3BpY19pZBgDIAEoBEgAiAEBQgsKCV90b3BpY19pZCI3ChVBZGRQYXJ0aXRpb25zUmVzcG9uc2USHgoFdG9waWMYASABKAsyDy5rZWxkYS52MS5Ub3BpYyKGAQoSTGlzdE9mZnNldHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhcnRpdGlvbnMYAiADKAUSKQoIcG9zaXRpb24YAyABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkIlMKE0xpc3RPZmZzZXRzUmVzcG9uc2USKgoHb2Zmc2V0cxgBIAMoCzIZLmtlbGRhLnYxLlBhcnRpdGlvbk9mZnNldBIQCgh0b3BpY19pZBgCIAEoBCJiCg9QYXJ0aXRpb25PZmZzZXQSEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIYChBsb2dfc3RhcnRfb2Zmc2V0GAMgASgDEhIKCmVuZF9vZmZzZXQYBCABKAMidgoURGVsZXRlUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoKcGFydGl0aW9ucxgCIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvblRyaW0SFQoIdG9waWNfaWQYAyABKARIAIgBAUILCglfdG9waWNfaWQiVQoNUGFydGl0aW9uVHJpbRIRCglwYXJ0aXRpb24YASABKAUSFwoNYmVmb3JlX29mZnNldBgCIAEoA0gAEg0KA2FsbBgDIAEoCEgAQgkKB3JlY29yZHMiVQoVRGVsZXRlUmVjb3Jkc1Jlc3BvbnNlEioKB29mZnNldHMYASADKAsyGS5rZWxkYS52MS5QYXJ0aXRpb25PZmZzZXQSEAoIdG9waWNfaWQYAiABKAQibwoRVmVyaWZ5VGllclJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhQKDHN0YXJ0X29mZnNldBgDIAEoAxIVCgh0b3BpY19pZBgEIAEoBEgAiAEBQgsKCV90b3BpY19pZCKYAQoSVmVyaWZ5VGllclJlc3BvbnNlEhUKDXNlZ21lbnRfY291bnQYASABKAMSFgoOcmVwYWlyZWRfY291bnQYAiABKAMSKQoHbWlzc2luZxgDIAMoCzIYLmtlbGRhLnYxLk1pc3NpbmdSZWNvcmRzEhgKC25leHRfb2Zmc2V0GAQgASgDSACIAQFCDgoMX25leHRfb2Zmc2V0IjoKDk1pc3NpbmdSZWNvcmRzEhQKDHN0YXJ0X29mZnNldBgBIAEoAxISCgplbmRfb2Zmc2V0GAIgASgDMrcFCgxUb3BpY1NlcnZpY2USSgoLQ3JlYXRlVG9waWMSHC5rZWxkYS52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHS5rZWxkYS52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkEKCEdldFRvcGljEhkua2VsZGEudjEuR2V0VG9waWNSZXF1ZXN0Ghoua2VsZGEudjEuR2V0VG9waWNSZXNwb25zZRJHCgpMaXN0VG9waWNzEhsua2VsZGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHC5rZWxkYS52MS5MaXN0VG9waWNzUmVzcG9uc2USSgoLVXBkYXRlVG9waWMSHC5rZWxkYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaHS5rZWxkYS52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlEkoKC0RlbGV0ZVRvcGljEhwua2VsZGEudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh0ua2VsZGEudjEuRGVsZXRlVG9waWNSZXNwb25zZRJQCg1BZGRQYXJ0aXRpb25zEh4ua2VsZGEudjEuQWRkUGFydGl0aW9uc1JlcXVlc3QaHy5rZWxkYS52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2USSgoLTGlzdE9mZnNldHMSHC5rZWxkYS52MS5MaXN0T2Zmc2V0c1JlcXVlc3QaHS5rZWxkYS52MS5MaXN0T2Zmc2V0c1Jlc3BvbnNlElAKDURlbGV0ZVJlY29yZHMSHi5rZWxkYS52MS5EZWxldGVSZWNvcmRzUmVxdWVzdBofLmtlbGRhLnYxLkRlbGV0ZVJlY29yZHNSZXNwb25zZRJHCgpWZXJpZnlUaWVyEhsua2VsZGEudjEuVmVyaWZ5VGllclJlcXVlc3QaHC5rZWxkYS52MS5WZXJpZnlUaWVyUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_field_mask, file_kelda_v1_position, file_kelda_v1_topic]);
 
 /**
  * Asks for a topic to be created.
@@ -628,6 +628,118 @@ export const DeleteRecordsResponseSchema: GenMessage<DeleteRecordsResponse> = /*
   messageDesc(file_kelda_v1_topic_service, 17);
 
 /**
+ * Asks to verify objects of a partition.
+ *
+ * @generated from message kelda.v1.VerifyTierRequest
+ */
+export type VerifyTierRequest = Message<"kelda.v1.VerifyTierRequest"> & {
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Partition.
+   *
+   * @generated from field: int32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * 0 at first, and then the next_offset of the last answer.
+   *
+   * @generated from field: int64 start_offset = 3;
+   */
+  startOffset: bigint;
+
+  /**
+   * Id that the topic must have.
+   *
+   * @generated from field: optional uint64 topic_id = 4;
+   */
+  topicId?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.VerifyTierRequest.
+ * Use `create(VerifyTierRequestSchema)` to create a new message.
+ */
+export const VerifyTierRequestSchema: GenMessage<VerifyTierRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic_service, 18);
+
+/**
+ * What the store has. All is empty for a partition without objects.
+ *
+ * @generated from message kelda.v1.VerifyTierResponse
+ */
+export type VerifyTierResponse = Message<"kelda.v1.VerifyTierResponse"> & {
+  /**
+   * Segments that it has now.
+   *
+   * @generated from field: int64 segment_count = 1;
+   */
+  segmentCount: bigint;
+
+  /**
+   * Those of them that this call has uploaded again.
+   *
+   * @generated from field: int64 repaired_count = 2;
+   */
+  repairedCount: bigint;
+
+  /**
+   * The records whose objects it lacks, or has in another size, in ascending order.
+   *
+   * @generated from field: repeated kelda.v1.MissingRecords missing = 3;
+   */
+  missing: MissingRecords[];
+
+  /**
+   * Where to continue. Absent: there are no further objects.
+   *
+   * @generated from field: optional int64 next_offset = 4;
+   */
+  nextOffset?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.VerifyTierResponse.
+ * Use `create(VerifyTierResponseSchema)` to create a new message.
+ */
+export const VerifyTierResponseSchema: GenMessage<VerifyTierResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic_service, 19);
+
+/**
+ * Consecutive records whose objects are missing.
+ *
+ * @generated from message kelda.v1.MissingRecords
+ */
+export type MissingRecords = Message<"kelda.v1.MissingRecords"> & {
+  /**
+   * First offset.
+   *
+   * @generated from field: int64 start_offset = 1;
+   */
+  startOffset: bigint;
+
+  /**
+   * Offset after the last.
+   *
+   * @generated from field: int64 end_offset = 2;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.MissingRecords.
+ * Use `create(MissingRecordsSchema)` to create a new message.
+ */
+export const MissingRecordsSchema: GenMessage<MissingRecords> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic_service, 20);
+
+/**
  * Manages topics. Any node takes any call. A change that was answered is durable and known to the answering node.
  *
  * Where a request has a topic_id, the topic must have this id, from an earlier answer: if it was deleted and created again,
@@ -722,6 +834,17 @@ export const TopicService: GenService<{
     methodKind: "unary";
     input: typeof DeleteRecordsRequestSchema;
     output: typeof DeleteRecordsResponseSchema;
+  },
+  /**
+   * Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
+   * again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+   *
+   * @generated from rpc kelda.v1.TopicService.VerifyTier
+   */
+  verifyTier: {
+    methodKind: "unary";
+    input: typeof VerifyTierRequestSchema;
+    output: typeof VerifyTierResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_kelda_v1_topic_service, 0);
