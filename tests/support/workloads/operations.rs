@@ -77,14 +77,12 @@ impl Hooks for Moves {
         cluster.power().slow_down(name, true);
         join_all((0..4).map(async |it| cluster.move_partition(MOVING, it, &[victim]).await)).await;
         let has_begun = async || (last_steps() > before).then_some(());
-        // Not every move writes that line.
+        // Not every move writes that line, and the balancer may take a partition elsewhere again.
         let have_ended = async || {
-            let places = operator::places(cluster, 0).await?;
+            // The victim's slow disk keeps its catalog behind.
+            let places = operator::places(cluster, usize::from(victim == 0)).await?;
             let mut moving = places.iter().filter(|it| it.topic == MOVING);
-            let is_there = |it: &v1::PartitionAssignment| {
-                it.settled && it.replica_ids == [ids[victim]] && it.leader_id == Some(ids[victim])
-            };
-            moving.all(is_there).then_some(())
+            moving.all(|it| it.settled).then_some(())
         };
         tokio::select! {
             () = eventually_after(PATIENCE, "a move reaches its last step", has_begun) => {}
