@@ -2,7 +2,7 @@
 // the file UNREADABLE_FILE fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets
 // syncs last as long as the file STALLED exists. Kills the process after so many syncs and renames as KILLED_AFTER says.
 // Saves in the directory UNDO the blocks that were overwritten since the last sync of their file: see power.rs.
-// Delays writes to the write-ahead log as long as the file SLOW exists.
+// Delays writes to the write-ahead log by a millisecond for each byte of the file SLOW.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -80,10 +80,11 @@ ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t at) {
     ssize_t (*real)(int, const void *, size_t, off64_t) =
         (ssize_t (*)(int, const void *, size_t, off64_t))dlsym(RTLD_NEXT, "pwrite64");
     if (!getenv("UNDO")) return real(file, bytes, length, at);
-    if (getenv("SLOW") && access(getenv("SLOW"), F_OK) == 0) {
+    struct stat slow;
+    if (getenv("SLOW") && stat(getenv("SLOW"), &slow) == 0) {
         char path[PATH_MAX];
         path_of(file, path);
-        if (strstr(path, ".wal")) usleep(300 * 1000);
+        if (strstr(path, ".wal")) usleep(slow.st_size * 1000);
     }
     int log = lock_undo_log(file);
     save_blocks(log, file, at, at + length);

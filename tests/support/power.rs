@@ -38,12 +38,12 @@ impl Power {
 
     /// Makes the writes of a node slow, or fast again.
     pub fn slow_down(&self, name: &str, is_slow: bool) {
+        self.delay_writes(name, if is_slow { 300 } else { 0 });
+    }
+
+    pub fn delay_writes(&self, name: &str, delay_ms: usize) {
         let file = self.directory.path().join(format!("{name}.slow"));
-        let changed = match is_slow {
-            true => fs::write(file, ""),
-            false => fs::remove_file(file),
-        };
-        changed.expect("it is ours");
+        fs::write(file, vec![0; delay_ms]).expect("it is ours");
     }
 
     /// Kills the nodes together, and returns how many writes of blocks they have lost.

@@ -40,9 +40,10 @@ pub(super) const LEASE: Duration = Duration::from_millis(600);
 /// by this than it seems.
 pub(super) const SLEPT_MIN: Duration = Duration::from_millis(50);
 
-/// How long a leader may take to hear of a quorum again.
+/// How long a leader waits to hear of a quorum again, and then again while a quorum lives, up to [`CONFIRM_MAX`].
 pub(super) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
+pub(super) const CONFIRM_MAX: Duration = Duration::from_secs(5);
 /// How long a leader may write after it has heard from a quorum; then it has to hear from one again.
 pub(super) const WRITE_LEASE: Duration = Duration::from_secs(2);
 
@@ -59,6 +60,8 @@ pub(super) const FAR_AFTER: Duration = Duration::from_secs(3);
 /// How long a candidate waits for votes: they must get through where a round trip takes 300 ms and something is lost.
 pub(super) const VOTE_TIMEOUT: Duration = Duration::from_millis(1600);
 
+/// How long a node that lives may take to respond. A request that is repeated sooner only adds to what it is behind with.
+pub(super) const SLOW_MAX: Duration = Duration::from_secs(30);
 /// How long the survivor whose turn is next waits for the one before.
 pub(super) const TURN: Duration = Duration::from_millis(150);
 

@@ -49,7 +49,7 @@ impl Group {
         });
         let entry = members.await.ok().flatten()?;
         // Asked once more, since what was found is only true of a leader that nobody has replaced.
-        self.leads().then_some(entry)
+        self.confirm_lead().await.then_some(entry)
     }
 }
 

@@ -38,6 +38,9 @@ impl Inbox {
                 let vote = wire::from_vote_request(vote, known)?;
                 speaks_for_itself(from, vote.vote.leader_id().node_id)?;
                 self.may_elect(from, seat).await?;
+                if seat.campaign.awaits_votes(raft).await {
+                    return Err(Refusal::Campaigns);
+                }
                 let answer = raft.pre_vote(vote).await.map_err(|error| failed(&error))?;
                 Ok(wire::vote_response(&answer))
             }

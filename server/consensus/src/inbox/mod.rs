@@ -49,6 +49,8 @@ enum Refusal {
     Impostor { from: NodeId, claimed: NodeId },
     #[error("node #{0} leads the Raft group and is alive")]
     LeaderLives(NodeId),
+    #[error("this node is a candidate itself, and waits for its votes")]
+    Campaigns,
     #[error("this node has just started, and may have promised not to vote yet")]
     MayHavePromised,
     #[error(transparent)]

@@ -21,7 +21,7 @@ use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use tokio::{
     task::{JoinError, JoinSet},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::asking;
@@ -314,17 +314,29 @@ fn turn(group: RaftGroupId, me: NodeId, voters: &[NodeId], signs: &Signs) -> u32
     u32::try_from(turn).unwrap_or_default()
 }
 
+/// It lasts until the pre-votes are in, so that nodes that are short of CPU time begin fewer elections. The votes are not waited
+/// for, since one stalled disk would then hold up the elections of other groups.
 async fn elect(seat: &Seat) {
+    let campaign = &seat.campaign;
     {
         let _promising = seat.promise().await;
-        if seat.promised_to().is_some() || seat.has_just_voted() {
+        if seat.promised_to().is_some()
+            || seat.has_just_voted()
+            || campaign.awaits_votes(&seat.raft).await
+        {
             return;
         }
         seat.end_lease().await;
+        campaign.begin(seat.raft.server_metrics().borrow_watched().vote);
         // It fails only with the group. A leader whose entries are taken after this ends the candidature.
         let _ = seat.raft.trigger().elect(true).await;
     }
-    led_by_another(seat, None).await;
+    loop {
+        let is_led = led_by_another(seat, None).await;
+        if is_led || campaign.awaits_votes(&seat.raft).await || !campaign.awaits_pre_votes() {
+            return;
+        }
+    }
 }
 
 /// Hands leadership to the living voter that has most of the log. openraft lets a leader that has handed over once take
@@ -368,8 +380,8 @@ pub(crate) fn successor(seat: &Seat, signs: &Signs, voters: &BTreeSet<NodeId>) -
     best.1.as_ref().map(|_| *best.0)
 }
 
-/// Waits a moment for a leader other than `before`.
-async fn led_by_another(seat: &Seat, before: Option<NodeId>) {
+/// Waits a moment for a leader other than `before`. Returns whether there is one.
+async fn led_by_another(seat: &Seat, before: Option<NodeId>) -> bool {
     let mut metrics = seat.raft.server_metrics();
     let vote = metrics.borrow_watched().vote;
     let changed = async {
@@ -382,12 +394,12 @@ async fn led_by_another(seat: &Seat, before: Option<NodeId>) {
             }
             if metrics.changed().await.is_err() {
                 // The group has stopped.
-                return sleep(ATTEMPT).await;
+                return std::future::pending().await;
             }
         }
     };
     // Safe to cancel: it only watches.
-    let _ = timeout(ATTEMPT, changed).await;
+    timeout(ATTEMPT, changed).await.is_ok()
 }
 
 #[cfg(test)]
@@ -396,6 +408,7 @@ mod tests {
     use kelda_proto::internal::v1::{RaftRequest, raft_request, raft_response::Message};
     use kelda_storage::{Config, Hooks, Storage};
     use openraft::raft::VoteRequest;
+    use tokio::time::sleep;
 
     use super::*;
     use crate::{Vote, peers::Peers, timing::LEASE, wire};

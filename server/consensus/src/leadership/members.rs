@@ -8,7 +8,9 @@ use std::{
 
 use futures::{Stream, future::join_all, stream};
 use kelda_types::{LogIndex, NodeId};
-use openraft::{ChangeMembers, Instant as _, ServerState, async_runtime::WatchReceiver};
+use openraft::{
+    ChangeMembers, Instant as _, ServerState, alias::InstantOf, async_runtime::WatchReceiver,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -16,11 +18,14 @@ use super::{
     elections::{self, has_majority, is_voter},
 };
 use crate::{
-    Group, Member, Membership,
+    Group, Member, Membership, TypeConfig,
     timing::{
-        CONFIRM_TIMEOUT, DEAD_AFTER, ELECTION_MAX, LEASE, SILENCE_MAX, WRITE_LEASE, WRITE_MARGIN,
+        CONFIRM_MAX, CONFIRM_TIMEOUT, DEAD_AFTER, ELECTION_MAX, LEASE, SILENCE_MAX, WRITE_LEASE,
+        WRITE_MARGIN,
     },
 };
+
+type RaftInstant = InstantOf<TypeConfig>;
 
 /// Pause between two looks at whether this node still leads.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
@@ -133,12 +138,21 @@ impl Group {
         if !self.may_lead() {
             return false;
         }
-        let mut data = self.raft.data_metrics();
-        self.seat.tell_members().await;
-        let confirmed = async { while !self.leads() && data.changed().await.is_ok() {} };
-        // Safe to cancel: it only watches.
-        let _ = timeout(CONFIRM_TIMEOUT, confirmed).await;
-        self.leads()
+        let (mut data, asked) = (self.raft.data_metrics(), RaftInstant::now());
+        // A response that is too late for a lease still shows that nobody else led when this was called (Raft's ReadIndex).
+        let is_confirmed = || {
+            let heard = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+            self.leads() || (heard.is_some_and(|at| *at > asked) && self.holds_office())
+        };
+        loop {
+            self.seat.tell_members().await;
+            let confirmed = async { while !is_confirmed() && data.changed().await.is_ok() {} };
+            // Safe to cancel: it only watches.
+            let has_ended = timeout(CONFIRM_TIMEOUT, confirmed).await.is_ok();
+            if has_ended || !self.may_lead() || asked.elapsed() >= CONFIRM_MAX {
+                return is_confirmed();
+            }
+        }
     }
 
     /// Whether openraft takes a write at once.

@@ -38,10 +38,11 @@ use tokio::time::sleep;
 use super::{
     LogId, Member, TypeConfig, Vote, encode,
     inbox::Inbox,
+    leadership::campaign::{self, Campaign},
     log_store::LogStore,
     machines::PartitionMachine,
     observer::Observer,
-    timing::HEARTBEAT_TIMEOUT,
+    timing::{HEARTBEAT_TIMEOUT, SLOW_MAX},
     wire::{self, Known},
 };
 use crate::peers::{self, Lane, PeerError, Peers};
@@ -149,7 +150,7 @@ impl Way {
         spans.collect()
     }
 
-    /// Sends at once, as [`Peers::raft`].
+    /// Sends at once, as [`Peers::raft`]. The timeout holds for a silent node, and a live one gets more time.
     fn send_traced<'w>(
         &'w self,
         lane: Lane,
@@ -167,8 +168,33 @@ impl Way {
             tracestates: spans.iter().filter_map(tracestate).collect(),
             ..RaftRequest::default()
         };
-        let answer = self.peers.raft(self.to, lane, request, timeout);
+        let is_slow = |waited| waited < SLOW_MAX && self.inbox.signs().lives(self.to);
+        let answer = self
+            .peers
+            .raft_while(self.to, lane, request, timeout, is_slow);
         answer.then(|answer| self.judge(answer))
+    }
+
+    /// Asks for a vote or a pre-vote. The campaign waits for it, unless the voter is silent.
+    async fn solicit(
+        &self,
+        vote: &VoteRequest<TypeConfig>,
+        message: fn(request::VoteRequest) -> request::Message,
+        count: impl FnOnce(&Campaign) -> campaign::Request,
+        timeout: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let mut counted = self.inbox.seat(self.group).map(|it| count(&it.campaign));
+        if let Some(request) = counted.take_if(|_| !self.inbox.signs().lives(self.to)) {
+            request.ignore();
+        }
+        let answer = self
+            .ask(Lane::Control, message(wire::vote_request(vote)), timeout)
+            .await?;
+        let answer = wire::from_vote_response(&answer, Known::of(&vote.vote)).map_err(malformed)?;
+        if let Some(request) = &mut counted {
+            request.is_granted = answer.vote_granted;
+        }
+        Ok(answer)
     }
 
     async fn judge(&self, answer: peers::Answer) -> Result<response::Message, RpcError> {
@@ -305,9 +331,9 @@ impl RaftNetworkV2<TypeConfig> for Way {
         vote: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let message = request::Message::Vote(wire::vote_request(&vote));
-        let answer = self.ask(Lane::Control, message, option.hard_ttl()).await?;
-        wire::from_vote_response(&answer, Known::of(&vote.vote)).map_err(malformed)
+        let count = |campaign: &Campaign| campaign.vote(vote.vote);
+        self.solicit(&vote, request::Message::Vote, count, option.hard_ttl())
+            .await
     }
 
     async fn pre_vote(
@@ -315,9 +341,13 @@ impl RaftNetworkV2<TypeConfig> for Way {
         vote: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let message = request::Message::PreVote(wire::vote_request(&vote));
-        let answer = self.ask(Lane::Control, message, option.hard_ttl()).await?;
-        wire::from_vote_response(&answer, Known::of(&vote.vote)).map_err(malformed)
+        self.solicit(
+            &vote,
+            request::Message::PreVote,
+            Campaign::pre_vote,
+            option.hard_ttl(),
+        )
+        .await
     }
 
     async fn full_snapshot(

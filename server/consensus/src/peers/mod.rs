@@ -238,15 +238,31 @@ impl Peers {
         request: RaftRequest,
         timeout: Duration,
     ) -> impl Future<Output = Answer> + use<> {
+        self.raft_while(to, lane, request, timeout, |_| false)
+    }
+
+    /// As [`Peers::raft`], but after each `timeout` it waits once more if `goes_on` says so of the time until then.
+    pub(crate) fn raft_while<F: Fn(Duration) -> bool>(
+        &self,
+        to: NodeId,
+        lane: Lane,
+        request: RaftRequest,
+        timeout: Duration,
+        goes_on: F,
+    ) -> impl Future<Output = Answer> + use<F> {
         let answer = self.send(to, lane, request);
         async move {
-            match tokio::time::timeout(timeout, answer?).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(_)) => Err(PeerError::Unreachable {
-                    node: to,
-                    detail: "the connection was lost".to_owned(),
-                }),
-                Err(_) => Err(PeerError::Timeout(to)),
+            let (mut answer, mut waited) = (answer?, timeout);
+            loop {
+                match tokio::time::timeout(timeout, &mut answer).await {
+                    Ok(Ok(answer)) => return answer,
+                    Ok(Err(_)) => {
+                        let detail = "the connection was lost".to_owned();
+                        return Err(PeerError::Unreachable { node: to, detail });
+                    }
+                    Err(_) if goes_on(waited) => waited += timeout,
+                    Err(_) => return Err(PeerError::Timeout(to)),
+                }
             }
         }
     }

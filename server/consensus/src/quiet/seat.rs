@@ -14,7 +14,7 @@ use super::{signs::Signs, stir::Stir};
 use crate::{
     Raft, Vote,
     groups::{leaving, recovery},
-    leadership::progress::Contact,
+    leadership::{campaign::Campaign, progress::Contact},
     machines::PartitionMachine,
     timing::{GRACE, LEASE},
 };
@@ -30,6 +30,7 @@ pub(crate) struct Seat {
     left: Option<LogIndex>,
     /// The forced recoveries that this replica had been through when it was opened.
     pub(crate) recoveries: u32,
+    pub(crate) campaign: Campaign,
     /// The leader whose entries or heartbeats were taken last, and when.
     followed: Mutex<Option<Contact>>,
     /// When this node last gave its vote to another.
@@ -70,6 +71,7 @@ impl Seat {
             store,
             left,
             recoveries,
+            campaign: Campaign::default(),
             followed: Mutex::new(None),
             voted: Mutex::new(None),
             promising: tokio::sync::Mutex::default(),
