@@ -206,7 +206,7 @@ async fn a_dead_letter_is_its_record_with_reason_and_origin_and_filters_select_b
         .drain(1..)
         .map(|it| format!("{}={}", it.key, it.value.escape_ascii()));
     let expected = format!(
-        "reason=NACKED,detail=no stock,attempts=1,topic=orders,partition=1,offset=3,due-time-ms={due},dead-time-ms={dead}"
+        "ttl-ms=3600000,reason=NACKED,detail=no stock,attempts=1,topic=orders,partition=1,offset=3,due-time-ms={due},dead-time-ms={dead}"
     );
     let expected = expected.split(',').map(|it| format!("kelda-dlq-{it}"));
     assert_eq!(added.collect::<Vec<_>>(), expected.collect::<Vec<_>>());

@@ -98,6 +98,20 @@ async fn dead_letters_return_unchanged_to_their_partitions_and_leave_their_topic
 }
 
 #[tokio::test]
+async fn a_redrive_keeps_the_time_to_live_and_the_dead_letter_has_none() {
+    let (node, group) = queue().await;
+    // The second has no room for more headers.
+    let records = [with_headers(1), with_headers(64)].map(|it| v1::LogRecord {
+        ttl_ms: Some(3_600_000),
+        ..it
+    });
+    kill(&group, 0, records.to_vec()).await;
+    assert!(raw(&node, DEAD).await.iter().all(|it| it.ttl_ms.is_none()));
+    assert_eq!(redrive(&group, |_| ()).await.expect("redriven"), (2, 0));
+    assert_eq!(raw(&node, TOPIC).await[2..], records);
+}
+
+#[tokio::test]
 async fn a_filtered_redrive_is_remembered_and_deletes_no_other_record() {
     let (node, group) = queue().await;
     kill(&group, 0, ["a", "b", "a"].map(keyed).into()).await;

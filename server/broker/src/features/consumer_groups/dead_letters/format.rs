@@ -23,6 +23,8 @@ const FIELDS: [&str; 8] = [
     "kelda-dlq-due-time-ms",
     "kelda-dlq-dead-time-ms",
 ];
+/// It stands before the others, and only if the record has one. So a node that does not know it takes it for the record's own.
+const TTL: &str = "kelda-dlq-ttl-ms";
 const DETACHED: &str = "kelda-dlq-detached";
 const REASON_PREFIX: &str = "DEAD_LETTER_REASON_";
 
@@ -31,13 +33,18 @@ pub(super) struct Letter {
     /// Offset of its detached headers, or its own.
     pub(super) first_offset: i64,
     pub(super) message: DeadLetter,
+    /// The time to live that the record had.
+    pub(super) ttl_ms: Option<i64>,
 }
+
+/// What the added headers say, with the time to live.
+type Fields = (DeadLetter, Option<i64>);
 
 /// Finds the dead letters in consecutive records.
 #[derive(Default)]
 pub(super) struct Parser {
     /// What the last record said of the next one, and the checksum of that.
-    detached: Option<(DeadLetter, u32)>,
+    detached: Option<(Fields, u32)>,
 }
 
 /// The one or two records of a dead letter. `None` if they do not fit into a batch of the topic.
@@ -62,7 +69,14 @@ pub(super) fn encode(
         now_ms.to_string(),
     ];
     let own = record.headers.len();
-    (record.deliver_at_ms, record.ttl_ms) = (None, None);
+    record.deliver_at_ms = None;
+    let ttl = record.ttl_ms.take().map(|it| it.to_string());
+    // An empty one keeps the record's own header of that name from being taken for it.
+    let has_namesake = record.headers.last().is_some_and(|it| it.key == TTL);
+    let ttl = ttl
+        .or(has_namesake.then(String::new))
+        .map(|it| header((TTL, it)));
+    record.headers.extend(ttl);
     record
         .headers
         .extend(FIELDS.into_iter().zip(values).map(header));
@@ -123,7 +137,7 @@ impl Parser {
             .detached
             .take()
             .filter(|(_, checksum)| *checksum == crc32c(stored.encoded));
-        let (first_offset, fields) = if let Some((fields, _)) = before {
+        let (first_offset, (fields, ttl_ms)) = if let Some((fields, _)) = before {
             (offset - 1, fields)
         } else if let Some(last) = record.headers.pop_if(|it| it.key == DETACHED) {
             self.detached = take_fields(&mut record).zip(value(&last));
@@ -137,6 +151,7 @@ impl Parser {
         (record.deliver_at_ms, record.ttl_ms) = (None, None);
         Some(Letter {
             first_offset,
+            ttl_ms,
             message: DeadLetter {
                 offset,
                 record: Some(record),
@@ -146,7 +161,7 @@ impl Parser {
     }
 }
 
-fn take_fields(record: &mut LogRecord) -> Option<DeadLetter> {
+fn take_fields(record: &mut LogRecord) -> Option<Fields> {
     let added = record
         .headers
         .split_off(record.headers.len().checked_sub(FIELDS.len())?);
@@ -167,7 +182,8 @@ fn take_fields(record: &mut LogRecord) -> Option<DeadLetter> {
         return None;
     };
     let reason = format!("{REASON_PREFIX}{}", value::<String>(reason)?);
-    Some(DeadLetter {
+    let ttl = record.headers.pop_if(|it| it.key == TTL);
+    let fields = DeadLetter {
         // A later version may have more reasons.
         reason: DeadLetterReason::from_str_name(&reason)
             .unwrap_or_default()
@@ -180,7 +196,8 @@ fn take_fields(record: &mut LogRecord) -> Option<DeadLetter> {
         due_time_ms: value(due)?,
         dead_time_ms: value(dead)?,
         ..DeadLetter::default()
-    })
+    };
+    Some((fields, ttl.and_then(|it| value(&it))))
 }
 
 fn value<T: std::str::FromStr>(header: &Header) -> Option<T> {

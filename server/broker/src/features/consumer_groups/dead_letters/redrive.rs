@@ -253,6 +253,7 @@ impl Step<'_> {
         let Letter {
             first_offset,
             message,
+            ttl_ms,
         } = letter;
         let ((proof, handle), partition) = match &self.target {
             Some(target) => (target.clone(), None),
@@ -266,6 +267,7 @@ impl Step<'_> {
             DeadLetterReason::Retention | DeadLetterReason::FilterFailed
         ) && message.due_time_ms > message.dead_time_ms;
         let (mut record, limits) = (message.record.unwrap_or_default(), &handle.config);
+        record.ttl_ms = ttl_ms;
         // Retention or the filter may have taken it before its time.
         if is_early {
             record.deliver_at_ms = Some(message.due_time_ms);
