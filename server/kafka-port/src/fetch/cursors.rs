@@ -49,6 +49,8 @@ pub(super) struct Cursors {
     pub(super) served: u64,
     /// Whether the cursors have expired since the last fetch. The work that this fetch leaves is then likely to be lost too.
     pub(super) has_expired: bool,
+    /// Whether the last fetch has given up on a partition. It outlasts the cursors.
+    pub(super) has_given_up: bool,
     /// The first partition whose records the last response has left out. It outlasts the cursors.
     pub(super) next_turn: Option<PartitionId>,
 }
@@ -85,6 +87,7 @@ impl State {
                 *cursors = Cursors {
                     principal: cursors.principal.take(),
                     has_expired: true,
+                    has_given_up: cursors.has_given_up,
                     next_turn: cursors.next_turn,
                     ..Cursors::default()
                 };

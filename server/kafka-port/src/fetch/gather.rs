@@ -27,6 +27,8 @@ const OPEN_GRACE: Duration = Duration::from_secs(1);
 /// For so long, a fetch that has nothing waits for leaders and reads, even if the client does not want to wait for appends.
 /// So does a fetch after an expiry, or a client that polls seldom would never get a slow partition.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// A fetch after an expiry waits so long if the last one has given up, too: longer than a leader may take to respond.
+const LONG_PATIENCE: Duration = Duration::from_secs(12);
 /// Clients repeat a failed fetch at once, so an error that is likely to come again waits so long for records of other partitions.
 pub(super) const ERROR_DELAY: Duration = Duration::from_millis(100);
 
@@ -105,6 +107,7 @@ impl<'a> Gathering<'a> {
                 self.start_read(id, size);
             }
             let Some(wake) = self.next_wake(started) else {
+                self.cursors.has_given_up = self.cursors.has_expired && self.totals.newly_busy > 0;
                 return;
             };
             // Both are safe to cancel.
@@ -135,7 +138,10 @@ impl<'a> Gathering<'a> {
             return Some(self.until.deadline);
         }
         let has_nothing = totals.ready_bytes == 0 && totals.failed == 0;
-        let (jobs, wait) = if has_nothing || self.cursors.has_expired {
+        let is_starved = self.cursors.has_expired && self.cursors.has_given_up;
+        let (jobs, wait) = if is_starved && totals.newly_busy > 0 {
+            (totals.newly_busy, LONG_PATIENCE)
+        } else if has_nothing || self.cursors.has_expired {
             (totals.busy, PATIENCE)
         } else if totals.newly_opening > 0 {
             (totals.newly_opening, OPEN_GRACE)
