@@ -284,3 +284,44 @@ async fn a_schedule_fails_if_the_issuer_of_its_creator_is_not_trusted() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_schedule_that_a_wrong_clock_has_moved_years_ahead_says_so_and_can_be_resumed() {
+    let Some(cluster) = Cluster::start_with_clocks(1).await else {
+        return;
+    };
+    cluster.create_topic("jobs", 1, 1).await;
+    let node = &cluster.channels()[0];
+    put(node, "jobs", "a", every_second()).await.unwrap();
+    let listed = async || {
+        let request = v1::ListSchedulesRequest::default();
+        let mut service = JobServiceClient::new(node.clone());
+        service
+            .list_schedules(request)
+            .await
+            .ok()?
+            .into_inner()
+            .schedules
+            .pop()
+    };
+    let is_ahead = |it: &v1::Schedule| it.last_tick_time_ms() > now_ms() + 3_600_000;
+    cluster.clock(0).jump(5 * 365 * 86_400);
+    eventually("it ticks in the future", async || {
+        listed().await.filter(is_ahead)
+    })
+    .await;
+    cluster.clock(0).jump(0);
+    let names_cure = |it: &v1::Schedule| it.failure.contains("kelda schedule resume");
+    eventually("it says so", async || listed().await.filter(names_cure)).await;
+    let request = v1::PauseScheduleRequest {
+        topic: "jobs".to_owned(),
+        name: "a".to_owned(),
+        resume: true,
+    };
+    JobServiceClient::new(node.clone())
+        .pause_schedule(request)
+        .await
+        .unwrap();
+    let is_well = |it: &v1::Schedule| !is_ahead(it) && it.failure.is_empty();
+    eventually("it ticks again", async || listed().await.filter(is_well)).await;
+}

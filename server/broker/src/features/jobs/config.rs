@@ -12,6 +12,8 @@ use prost::Message as _;
 use super::timetable::{DURATIONS_MS, SEARCH_YEARS, Timetable};
 use crate::Error;
 
+/// A schedule waits for a clock that has gone back by less, so that it repeats no tick.
+pub(super) const CLOCK_AHEAD_MAX_MS: i64 = 60 * 60 * 1000;
 /// Each tick writes the schedule's row again, with this record in it.
 const RECORD_BYTES_MAX: usize = 16 << 10;
 const CRON_BYTES_MAX: usize = 256;
@@ -81,6 +83,15 @@ pub(super) fn first_tick(config: &ScheduleConfig, after_ms: i64) -> Result<i64, 
             "config.cron",
             format!("must match a time in the next {SEARCH_YEARS} years"),
         )
+    })
+}
+
+/// Whether the next tick was chosen by a clock that was far ahead of this one.
+pub(super) fn is_ahead(schedule: &Schedule, now_ms: i64) -> bool {
+    let after_ms = now_ms.saturating_add(CLOCK_AHEAD_MAX_MS);
+    let next = schedule.next_tick_time_ms.zip(schedule.config.as_ref());
+    next.is_some_and(|(next_ms, config)| {
+        next_ms > after_ms && first_tick(config, after_ms).is_ok_and(|it| next_ms > it)
     })
 }
 

@@ -221,6 +221,10 @@ impl Scheduler {
         }
         let due_ms = row.schedule.next_tick_time_ms.unwrap_or(i64::MAX);
         if let left_ms @ 1.. = due_ms.saturating_sub(tenure.now_ms()) {
+            if config::is_ahead(&row.schedule, tenure.now_ms()) {
+                let rule = "lies further ahead than its timetable allows, since a clock was wrong: correct the clock, or run kelda schedule resume";
+                return Err(Error::invalid("next_tick_time_ms", rule));
+            }
             return Ok(SLEEP_MAX.min(Duration::from_millis(left_ms.cast_unsigned())));
         }
         let tasks = tenure.state::<Tasks>();

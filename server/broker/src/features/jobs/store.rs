@@ -171,7 +171,13 @@ pub(super) fn replaced(
 
 fn with_pause(mut schedule: Schedule, is_paused: bool, now_ms: i64) -> Result<Schedule, Error> {
     // The clock of an earlier home may have been ahead.
-    let after_ms = now_ms.max(schedule.last_tick_time_ms());
+    let last_ms = schedule
+        .last_tick_time_ms
+        .filter(|it| it - now_ms <= config::CLOCK_AHEAD_MAX_MS);
+    let after_ms = now_ms.max(last_ms.unwrap_or(now_ms));
+    if config::is_ahead(&schedule, now_ms) {
+        schedule.next_tick_time_ms = None;
+    }
     let first_ms = config::first_tick(schedule.config.get_or_insert_default(), after_ms)?;
     let next_ms = schedule.next_tick_time_ms.unwrap_or(first_ms);
     (schedule.paused, schedule.next_tick_time_ms) = (is_paused, (!is_paused).then_some(next_ms));
