@@ -9,6 +9,8 @@
 
 // The two folders are not modules: a module's path is the target of its log lines, which users filter and match.
 
+#[path = "core/age.rs"]
+mod age;
 #[path = "core/blocking.rs"]
 mod blocking;
 #[path = "core/calls/mod.rs"]

@@ -6,21 +6,23 @@ use futures::future::join_all;
 use kelda_proto::{
     payload,
     v1::{
-        CreateTopicRequest, GetTopicRequest, ListOffsetsRequest, PartitionInfo, ProduceRequest,
-        TopicConfig, produce_service_client::ProduceServiceClient,
+        CreateTopicRequest, GetTopicRequest, ListOffsetsRequest, LogRecord, PartitionInfo,
+        ProduceRequest, TopicConfig, produce_service_client::ProduceServiceClient,
         topic_service_client::TopicServiceClient,
     },
 };
 use kelda_server::telemetry::clock;
 
 use super::ask::{self, TOPIC};
+use crate::tables::fixtures;
 use support::{
     cluster::{
         Clock, Cluster, Options, Ports,
         operator::{places, settled, transfer},
     },
-    connect, record,
+    connect, queue, record,
     wait::eventually,
+    workloads::tables::calls::{Call, Outcome},
 };
 
 const YEARS: i64 = 5 * 365 * 86_400;
@@ -45,10 +47,14 @@ async fn create(cluster: &Cluster, name: &str, config: TopicConfig) {
 
 /// Produces a record, and returns when it was appended.
 async fn produce(cluster: &Cluster, topic: &str) -> Option<i64> {
+    append(cluster, topic, record("x")).await
+}
+
+async fn append(cluster: &Cluster, topic: &str, record: LogRecord) -> Option<i64> {
     let request = ProduceRequest {
         topic: topic.to_owned(),
         partition: Some(0),
-        payload: payload::records(vec![record("x")]),
+        payload: payload::records(vec![record]),
         ..Default::default()
     };
     let mut service = ProduceServiceClient::new(connect(cluster.addresses()[0]).await);
@@ -177,4 +183,51 @@ async fn a_leader_whose_machine_was_suspended_does_not_answer_while_another_lead
         let end = answer.into_inner().offsets[0].end_offset;
         assert!(end >= 2, "it says that the partition ends at {end}");
     }
+}
+
+fn living_for(ttl_ms: i64, key: &str) -> LogRecord {
+    LogRecord {
+        ttl_ms: Some(ttl_ms),
+        ..fixtures::keyed(key, Some("x"))
+    }
+}
+
+#[tokio::test]
+async fn no_jump_of_the_clock_moves_the_end_of_a_key() {
+    let Some(cluster) = Cluster::start_with_clocks(1).await else {
+        return;
+    };
+    let node = &cluster.channels()[0];
+    fixtures::create(node, 1, fixtures::indexed()).await;
+    let exists = async |key| Call::get(key).answer(node).await != Outcome::Absent;
+    let both = [living_for(3_600_000, "long"), living_for(500, "short")];
+    for (ahead, first) in [(YEARS, 0), (-YEARS / 10, 1)] {
+        fixtures::produce(node, both[first..].to_vec())
+            .await
+            .unwrap();
+        assert!(exists("long").await);
+        cluster.clock(0).jump(ahead);
+        let has_ended = async || (!exists("short").await).then_some(());
+        eventually("the short key ends", has_ended).await;
+        // It makes the node look at its keys.
+        fixtures::produce(node, [living_for(1, "short")])
+            .await
+            .unwrap();
+        eventually("the next one ends", has_ended).await;
+        assert!(exists("long").await, "{ahead} s ahead");
+    }
+}
+
+#[tokio::test]
+async fn a_queue_drops_no_job_for_a_clock_that_has_jumped_forward() {
+    let Some(cluster) = Cluster::start_with_clocks(1).await else {
+        return;
+    };
+    cluster.create_topic("orders", 1, 1).await;
+    let job = living_for(3_600_000, "job");
+    append(&cluster, "orders", job).await.expect("produced");
+    cluster.clock(0).jump(YEARS);
+    produce(&cluster, "orders").await.expect("produced");
+    let lease = queue::receive(&cluster.channels()[0], "workers").await;
+    assert_eq!(lease.records[0].offset, 0);
 }

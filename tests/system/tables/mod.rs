@@ -4,7 +4,7 @@ mod backup;
 mod cli;
 mod compaction;
 mod faults;
-mod fixtures;
+pub(crate) mod fixtures;
 mod holes;
 mod http;
 mod keys;

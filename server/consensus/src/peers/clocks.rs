@@ -14,6 +14,9 @@ const TOLERANCE_MS: u64 = 10_000;
 /// How long a clock counts that was told.
 const COUNTS: Duration = Duration::from_secs(60);
 
+/// How long the clock of a silent node still matters: it may have set the times of records.
+const STAMPS_COUNT: Duration = Duration::from_secs(60 * 60);
+
 /// The clocks of the other nodes. Clones share them.
 #[derive(Clone)]
 pub struct Clocks(Arc<Mutex<Told>>);
@@ -66,6 +69,20 @@ impl Clocks {
         let fresh = nodes.filter(|(_, (at, _))| at.elapsed() < COUNTS);
         let skews = fresh.map(|(node, (_, ahead))| (*node, ahead.saturating_sub(own)));
         skews.collect()
+    }
+
+    /// How far [`Clocks::now_ms`] may be ahead of that of any other node.
+    pub fn lead_ms(&self) -> i64 {
+        let (now_ms, told) = (self.now_ms(), self.0.locked());
+        let recent = told
+            .nodes
+            .values()
+            .filter(|(at, _)| at.elapsed() < STAMPS_COUNT);
+        let slowest = recent.map(|(_, ahead)| *ahead).min();
+        let slowest_ms = slowest.map_or(now_ms, |it| it.saturating_add(told.elapsed_ms()));
+        now_ms
+            .saturating_sub(slowest_ms)
+            .clamp(0, Self::SKEW_MAX_MS)
     }
 
     fn correct(&self, own_ms: i64) -> i64 {

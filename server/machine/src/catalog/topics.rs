@@ -22,6 +22,11 @@ use crate::{protocol::THIRD, topic_config};
 const OWN_PARTITIONS_MAX: usize = 16;
 
 impl Topic {
+    /// Whether it is compacted, or once was.
+    pub fn may_have_holes(&self) -> bool {
+        self.was_compacted || self.config.compact()
+    }
+
     /// Checks a new configuration against the past of this topic.
     ///
     /// # Errors
@@ -29,7 +34,7 @@ impl Topic {
     pub fn check_tiering(&self, new: &TopicConfig) -> Result<(), topic_config::Violation> {
         // The last carry of a pass may be committed at any time after `compact` is turned off.
         let past = TopicConfig {
-            compact: Some(self.was_compacted || self.config.compact()),
+            compact: Some(self.may_have_holes()),
             ..self.config
         };
         topic_config::check_tiering(self.was_tiered(), &past, new)

@@ -102,7 +102,7 @@ impl ConsumerGroup {
                 && let Some(at) = self.next_of(selection)
             {
                 let record = self.queue.record(at);
-                if record.has_expired(self.now.wall_ms) && !self.is_expiry_held(at) {
+                if record.has_expired(self.now.wall_ms, self.doubt) && !self.is_expiry_held(at) {
                     self.expire(at);
                     continue;
                 }
@@ -147,10 +147,11 @@ impl ConsumerGroup {
         let (is_repeat, cause, needs_log) =
             (first.attempts > 0, first.past().cause, first.needs_log());
         let records_max = records_max.min(self.leases_left(at.0));
-        let (mut count, wall_ms) = (1, self.now.wall_ms);
+        let (mut count, wall_ms, doubt) = (1, self.now.wall_ms, self.doubt);
         self.queue.lease(at, lease, until_ms, |next| {
             let size_bytes = i64::from(next.size_bytes);
-            let is_fresh = next.attempts == 0 && next.past.is_none() && !next.has_expired(wall_ms);
+            let is_fresh =
+                next.attempts == 0 && next.past.is_none() && !next.has_expired(wall_ms, doubt);
             let joins = needs_log && is_fresh && count < records_max && size_bytes <= *bytes_left;
             if joins {
                 count += 1;

@@ -68,6 +68,46 @@ impl ConsumerGroup {
         if !self.partitions.contains_key(&id) || !is_counter(log_start) {
             return;
         }
+        let (holes, skipped) = (self.take_holes(id, log_start), self.counts.skipped);
+        self.count_losses_before(id, log_start);
+        let holes = holes.min(self.counts.skipped - skipped);
+        if holes > 0 {
+            self.counts_mut().skipped -= holes;
+            // Without a committed offset, this count also says where the gap begins.
+            let position = self.position_mut(id);
+            position.lost_records -= position
+                .offset
+                .map_or(0, |_| holes.min(position.lost_records));
+        }
+    }
+
+    /// Says how many of the unread offsets of a deletion have no record. Afterwards nobody can tell, and they would count as lost.
+    pub fn expect_holes(&mut self, deletion: &Deletion, unread: i64, count: i64) {
+        // A damaged log may report more, and the first unread offset has a record.
+        let is_plausible = count < deletion.end_offset - unread;
+        let partition = self.partitions.get_mut(&deletion.into());
+        if let Some(partition) = partition.filter(|_| is_plausible) {
+            partition.holes = Some((unread..deletion.end_offset, count));
+        }
+    }
+
+    /// The expected holes, if the log has lost all of their range, and the consumer group has not moved on meanwhile.
+    fn take_holes(&mut self, id: PartitionId, log_start: i64) -> i64 {
+        let partition = self
+            .partitions
+            .get_mut(&id)
+            .expect("the caller has checked it");
+        match partition.holes.take_if(|it| it.0.start < log_start) {
+            Some((range, count))
+                if range.end <= log_start && partition.next() == Some(range.start) =>
+            {
+                count
+            }
+            _ => 0,
+        }
+    }
+
+    fn count_losses_before(&mut self, id: PartitionId, log_start: i64) {
         if self.is_queue() {
             self.start_at(&[(id, log_start)]);
             let gone = self.queue.range(id, 0..log_start);

@@ -106,6 +106,7 @@ pub const NODE_PARTITIONS_MAX: usize = 400_000;
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerGroup {
     now: Now,
+    doubt: ClockDoubt,
     /// Size of its table, which other consumer groups share.
     table_bytes: usize,
     usage: Usage,
@@ -174,6 +175,15 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
+/// The reasons why a record may be younger than it seems. The default has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClockDoubt {
+    /// The time of day without its recent jumps forward.
+    pub believed_ms: i64,
+    /// How far it may be ahead of the clock that has set the append time.
+    pub lead_ms: i64,
+}
+
 /// A partition of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
@@ -213,6 +223,8 @@ struct Partition {
     is_unreachable: bool,
     /// Lower ranks wait for its unread records until then. `None`: nothing is known of its log.
     awaited_until_ms: Option<i64>,
+    /// The unread offsets that a trim is about to delete, and how many of them have no record.
+    holes: Option<(std::ops::Range<i64>, i64)>,
 }
 
 /// Why partitions may have to move.
@@ -250,6 +262,11 @@ impl ConsumerGroup {
         let interval_ms = self.settings.key_interval_ms;
         self.queue.cooldowns.advance(now, interval_ms);
         self.end_timers();
+    }
+
+    /// Says how far the time of day may be ahead, for the calls that follow.
+    pub fn doubt_clock(&mut self, doubt: ClockDoubt) {
+        self.doubt = doubt;
     }
 
     /// Says how many partitions the consumer groups on its node have, for the calls that follow.

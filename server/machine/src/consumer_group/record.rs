@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::RedeliveryCause;
 
-use super::Death;
+use super::{ClockDoubt, Death};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
@@ -89,8 +89,14 @@ impl Record {
             || (self.state == State::Ready && self.attempts > 0)
     }
 
-    pub(super) fn has_expired(&self, wall_ms: i64) -> bool {
-        self.ttl_ms > 0 && self.due_ms.saturating_add(self.ttl_ms) <= wall_ms
+    pub(super) fn has_expired(&self, wall_ms: i64, doubt: ClockDoubt) -> bool {
+        // A record from after a jump has its time from the clock that has jumped.
+        let now_ms = match self.due_ms < doubt.believed_ms {
+            true => doubt.believed_ms.min(wall_ms),
+            false => wall_ms,
+        };
+        self.ttl_ms > 0
+            && self.due_ms.saturating_add(self.ttl_ms) <= now_ms.saturating_sub(doubt.lead_ms)
     }
 
     /// Whether its bytes may still be read from its partition.

@@ -54,7 +54,7 @@ impl ConsumerGroup {
             .map(|it| it.min(latest_ms).saturating_add(deletion.retention_ms));
         record.needs_log()
             && until_ms > Some(self.now.wall_ms)
-            && !record.has_expired(self.now.wall_ms)
+            && !record.has_expired(self.now.wall_ms, self.doubt)
     }
 
     /// Gives up some of the records of a deletion, as far as it does not hold them.
@@ -144,7 +144,8 @@ impl ConsumerGroup {
         let mut end = from;
         for (offset, found) in (from..self.held_from(deletion)).zip(found) {
             let (at, record) = ((id, offset), found.record());
-            let is_exception = found.is_scheduled() || record.has_expired(self.now.wall_ms);
+            let is_exception =
+                found.is_scheduled() || record.has_expired(self.now.wall_ms, self.doubt);
             if is_exception && self.queue.state(at).is_none() {
                 if offset >= deletion.oversize_end_offset && self.is_held(&record, deletion) {
                     deletion.end_offset = offset;
@@ -182,7 +183,7 @@ impl ConsumerGroup {
             }
             return;
         }
-        if record.has_expired(self.now.wall_ms) {
+        if record.has_expired(self.now.wall_ms, self.doubt) {
             self.expire(at);
         } else if record.waited_until_ms().is_some() {
             self.withdraw(at, DeadLetterReason::Retention.into());

@@ -222,6 +222,40 @@ async fn a_trim_of_nothing_but_a_hole_is_no_loss() {
 }
 
 #[tokio::test]
+async fn no_hole_counts_as_lost_after_a_trim_or_retention_even_if_compaction_is_off() {
+    let mut settings = support::config(None);
+    settings.retention_interval = std::time::Duration::from_millis(100);
+    let node = TestNode::start(settings).await;
+    let channel = &node.channel;
+    with_holes(channel).await;
+    let request = v1::CreateGroupRequest {
+        group: "queue".into(),
+        topics: topics(),
+        mode: GroupMode::Queue.into(),
+        ..Default::default()
+    };
+    groups(channel).create_group(request).await.unwrap();
+    commit(channel, "log", 0).await;
+    let mut config = v1::TopicConfig {
+        compact: Some(false),
+        ..Default::default()
+    };
+    crate::tables::fixtures::alter(channel, config)
+        .await
+        .unwrap();
+    trim(&node, 6).await;
+    for group in ["queue", "log"] {
+        assert_eq!(describe(channel, group).await.1.skipped, 2, "{group}");
+    }
+    config.retention_ms = Some(1000);
+    crate::tables::fixtures::alter(channel, config)
+        .await
+        .unwrap();
+    let lost = async || Some(describe(channel, "log").await.1.skipped).filter(|it| *it >= 7);
+    assert_eq!(eventually("retention deletes all", lost).await, 7);
+}
+
+#[tokio::test]
 async fn the_used_retention_goes_by_bytes_and_not_by_offsets() {
     let node = TestNode::ephemeral().await;
     let config = v1::TopicConfig {

@@ -27,10 +27,10 @@ use tokio::{
 
 use crate::{
     ConsumerGroups, Reader, Resources,
+    age::AgeClock,
     blocking::Decompression,
     directory::{self, TopicHandle, lookup::TopicLookup},
     log::Log,
-    retention::age::AgeClock,
 };
 
 /// Pause between two rounds while some Raft group of the node is awake.

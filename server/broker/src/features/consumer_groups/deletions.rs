@@ -148,17 +148,22 @@ impl ConsumerGroups {
     ) {
         let topic = self.catalog.view().shared_topic(proof.name()).cloned();
         let Some(topic) =
-            topic.filter(|it| it.config.compact() && topic_id.is_none_or(|id| id == it.id))
+            topic.filter(|it| it.may_have_holes() && topic_id.is_none_or(|id| id == it.id))
         else {
             return;
         };
         let passing = async {
             // The trim itself reports what is wrong with it.
             if let Ok(deletions) = self.topics.check_trims(&topic, trims).await {
-                self.ask_all(DeletionStep::PassHoles, &deletions, Plan::default())
-                    .await;
+                self.pass_holes(&deletions).await;
             }
         };
+        let _ = timeout(COUNT_TIMEOUT, passing.boxed()).await;
+    }
+
+    /// As [`ConsumerGroups::prepare_trim`], for retention.
+    pub(crate) async fn pass_holes(&self, deletions: &[Deletion]) {
+        let passing = self.ask_all(DeletionStep::PassHoles, deletions, Plan::default());
         let _ = timeout(COUNT_TIMEOUT, passing.boxed()).await;
     }
 

@@ -105,6 +105,18 @@ impl Deleter {
     }
 
     async fn trim_all(&self, plan: &Plan, candidates: Vec<Candidate>) -> Vec<Overtaken> {
+        let directory = Arc::clone(&self.directory.borrow());
+        let is_sparse = |it: &Deletion| {
+            directory
+                .topic(&it.topic)
+                .is_ok_and(|it| it.topic.may_have_holes())
+        };
+        let sparse = candidates.iter().map(|it| &it.deletion);
+        let sparse =
+            sparse.filter(|it| plan.hold(it).is_some() && !it.keep_until_settled && is_sparse(it));
+        let sparse: Vec<_> = sparse.cloned().collect();
+        drop(directory);
+        self.consumer_groups.pass_holes(&sparse).await;
         let trims =
             stream::iter(candidates).map(|it| self.trim(plan.hold(&it.deletion), it).boxed());
         let trimmed: Vec<_> = trims.buffer_unordered(TRIMS_AT_ONCE).collect().await;

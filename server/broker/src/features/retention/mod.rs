@@ -2,7 +2,6 @@
 //! groups first. The check reads only offset rows, descriptions of objects, and at most two carries of a base. Trims and purges
 //! run beside it, so that no log waits for another.
 
-pub(super) mod age;
 mod base;
 mod candidate;
 pub(super) mod deleting;
@@ -26,13 +25,13 @@ use tokio::{
 };
 
 use self::{
-    age::AgeClock,
     candidate::{Candidate, hides_objects},
     deleting::Deleter,
     hold::Holding,
 };
 use crate::{
     Resources,
+    age::AgeClock,
     directory::{self, Directory, TopicHandle},
     log::Log,
     produce::backlog::BacklogGate,

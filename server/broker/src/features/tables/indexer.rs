@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_consensus::peers::Clocks;
 use kelda_machine::{compaction::Source, key_index::KeyIndex};
 use kelda_proto::{
     batch::{self, queue_fields, value_of},
@@ -15,6 +14,7 @@ use tokio::{task::yield_now, time::sleep};
 
 use super::{
     entry::expire_time_ms,
+    expiry::Moment,
     index::{Budget, Index, Loaded, State},
 };
 use crate::{
@@ -49,26 +49,6 @@ pub(super) struct Indexer<'a> {
     pub(super) settings: Settings,
     /// When the restore of the topic began; 0: there was none.
     pub(super) restore_time_ms: i64,
-}
-
-/// Turns the end of a time to live, which the clock of some leader has set, into a time of this node's clock.
-#[derive(Clone, Copy)]
-struct LocalTime {
-    now_ms: i64,
-    restore_time_ms: i64,
-}
-
-impl LocalTime {
-    /// A record that seems old when it is indexed may come from a leader with a slower clock. So its time to live counts from
-    /// now, as far as clocks can differ.
-    fn expiry(self, expire_time_ms: i64, append_time_ms: i64) -> i64 {
-        // A restored topic recognises the keys that it holds by their time.
-        if expire_time_ms < self.restore_time_ms {
-            return expire_time_ms;
-        }
-        let age_ms = self.now_ms.saturating_sub(append_time_ms);
-        expire_time_ms.saturating_add(age_ms.clamp(0, Clocks::SKEW_MAX_MS))
-    }
 }
 
 /// The meaning of a record for the index.
@@ -174,10 +154,7 @@ impl Indexer<'_> {
         let sources = local.sources(from, READ_BYTES).await?;
         let (hasher, is_quick) = (self.index.hasher.clone(), is_quick(&sources));
         let place = (self.log.number, self.settings.partition_count);
-        let time = LocalTime {
-            now_ms: self.log.raft_group.group().now_ms(),
-            restore_time_ms: self.restore_time_ms,
-        };
+        let time = Moment::new(self.log.raft_group.group().now_ms(), self.restore_time_ms);
         let decode = move || changes(&sources, from, &hasher, place, time);
         let decoded = match is_quick {
             true => decode(),
@@ -248,7 +225,7 @@ fn changes(
     from: Offset,
     hasher: &KeyHasher,
     (partition, partition_count): (PartitionNumber, u32),
-    time: LocalTime,
+    time: Moment,
 ) -> Result<Vec<(Offset, Change)>, batch::Error> {
     let is_here = |key: &[u8]| partition_for_key(key, partition_count).cast_signed() == partition.0;
     let mut changes = Vec::new();

@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     Tables,
+    expiry::{BEFORE_RESTORE, steady_ms},
     index::State,
     indexer::{Indexer, Settings},
 };
@@ -30,7 +31,7 @@ use crate::{
 const EXPIRIES_AT_ONCE: usize = 2048;
 /// A follower looks so often whether it has become the leader of keys that are due.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The wall clock may jump while a task sleeps.
+/// Timers stand still while the machine is suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
 /// Tells the task of a replica the settings of its topic; `None`: it has no key index any more.
@@ -125,7 +126,7 @@ impl Tables {
                 changed.await;
                 continue;
             };
-            let now_ms = log.raft_group.group().now_ms();
+            let now_ms = steady_ms();
             if time_ms > now_ms {
                 let left = Duration::from_millis(time_ms.abs_diff(now_ms));
                 let _ = timeout(left.min(SLEEP_MAX), changed).await;
@@ -179,9 +180,8 @@ impl Tables {
 
 /// A restored topic keeps the keys that were due before the restore, until it is released.
 fn held_before_ms(topic: &TopicHandle) -> i64 {
-    match topic.topic.restore {
-        _ if topic.topic.is_restoring() => i64::MAX,
-        Some(restore) if topic.topic.is_held() => restore.start_time_ms,
-        _ => 0,
+    match topic.topic.is_restoring() {
+        true => i64::MAX,
+        false => BEFORE_RESTORE + i64::from(topic.topic.is_held()),
     }
 }

@@ -5,6 +5,7 @@
 
 mod batch_get;
 mod entry;
+mod expiry;
 mod get;
 pub(crate) mod index;
 mod indexer;

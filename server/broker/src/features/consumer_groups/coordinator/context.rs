@@ -4,14 +4,15 @@ use std::sync::{Arc, atomic::AtomicUsize};
 
 use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
+use kelda_machine::consumer_group::ClockDoubt;
 use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
 use tokio::{sync::Notify, time::timeout};
 
 use super::misfits::Misfits;
 use crate::{
-    Error, Quotas, Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router,
-    timing::CATCH_UP_TIMEOUT,
+    Error, Quotas, Reader, age::AgeClock, consumer_groups::dead_letters::write::DeadLetterWriter,
+    route::Router, timing::CATCH_UP_TIMEOUT,
 };
 
 /// All coordinators of a node share one.
@@ -27,6 +28,7 @@ pub(crate) struct CoordinatorContext {
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
     pub(super) misfits: Misfits,
+    age: AgeClock,
     /// Notified when a table has a stage after a write.
     pub(super) staged: Notify,
 }
@@ -49,6 +51,7 @@ impl CoordinatorContext {
         Self {
             partitions: AtomicUsize::new(0),
             misfits: Misfits::default(),
+            age: AgeClock::new(raft_groups.peers().clocks().clone()),
             staged: Notify::new(),
             catalog,
             raft_groups,
@@ -64,6 +67,13 @@ impl CoordinatorContext {
     /// The time that most nodes agree on, in milliseconds since the Unix epoch.
     pub(super) fn wall_ms(&self) -> i64 {
         self.raft_groups.peers().clocks().now_ms()
+    }
+
+    pub(super) fn clock_doubt(&self) -> ClockDoubt {
+        ClockDoubt {
+            believed_ms: self.age.now_ms(),
+            lead_ms: self.raft_groups.peers().clocks().lead_ms(),
+        }
     }
 
     pub(super) async fn wait_for_catalog(&self, version: u64) -> Result<(), Error> {

@@ -213,17 +213,28 @@ impl Round<'_> {
             }
             consume_budget().await;
         }
-        if self.step == DeletionStep::Preview {
-            loss.records -= self.unread_holes(running, behind).boxed().await;
+        if matches!(self.step, DeletionStep::Preview | DeletionStep::PassHoles) {
+            for (deletion, unread, count) in self.unread_holes(running, behind).boxed().await {
+                match self.step {
+                    DeletionStep::Preview => loss.records -= count,
+                    _ => running
+                        .with_state(|state, _| state.group.expect_holes(deletion, unread, count)),
+                }
+            }
         }
         answer.losses.extend((loss.records > 0).then_some(loss));
         // The log must not delete a record that the next coordinator would still need.
         running.commit().await;
     }
 
-    /// The unread offsets of these deletions that compaction has emptied. A log that does not answer in time counts as dense.
-    async fn unread_holes(&self, running: &Running, behind: &[&Deletion]) -> i64 {
-        let (mut starts, mut ends) = (Vec::new(), Vec::new());
+    /// Each deletion with its first unread offset, and with how many from there compaction has emptied. A log that does not answer
+    /// in time counts as dense.
+    async fn unread_holes<'d>(
+        &self,
+        running: &Running,
+        behind: &[&'d Deletion],
+    ) -> Vec<(&'d Deletion, i64, i64)> {
+        let (mut unread, mut starts, mut ends) = (Vec::new(), Vec::new(), Vec::new());
         for &deletion in behind {
             let at = |offset| GroupPosition {
                 topic: deletion.topic.clone(),
@@ -231,6 +242,7 @@ impl Round<'_> {
                 ..GroupPosition::default()
             };
             if let Some(start) = running.with_state(|state, _| state.group.first_unread(deletion)) {
+                unread.push((deletion, start));
                 starts.push((PartitionId::from(deletion), at(start)));
                 ends.push((PartitionId::from(deletion), at(deletion.end_offset)));
             }
@@ -240,10 +252,15 @@ impl Round<'_> {
         let starts = reader.ask_logs(Source::Leader, starts, wait_max).await;
         ends.retain(|(id, _)| starts.get(id).is_some_and(|it| it.hole_count > 0));
         let ends = reader.ask_logs(Source::Leader, ends, wait_max).await;
-        let holes = ends
-            .iter()
-            .map(|(id, end)| starts[id].hole_count.saturating_sub(end.hole_count));
-        holes.sum::<u64>().cast_signed()
+        let holes = unread.into_iter().filter_map(|(deletion, start)| {
+            let id = PartitionId::from(deletion);
+            let count = starts
+                .get(&id)?
+                .hole_count
+                .saturating_sub(ends.get(&id)?.hole_count);
+            Some((deletion, start, count.cast_signed()))
+        });
+        holes.collect()
     }
 }
 
