@@ -1,4 +1,4 @@
-//! Backups of a running cluster in a directory or an S3 bucket: the work of `kelda backup`.
+//! Backups of a running cluster in a directory or a bucket: the work of `kelda backup`.
 //!
 //! This crate is a client of the public contract, and knows nothing of a node's files. `format` has the stored bytes, which
 //! `docs/internals/formats.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
@@ -24,5 +24,5 @@ pub use list::{Listed, Summary, list};
 pub use meter::{Meter, Progress};
 pub use prune::{LastBackup, PruneOptions, Pruned, UNKNOWN_CLUSTER, prune};
 pub use restore::{RestoreAccess, RestoreOptions, Restored, RestoredTopic, restore};
-pub use store::{Location, Store, open_tier};
+pub use store::{Location, Service, Store, open_tier};
 pub use verify::{DamagedObject, Verified, verify};

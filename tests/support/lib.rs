@@ -5,6 +5,7 @@ pub mod calls;
 pub mod checker;
 pub mod cluster;
 pub mod disk;
+pub mod emulators;
 pub mod faults;
 pub mod files;
 pub mod issuer;

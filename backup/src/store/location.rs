@@ -12,17 +12,42 @@ use percent_encoding::percent_decode_str;
 
 use crate::format::names;
 
-const EXPECTED: &str = "expected a directory, or s3://bucket/prefix";
+const EXPECTED: &str =
+    "expected a directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
 
-/// A directory, or `s3://bucket/prefix`.
+/// A directory, or a prefix in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Location {
     Directory(PathBuf),
     /// The prefix has no slash at its ends. As in AWS's tools, a percent sign in it is no escape.
     Bucket {
+        service: Service,
         name: String,
         prefix: String,
     },
+}
+
+/// The interface of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    S3,
+    Google,
+    Azure,
+}
+
+impl Service {
+    fn scheme(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Google => "gs",
+            Self::Azure => "az",
+        }
+    }
+
+    /// The address of a prefix, as a user writes it.
+    pub(super) fn address(self, bucket: &str, prefix: &str) -> String {
+        format!("{}://{bucket}/{prefix}", self.scheme())
+    }
 }
 
 impl FromStr for Location {
@@ -39,7 +64,7 @@ impl Location {
         match Self::parse(text, |meant, _| Self::Directory(meant))? {
             // Other programs take keys there, and logs show the location.
             Self::Bucket { prefix, .. } if prefix.contains('?') => {
-                Err("a bucket takes its settings from the AWS_ variables, not from a query")
+                Err("a bucket takes its settings from variables, not from a query")
             }
             Self::Directory(path) => Ok(Self::Directory(path.components().collect())),
             bucket => Ok(bucket),
@@ -57,8 +82,13 @@ impl Location {
     /// `directory` chooses between the path that is meant and the literal one.
     fn parse(text: &str, directory: fn(PathBuf, &str) -> Self) -> Result<Self, &'static str> {
         let (scheme, rest) = text.split_once(':').unwrap_or_default();
-        match (scheme.to_lowercase().as_str(), rest.strip_prefix("//")) {
-            ("s3", Some(rest)) => bucket(rest).ok_or(EXPECTED),
+        let (scheme, below) = (scheme.to_lowercase(), rest.strip_prefix("//"));
+        let mut services = [Service::S3, Service::Google, Service::Azure].into_iter();
+        // A mistyped address must not become a directory on the machine that the backup is to outlive.
+        if let Some(service) = services.find(|it| it.scheme() == scheme) {
+            return below.and_then(|it| bucket(service, it)).ok_or(EXPECTED);
+        }
+        match (scheme.as_str(), below) {
             ("file", Some(rest)) => {
                 let (host, path) = rest.split_at(rest.find('/').ok_or(EXPECTED)?);
                 let is_local = host.is_empty() || host.eq_ignore_ascii_case("localhost");
@@ -67,8 +97,7 @@ impl Location {
                     .ok_or(EXPECTED)
             }
             ("file", None) if rest.starts_with('/') => Ok(directory(decoded(rest), text)),
-            // A mistyped address must not become a directory on the machine that the backup is to outlive.
-            ("s3", None) | (_, Some(_)) => Err(EXPECTED),
+            (_, Some(_)) => Err(EXPECTED),
             _ if text.is_empty() => Err(EXPECTED),
             // A timer has no shell that would expand the tilde.
             _ => Ok(match from_home(text, std::env::home_dir()) {
@@ -79,13 +108,14 @@ impl Location {
     }
 }
 
-fn bucket(text: &str) -> Option<Location> {
+fn bucket(service: Service, text: &str) -> Option<Location> {
     let (name, prefix) = text.split_once('/').unwrap_or((text, ""));
     let parts = Vec::from_iter(prefix.split('/').filter(|it| !matches!(*it, "" | ".")));
     let is_valid = is_host_name(name)
         && !parts.contains(&"..")
         && !prefix.contains(|it: char| it.is_ascii_control());
     is_valid.then(|| Location::Bucket {
+        service,
         name: name.to_owned(),
         prefix: parts.join("/"),
     })
@@ -113,7 +143,11 @@ impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(path) => write!(f, "{}", path.display()),
-            Self::Bucket { name, prefix } => write!(f, "s3://{name}/{prefix}"),
+            Self::Bucket {
+                service,
+                name,
+                prefix,
+            } => f.write_str(&service.address(name, prefix)),
         }
     }
 }
@@ -174,6 +208,8 @@ mod tests {
     fn a_mistyped_address_is_no_directory() {
         let read = |text: &str| text.parse::<Location>().map(|it| it.to_string());
         assert_eq!(read("S3://bucket/a/b/").unwrap(), "s3://bucket/a/b");
+        assert_eq!(read("gs://bucket//a/").unwrap(), "gs://bucket/a");
+        assert_eq!(read("AZ://container").unwrap(), "az://container/");
         assert_eq!(read("file:///mnt/a").unwrap(), "/mnt/a");
         assert_eq!(read("backups/12:00").unwrap(), "backups/12:00");
         for wrong in [
@@ -182,7 +218,9 @@ mod tests {
             "s3://",
             "s3://a b",
             "s3://a/../b",
-            "gs://a",
+            "gs:/a",
+            "az://container@account",
+            "ftp://a",
             "file://a",
         ] {
             assert!(read(wrong).is_err(), "{wrong}");

@@ -1,8 +1,10 @@
 //! The directory or bucket that holds backups. An object is written whole or not at all, and is durable when the call returns.
 //!
-//! `directory` and `s3` are the two kinds of store. `objects` reads and verifies each kind of object; `lock` keeps a prune apart
+//! `directory` and `bucket` are the two kinds of store. `objects` reads and verifies each kind of object; `lock` keeps a prune apart
 //! from the other commands. `tier` serves nodes, and `sharing` keeps their locations apart from those of backups.
 
+mod bucket;
+mod cloud;
 mod directory;
 mod file;
 mod location;
@@ -16,13 +18,10 @@ use std::{collections::HashSet, num::NonZeroU64, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-pub use location::Location;
+pub use location::{Location, Service};
 pub use tier::open_tier;
 
-use self::{
-    directory::Directory,
-    s3::{Bucket, Kind},
-};
+use self::{bucket::Bucket, directory::Directory, s3::Kind};
 use crate::{Damage, Error, format::names};
 
 /// An open [`Location`]. Clones share its connections.
@@ -37,7 +36,7 @@ pub struct Store {
 
 enum Backend {
     Directory(Directory),
-    Bucket(Box<Bucket>),
+    Bucket(Bucket),
 }
 
 /// An entry of a listing.
@@ -57,9 +56,11 @@ impl Store {
             Location::Directory(root) => Directory::open(root)
                 .map(Backend::Directory)
                 .map_err(|error| failure("open", location.to_string(), &error))?,
-            Location::Bucket { name, prefix } => {
-                Backend::Bucket(Box::new(Bucket::open(name, prefix, timeout)?))
-            }
+            Location::Bucket {
+                service,
+                name,
+                prefix,
+            } => Backend::Bucket(Bucket::open(*service, name, prefix, timeout)?),
         };
         Ok(Self {
             backend: Arc::new(backend),

@@ -10,10 +10,7 @@ use std::{
 
 use kelda_tier::names::{LABEL, MARKER_PREFIX};
 
-use super::{
-    Backend, Location, Store,
-    s3::{Bucket, Fault},
-};
+use super::{Backend, Location, Store, bucket::Bucket, s3::Fault};
 use crate::{
     Error,
     format::names::{self, GROUPS, LOCKS, MANIFESTS, SEGMENTS},
@@ -108,14 +105,14 @@ impl Content {
 impl Store {
     /// Fails if the location overlaps that of a tier.
     pub(crate) async fn check_unshared(&self) -> Result<(), Error> {
-        let (Backend::Bucket(bucket), Location::Bucket { name, .. }) =
+        let (Backend::Bucket(bucket), Location::Bucket { service, name, .. }) =
             (&*self.backend, &*self.location)
         else {
             return check_directory(&self.location);
         };
         let found = Box::pin(Content::Tier.near_prefix(bucket)).await;
         let found = found.map_err(|fault| self.failed("list", "", &fault))?;
-        refuse(found.map(|prefix| format!("s3://{name}/{prefix}")))
+        refuse(found.map(|prefix| service.address(name, &prefix)))
     }
 }
 

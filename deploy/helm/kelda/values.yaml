@@ -48,7 +48,7 @@ kafka:
 
 # Tiered storage; see docs/run/tiering.md.
 tier:
-  # Such as s3://bucket/prefix.
+  # Such as s3://bucket/prefix, gs://bucket/prefix or az://container/prefix.
   location: ""
   # An existing secret whose entries become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
   secret: ""

@@ -36,6 +36,9 @@ pub trait Store: Send + Sync + 'static {
 
     /// The location of backups at, above or below this location, if the store shows any. It takes several requests.
     fn find_backups(&self) -> BoxFuture<'_, Result<Option<String>, StoreError>>;
+
+    /// Tells this store from a copy that has the same location, as on another server or mount. It is not for people.
+    fn identity(&self) -> BoxFuture<'_, Result<String, StoreError>>;
 }
 
 /// An entry of a listing.

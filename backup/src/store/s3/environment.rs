@@ -17,7 +17,7 @@ const IDENTITY_VARIABLES: [&str; 5] = [
     "AWS_METADATA_ENDPOINT",
 ];
 
-pub(super) struct Environment {
+pub(in crate::store) struct Environment {
     /// Without the empty ones, which count as not set.
     variables: BTreeMap<String, String>,
     /// By `profile NAME` or `services NAME`.
@@ -25,19 +25,24 @@ pub(super) struct Environment {
 }
 
 /// A setting, and where the user has made it.
-pub(super) struct Value {
-    name: String,
-    pub(super) text: String,
+pub(in crate::store) struct Value {
+    pub(in crate::store) name: String,
+    pub(in crate::store) text: String,
 }
 
 impl Environment {
-    pub(super) fn read(variables: impl Iterator<Item = (String, String)>) -> Result<Self, Error> {
+    /// Without the files.
+    pub(in crate::store) fn of(variables: impl Iterator<Item = (String, String)>) -> Self {
         // A secret that was made from a file often ends with a line break.
         let variables = variables.map(|(name, value)| (name, value.trim().to_owned()));
-        let mut environment = Self {
+        Self {
             variables: variables.filter(|(_, value)| !value.is_empty()).collect(),
             sections: BTreeMap::new(),
-        };
+        }
+    }
+
+    pub(super) fn read(variables: impl Iterator<Item = (String, String)>) -> Result<Self, Error> {
+        let mut environment = Self::of(variables);
         // A profile that nobody has asked for must not send such a command to another store, or as somebody else.
         let named_file = environment.variable(&["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"]);
         let wants_files = named_file.is_some() || environment.named_profile().is_some();
@@ -76,13 +81,13 @@ impl Environment {
         }
     }
 
-    pub(super) fn path(&self, text: &str) -> PathBuf {
+    pub(in crate::store) fn path(&self, text: &str) -> PathBuf {
         let home = self.variables.get("HOME").map(PathBuf::from);
         from_home(text, home).unwrap_or_else(|| text.into())
     }
 
     /// The first of these that is set.
-    pub(super) fn variable(&self, names: &[&str]) -> Option<Value> {
+    pub(in crate::store) fn variable(&self, names: &[&str]) -> Option<Value> {
         names.iter().find_map(|name| {
             Some(Value {
                 text: self.variables.get(*name)?.clone(),
@@ -141,7 +146,7 @@ impl Environment {
 }
 
 impl Value {
-    pub(super) fn wrong(&self, problem: &'static str) -> Error {
+    pub(in crate::store) fn wrong(&self, problem: &'static str) -> Error {
         Error::Setting {
             variable: self.name.clone(),
             problem,
@@ -154,7 +159,7 @@ impl Value {
     }
 
     /// A URL that paths can be appended to.
-    pub(super) fn endpoint(&self) -> Result<Url, Error> {
+    pub(in crate::store) fn endpoint(&self) -> Result<Url, Error> {
         let url = self.url()?;
         match url.query() {
             Some(_) => Err(self.wrong("must be a URL without a query")),
@@ -168,7 +173,7 @@ impl Value {
     }
 
     /// The text, if a header can carry it.
-    pub(super) fn printable(self) -> Result<String, Error> {
+    pub(in crate::store) fn printable(self) -> Result<String, Error> {
         self.header().map(|_| self.text)
     }
 }
@@ -182,7 +187,7 @@ pub(super) fn parse_url(text: &str) -> Option<Url> {
     (is_plain && is_http).then_some(url)
 }
 
-pub(super) fn is_on(value: Option<Value>) -> Result<bool, Error> {
+pub(in crate::store) fn is_on(value: Option<Value>) -> Result<bool, Error> {
     value.map_or(Ok(false), |it| match it.text.to_lowercase().as_str() {
         "true" | "1" | "on" | "yes" | "y" => Ok(true),
         "false" | "0" | "off" | "no" | "n" => Ok(false),

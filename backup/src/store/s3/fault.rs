@@ -60,13 +60,13 @@ pub(in crate::store) enum Kind {
 #[error("{text}")]
 pub(in crate::store) struct Fault {
     pub(in crate::store) kind: Kind,
-    pub(super) text: String,
+    pub(in crate::store) text: String,
     /// The pause that the server asks for.
-    pub(super) retry_after: Duration,
+    pub(in crate::store) retry_after: Duration,
 }
 
 impl Fault {
-    pub(super) fn new(kind: Kind, text: impl fmt::Display) -> Self {
+    pub(in crate::store) fn new(kind: Kind, text: impl fmt::Display) -> Self {
         // A server chooses a part of it.
         let text = text.to_string().replace(char::is_control, " ");
         Self {
@@ -76,7 +76,7 @@ impl Fault {
         }
     }
 
-    pub(super) fn passing(text: impl fmt::Display) -> Self {
+    pub(in crate::store) fn passing(text: impl fmt::Display) -> Self {
         Self::new(Kind::Passing, text)
     }
 
@@ -90,7 +90,7 @@ impl Fault {
         let error = error.unwrap_or_default();
         let kind = match (status.as_u16(), error.code.as_str()) {
             (_, code) if PASSING_CODES.contains(&code) => Kind::Passing,
-            (_, "InvalidObjectState") => Kind::Archived,
+            (_, "InvalidObjectState" | "BlobArchived") => Kind::Archived,
             (_, "ExpiredToken" | "ExpiredTokenException" | "TokenRefreshRequired") => {
                 Kind::ExpiredKeys
             }
@@ -98,6 +98,8 @@ impl Fault {
             (501 | 505, _) | (_, "NotImplemented" | "AccessDenied" | "NoSuchBucket") => {
                 Kind::Refused
             }
+            // Azure's words for a missing container, and for one that the caller may not see.
+            (_, "ContainerNotFound" | "ResourceNotFound") => Kind::Refused,
             (404, _) => Kind::Missing,
             (416, _) => Kind::BeyondEnd,
             (200..300 | 408 | 429 | 500.., _) => Kind::Passing,
@@ -124,7 +126,7 @@ impl Fault {
     }
 
     /// Whether the store itself has said no, so that it may accept another form of the request.
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(in crate::store) fn is_refusal(&self) -> bool {
         matches!(self.kind, Kind::Refused | Kind::Missing | Kind::BeyondEnd)
     }
 }
@@ -148,6 +150,8 @@ mod tests {
             (403, "InvalidObjectState", Kind::Archived),
             (404, "NoSuchKey", Kind::Missing),
             (404, "NoSuchBucket", Kind::Refused),
+            (404, "ContainerNotFound", Kind::Refused),
+            (409, "BlobArchived", Kind::Archived),
             (403, "SignatureDoesNotMatch", Kind::Refused),
             (307, "", Kind::Refused),
             (501, "", Kind::Refused),

@@ -8,17 +8,17 @@
 
 mod archive;
 mod credentials;
-mod environment;
+pub(super) mod environment;
 mod fault;
 mod identity;
 mod ini;
 mod parts;
 mod request;
-mod retry;
+pub(super) mod retry;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod transport;
+pub(super) mod transport;
 mod xml;
 
 use std::{
@@ -40,7 +40,10 @@ use self::{
     settings::{Checksum, Settings},
     transport::{Partial, Transport},
 };
-use super::Object;
+use super::{
+    Object,
+    bucket::{Page, Query},
+};
 use crate::{Error, task};
 
 /// Of requests without a body.
@@ -70,17 +73,15 @@ struct Call {
 }
 
 impl Bucket {
-    /// Reads the variables and the shared files; it sends nothing. A failing request will be repeated for `timeout`.
-    pub(super) fn open(name: &str, prefix: &str, timeout: Duration) -> Result<Self, Error> {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    pub(super) fn open(
+        name: &str,
+        prefix: &str,
+        timeout: Duration,
+        variables: impl Iterator<Item = (String, String)>,
+    ) -> Result<Self, Error> {
         let mut settings = Settings::read(&Environment::read(variables)?, name)?;
         Ok(Self {
-            prefix: if prefix.is_empty() {
-                String::new()
-            } else {
-                format!("{prefix}/")
-            },
+            prefix: prefix.to_owned(),
             credentials: settings.identity.take().map(Credentials::new),
             transport: Transport::new(settings.ca_bundle.as_deref()),
             retry: Retry {
@@ -91,6 +92,10 @@ impl Bucket {
             takes_checksums: true.into(),
             settings,
         })
+    }
+
+    pub(super) fn server(&self) -> &str {
+        &self.settings.url
     }
 
     /// Never a multipart upload, whose parts would stay in the bucket after a kill.
@@ -153,31 +158,12 @@ impl Bucket {
         }
     }
 
-    /// A repeat asks only for the page that failed.
-    pub(super) async fn list(&self, folder: &str) -> Result<Vec<Object>, Fault> {
-        let prefix = format!("{}{folder}/", self.prefix);
-        let (mut objects, mut token) = (Vec::new(), String::new());
-        loop {
-            let page = self.page(&[("prefix", prefix.as_str())], &token).await?;
-            objects.extend(page.contents.into_iter().filter_map(|it| {
-                Some(Object {
-                    name: it.key.strip_prefix(&self.prefix)?.to_owned(),
-                    bytes: it.size,
-                    modified: it.last_modified,
-                    class: it.storage_class,
-                })
-            }));
-            token = page.next_continuation_token;
-            if token.is_empty() {
-                return Ok(objects);
-            }
-        }
-    }
-
-    /// The token is empty for the first page of a listing.
-    async fn page(&self, fields: &[(&str, &str)], token: &str) -> Result<xml::Page, Fault> {
-        let mut query = vec![("list-type", "2")];
-        query.extend_from_slice(fields);
+    pub(super) async fn page(&self, wanted: Query<'_>) -> Result<Page, Fault> {
+        let (token, count) = (wanted.token, wanted.count.map(|it| it.to_string()));
+        let mut query = vec![("list-type", "2"), ("prefix", wanted.prefix)];
+        query.extend(wanted.delimiter.map(|it| ("delimiter", it)));
+        query.extend(count.as_deref().map(|it| ("max-keys", it)));
+        query.extend(wanted.after.map(|it| ("start-after", it)));
         if !token.is_empty() {
             query.push(("continuation-token", token));
         }
@@ -189,7 +175,18 @@ impl Bucket {
                 .ok_or_else(|| Fault::passing("the response is not a whole listing of S3"))
         };
         let call = Call::new(Method::GET, &url, Bytes::new())?;
-        self.run(&call, read).await
+        let page = self.run(&call, read).await?;
+        let objects = page.contents.into_iter().map(|it| Object {
+            name: it.key,
+            bytes: it.size,
+            modified: it.last_modified,
+            class: it.storage_class,
+        });
+        Ok(Page {
+            objects: objects.collect(),
+            folders: Vec::from_iter(page.common_prefixes.into_iter().map(|it| it.prefix)),
+            token: page.next_continuation_token,
+        })
     }
 
     /// Names no versions, so a bucket with versioning or Object Lock only hides the objects.
@@ -284,6 +281,11 @@ impl Bucket {
         let sent = self.transport.send(request, bytes_max, &attempt).await;
         sent.map_err(|fault| credentials.judge(&keys, fault))
     }
+}
+
+/// Whether it is a whole page of a listing, in the form that Google shares.
+pub(super) fn is_listing(body: &[u8]) -> bool {
+    xml::page(body).is_some()
 }
 
 /// Accepts a response that gets a download beyond `start`. A store may ignore the range, and begin again.

@@ -1,31 +1,19 @@
-//! Reads a part of an object, or of a listing.
+//! Reads a part of an object.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header};
-use kelda_tier::Listed;
 
 use super::{Bucket, Fault, Kind};
 
-/// S3 lists no more at once.
-const KEYS_MAX: usize = 1000;
-
 impl Bucket {
-    /// Empty, or with a final slash.
-    pub(in crate::store) fn prefix(&self) -> &str {
-        &self.prefix
-    }
-
-    /// The bytes that the object has within the range, and its size. The size is 0 if it ends before the range.
+    /// The bytes that the object has within a range that is not empty, and its size.
     pub(in crate::store) async fn get_range(
         &self,
         name: &str,
         range: Range<u64>,
     ) -> Result<(Bytes, u64), Fault> {
-        if range.is_empty() {
-            return Ok((Bytes::new(), 0));
-        }
         let mut call = self.reading(Method::GET, name, range.end - range.start)?;
         let wanted = HeaderValue::try_from(format!("bytes={}-{}", range.start, range.end - 1));
         let wanted = wanted.expect("digits are printable");
@@ -35,69 +23,12 @@ impl Bucket {
             None => Err(Fault::passing("the response has the wrong range")),
         };
         match self.run(&call, read).await {
-            Err(fault) if fault.kind == Kind::BeyondEnd => Ok((Bytes::new(), 0)),
             Err(fault) if fault.kind == Kind::TooLarge => Err(Fault::new(
                 Kind::TooLarge,
                 "the store ignores the header Range",
             )),
             result => result,
         }
-    }
-
-    /// A store may end a page early, so this goes on until it has `limit` objects or all.
-    pub(in crate::store) async fn list_after(
-        &self,
-        folder: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<Listed>, Fault> {
-        let slash = if folder.is_empty() { "" } else { "/" };
-        let prefix = format!("{}{folder}{slash}", self.prefix);
-        let start = format!("{}{}", self.prefix, after.unwrap_or_default());
-        let (mut listed, mut token) = (Vec::<Listed>::new(), String::new());
-        while listed.len() < limit {
-            let count = (limit - listed.len()).min(KEYS_MAX).to_string();
-            let mut query = vec![("max-keys", count.as_str()), ("prefix", prefix.as_str())];
-            if after.is_some() && token.is_empty() {
-                query.push(("start-after", start.as_str()));
-            }
-            let page = self.page(&query, &token).await?;
-            for entry in page.contents {
-                // Some stores list their folders as objects.
-                if entry.key > start
-                    && !entry.key.ends_with('/')
-                    && let Some(name) = entry.key.strip_prefix(&self.prefix)
-                {
-                    let (name, bytes) = (name.to_owned(), entry.size);
-                    listed.push(Listed { name, bytes });
-                }
-            }
-            token = page.next_continuation_token;
-            if token.is_empty() {
-                break;
-            }
-        }
-        listed.truncate(limit);
-        Ok(listed)
-    }
-
-    /// The first objects and folders in any `folder` of the bucket that begin with `start`, or none if the store refuses.
-    pub(in crate::store) async fn entries(
-        &self,
-        folder: &str,
-        start: &str,
-    ) -> Result<Vec<String>, Fault> {
-        let prefix = format!("{folder}{start}");
-        let query = [("delimiter", "/"), ("prefix", prefix.as_str())];
-        let page = match self.page(&query, "").await {
-            Err(fault) if fault.is_refusal() => return Ok(Vec::new()),
-            page => page?,
-        };
-        let folders = page.common_prefixes.into_iter().map(|it| it.prefix);
-        let keys = page.contents.into_iter().map(|it| it.key).chain(folders);
-        Ok(keys
-            .filter_map(|key| key.strip_prefix(folder).map(str::to_owned))
-            .collect())
     }
 }
 

@@ -23,15 +23,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Clone, Copy)]
-pub(super) struct Retry {
+pub(in crate::store) struct Retry {
     /// Counts from the first fault. It never ends a transfer that moves.
-    pub(super) timeout: Duration,
-    pub(super) attempts_max: u32,
+    pub(in crate::store) timeout: Duration,
+    pub(in crate::store) attempts_max: u32,
 }
 
 /// Lets an attempt show that it is alive.
 #[derive(Clone)]
-pub(super) struct Attempt {
+pub(in crate::store) struct Attempt {
     pub(super) is_repeat: bool,
     /// Shared by all attempts of a request.
     activity: Arc<Mutex<Activity>>,
@@ -44,7 +44,7 @@ struct Activity {
 
 impl Retry {
     /// Returns the first success, the first lasting fault, or the last passing one.
-    pub(super) async fn run<T, F>(self, begin: impl Fn(Attempt) -> F) -> Result<T, Fault>
+    pub(in crate::store) async fn run<T, F>(self, begin: impl Fn(Attempt) -> F) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, Fault>>,
     {

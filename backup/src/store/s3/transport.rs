@@ -44,7 +44,7 @@ const IDLE_MAX: Duration = Duration::from_secs(15);
 type Socket = TokioIo<TcpStream>;
 type Connector = HttpsConnector<MapResponse<HttpConnector, fn(Socket) -> Socket>>;
 
-pub(super) struct Transport {
+pub(in crate::store) struct Transport {
     pooled: Client<Connector, Upload>,
     /// For repeats: a gateway that has forgotten one idle connection has probably forgotten all.
     unpooled: Client<Connector, Upload>,
@@ -63,7 +63,7 @@ struct Upload {
 
 impl Transport {
     /// Trusts the certificates in the bundle, or otherwise those of `SSL_CERT_FILE` or the system.
-    pub(super) fn new(ca_bundle: Option<&Path>) -> Self {
+    pub(in crate::store) fn new(ca_bundle: Option<&Path>) -> Self {
         let tls = ClientConfig::builder_with_provider(kelda_tls::provider())
             .with_safe_default_protocol_versions()
             .expect("ring has the default versions");
@@ -98,7 +98,7 @@ impl Transport {
     }
 
     /// Returns only a success, with at most `bytes_max` in its body.
-    pub(super) async fn send(
+    pub(in crate::store) async fn send(
         &self,
         request: Request<Bytes>,
         bytes_max: u64,

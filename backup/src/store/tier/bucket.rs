@@ -13,7 +13,9 @@ use tokio::{
 use super::{TIMEOUT, failed};
 use crate::{
     store::{
-        s3::{Bucket, Fault, Kind},
+        Service,
+        bucket::Bucket,
+        s3::{Fault, Kind},
         sharing::Content,
     },
     task,
@@ -23,14 +25,16 @@ use crate::{
 const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct BucketTier {
+    service: Service,
     name: String,
     prefix: String,
     opened: Mutex<Option<(Arc<Bucket>, Instant)>>,
 }
 
 impl BucketTier {
-    pub(super) fn new(name: &str, prefix: &str) -> Self {
+    pub(super) fn new(service: Service, name: &str, prefix: &str) -> Self {
         Self {
+            service,
             name: name.to_owned(),
             prefix: prefix.to_owned(),
             opened: Mutex::default(),
@@ -38,7 +42,7 @@ impl BucketTier {
     }
 
     fn location(&self, prefix: &str) -> String {
-        format!("s3://{}/{prefix}", self.name)
+        self.service.address(&self.name, prefix)
     }
 
     async fn bucket(&self) -> Result<Arc<Bucket>, StoreError> {
@@ -55,8 +59,8 @@ impl BucketTier {
         if let Some((bucket, _)) = &*opened {
             return Ok(Arc::clone(bucket));
         }
-        let (name, prefix) = (self.name.clone(), self.prefix.clone());
-        let open = move || Bucket::open(&name, &prefix, TIMEOUT).map(Arc::new);
+        let (service, name, prefix) = (self.service, self.name.clone(), self.prefix.clone());
+        let open = move || Bucket::open(service, &name, &prefix, TIMEOUT).map(Arc::new);
         let bucket = task::blocking(open).await.map_err(|it| it.to_string())?;
         *opened = Some((Arc::clone(&bucket), Instant::now()));
         Ok(bucket)
@@ -139,5 +143,9 @@ impl Store for BucketTier {
                 Err(fault) => Err(self.failure("list", "", &fault)),
             }
         })
+    }
+
+    fn identity(&self) -> BoxFuture<'_, Result<String, StoreError>> {
+        Box::pin(async move { Ok(self.bucket().await?.server().to_owned()) })
     }
 }

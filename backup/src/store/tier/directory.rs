@@ -1,6 +1,8 @@
 //! A tier in a directory that all nodes share. Its mount may hang, so each call runs on another thread, with a timeout.
 
-use std::{io, ops::Range, path::Path, sync::Arc};
+use std::{
+    io, ops::Range, os::unix::fs::MetadataExt as _, path::Path, sync::Arc, time::UNIX_EPOCH,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
@@ -104,6 +106,17 @@ impl Store for DirectoryTier {
     fn find_backups(&self) -> BoxFuture<'_, Result<Option<String>, StoreError>> {
         self.run("list", &self.reads, |root| {
             Ok(Content::Backups.near_directory(root))
+        })
+    }
+
+    /// The roots of two volumes often have the same inode. The number of a device differs from node to node.
+    fn identity(&self) -> BoxFuture<'_, Result<String, StoreError>> {
+        self.run("open", &self.reads, |root| {
+            let folder = root.metadata()?;
+            let created = folder.created().ok();
+            let created = created.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+            let nanoseconds = created.unwrap_or_default().as_nanos();
+            Ok(format!("{} {nanoseconds}", folder.ino()))
         })
     }
 }

@@ -22,7 +22,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub fn open_tier(location: &Location) -> Arc<dyn Store> {
     match location {
         Location::Directory(root) => Arc::new(DirectoryTier::new(root)),
-        Location::Bucket { name, prefix } => Arc::new(BucketTier::new(name, prefix)),
+        Location::Bucket {
+            service,
+            name,
+            prefix,
+        } => Arc::new(BucketTier::new(*service, name, prefix)),
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) enum Backup {
 
 #[derive(Debug, Args)]
 struct StoreOptions {
-    /// A directory, or s3://bucket/prefix
+    /// A directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
     ///
     /// A bucket takes its settings from the usual variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
     /// AWS_ENDPOINT_URL and AWS_PROFILE.

@@ -33,9 +33,9 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The settings of tiered storage.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct TierSettings {
-    /// Store for the older records of tiered topics: s3://bucket/prefix, or an existing directory that all nodes share
+    /// Store for the older records of tiered topics: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix, or an existing directory that all nodes share
     ///
-    /// Give every node the same one. A bucket takes the AWS_ variables of `kelda backup`. See docs/run/tiering.md.
+    /// Give every node the same one. A bucket takes the variables of `kelda backup`. See docs/run/tiering.md.
     #[arg(id = "tier", long = "tier", value_name = "LOCATION", help_heading = HEADING)]
     pub location: Option<String>,
     /// Size at which a partition uploads its records as one object

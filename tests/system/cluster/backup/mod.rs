@@ -2,6 +2,7 @@
 
 mod bucket;
 mod choice;
+mod clouds;
 mod damage;
 mod gaps;
 mod incremental;

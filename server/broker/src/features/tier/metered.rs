@@ -68,4 +68,8 @@ impl Store for Metered {
     fn find_backups(&self) -> Call<'_, Option<String>> {
         self.count("list", self.store.find_backups(), |_| 0)
     }
+
+    fn identity(&self) -> Call<'_, String> {
+        self.store.identity()
+    }
 }
